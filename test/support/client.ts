@@ -4,7 +4,6 @@
  */
 import { once } from 'node:events';
 import { Agent, type IncomingHttpHeaders, type IncomingMessage, request } from 'node:http';
-import { buffer } from 'node:stream/consumers';
 import { emptySha256, sha256Hex, sign } from './s3-signer.ts';
 
 export type S3Target = {
@@ -145,7 +144,7 @@ export class S3Client {
     } else asking.end(body);
     const [response] = (await once(asking, 'response')) as [IncomingMessage];
     const { statusCode: status = 0, headers: received } = response;
-    return { status, etag: received.etag ?? '', headers: received, body: await buffer(response) };
+    return { status, etag: received.etag ?? '', headers: received, body: Buffer.concat(await response.toArray()) };
   }
 
   [Symbol.dispose](): void {
