@@ -83,10 +83,10 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
     return credential;
   };
   return {
-    find: async (accessKeyId, options) => {
-      if (accessKeyId === root.accessKeyId) return await rootOnly.find(accessKeyId);
-      return read(accessKeyId, await store.findKeyChain(accessKeyId, options));
-    },
+    find: (accessKeyId, options) =>
+      accessKeyId === root.accessKeyId
+        ? rootOnly.find(accessKeyId)
+        : store.findKeyChain(accessKeyId, options).then((chain) => read(accessKeyId, chain)),
   };
 }
 

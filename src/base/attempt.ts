@@ -18,6 +18,7 @@ export function attemptHeaders({ id, number }: Attempt): readonly (readonly [nam
 
 /** Undefined if the client does not say it clearly. `all` returns the values of a header. */
 export function readAttempt(headers: { all(name: string): readonly string[] }): Attempt | undefined {
+  if (headers.all('amz-sdk-request').length === 0) return undefined;
   const [id, request] = ['amz-sdk-invocation-id', 'amz-sdk-request'].map((name) => headers.all(name).join());
   const number = /\battempt=(\d{1,6})\b/.exec(request ?? '')?.[1];
   return id && /^[\w-]{1,64}$/.test(id) && number ? { id, number: Number(number) } : undefined;

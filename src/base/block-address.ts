@@ -1,6 +1,6 @@
 /** The address of a stored block: name, placement class, fragment. Equal blocks are stored once per class. */
 import { type BlockName, blockNameBytes, decodeBlockName, partitionCount } from './block-name.ts';
-import { asBuffer } from './bytes.ts';
+import { asBuffer, writeHex } from './bytes.ts';
 
 /** 1 to 5: that many full copies. From 16 on: copies with a placement rule. Others are reserved. */
 export type ClassId = number;
@@ -19,8 +19,7 @@ export const blockAddressBytes = blockNameBytes + 3;
 const prefixesPerPartition = 2 ** 16 / partitionCount;
 
 export function encodeAddress(address: BlockAddress): Uint8Array {
-  const bytes = new Uint8Array(blockAddressBytes);
-  bytes.set(Buffer.from(address.name, 'hex'));
+  const bytes = writeHex(address.name, new Uint8Array(blockAddressBytes));
   bytes[blockNameBytes] = address.classId >> 8;
   bytes[blockNameBytes + 1] = address.classId & 0xff;
   bytes[blockNameBytes + 2] = address.fragment;

@@ -2,7 +2,7 @@
  * Block names. The name of a block is the hash of its content, so it is address and checksum in one. In memory a name
  * is 66 hex digits: the digest, then the algorithm byte. Names therefore sort by digest, which is partition order.
  */
-import { hex } from './bytes.ts';
+import { hex, writeHex } from './bytes.ts';
 import { CopysetError } from './errors.ts';
 import { digestBytes, hashAlgorithms, type NameHash, nameDigest, nameHashOf } from './hash.ts';
 import type { Branded } from './ids.ts';
@@ -22,7 +22,7 @@ export function nameOfDigest(digest: Uint8Array, algorithm: number): BlockName {
 }
 
 export function encodeBlockName(name: BlockName): Uint8Array {
-  return new Uint8Array(Buffer.from(name, 'hex'));
+  return writeHex(name, new Uint8Array(blockNameBytes));
 }
 
 export function decodeBlockName(bytes: Uint8Array): BlockName {

@@ -5,6 +5,48 @@ export const emptyBytes: Uint8Array = new Uint8Array(0);
 const encoder = new TextEncoder();
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
+const poolBytes = 16 * 1024;
+
+/**
+ * Zeroed memory for a key or a header. Small arrays share one ArrayBuffer, because allocating one for each costs more
+ * than all other work with them. Copy the array if you keep it for long, and never transfer its buffer.
+ */
+export const shortLivedBytes = newPool();
+
+function newPool(): (bytes: number) => Uint8Array {
+  let pool = new ArrayBuffer(poolBytes);
+  let usedBytes = 0;
+  return (bytes) => {
+    if (bytes > poolBytes / 4) return new Uint8Array(bytes);
+    if (usedBytes + bytes > poolBytes) [pool, usedBytes] = [new ArrayBuffer(poolBytes), 0];
+    usedBytes += bytes;
+    return new Uint8Array(pool, usedBytes - bytes, bytes);
+  };
+}
+
+/** A copy in memory from `shortLivedBytes`. */
+export function shortLivedCopy(bytes: Uint8Array): Uint8Array {
+  const copy = shortLivedBytes(bytes.byteLength);
+  copy.set(bytes);
+  return copy;
+}
+
+/** Like `shortLivedBytes`, in the pool of Node. */
+export function shortLivedBuffer(bytes: number): Buffer {
+  return Uint8Array.prototype.fill.call(Buffer.allocUnsafe(bytes), 0) as Buffer;
+}
+
+/** Decodes the digits of an id or a name, which are known to be hex. This is faster than a call of native code. */
+export function writeHex<T extends Uint8Array>(digits: string, into: T, at = 0): T {
+  for (let digit = 0; digit < digits.length; digit += 2) {
+    const high = digits.charCodeAt(digit);
+    const low = digits.charCodeAt(digit + 1);
+    // letters have bit 6 set, and their last four bits count from 1 instead of 10
+    into[at + digit / 2] = ((high & 15) + 9 * (high >> 6)) * 16 + (low & 15) + 9 * (low >> 6);
+  }
+  return into;
+}
+
 export function utf8(text: string): Uint8Array {
   return encoder.encode(text);
 }
@@ -20,11 +62,11 @@ export function fromUtf8(bytes: Uint8Array): string | undefined {
 
 /** A view of the same memory as a Buffer; copies nothing. */
 export function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 export function hex(bytes: Uint8Array): string {
-  return asBuffer(bytes).toString('hex');
+  return Buffer.prototype.toString.call(bytes, 'hex');
 }
 
 /** Undefined if `text` is not hex or has an odd number of digits. */
@@ -67,7 +109,7 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   for (let at = prefix.byteLength - 1; at >= 0; at--) {
     const byte = prefix[at] as number;
     if (byte < 0xff) {
-      const end = prefix.slice(0, at + 1);
+      const end = shortLivedCopy(prefix.subarray(0, at + 1));
       end[at] = byte + 1;
       return end;
     }

@@ -1,4 +1,5 @@
 /** Clocks and deadlines. Use monotonic time for durations and deadlines; wall time can jump. */
+
 import { abortedError, type CallOptions, LinkedAbort, raceAbort } from './async/abort.ts';
 import { CopysetError } from './errors.ts';
 
@@ -80,16 +81,9 @@ export type Deadline = Disposable & { readonly signal: AbortSignal; abort(reason
  * Aborts with `timeout` after `ms`, or when `signal` aborts. Dispose it (`using`) to release the timer and listener.
  */
 export function deadline(clock: Clock, ms: number, what: string, { signal }: CallOptions = {}): Deadline {
-  const expired = new LinkedAbort(signal);
   const cancel = clock.timer(ms, () =>
     expired.abort(new CopysetError('timeout', `${what} did not finish within ${ms} ms`)),
   );
-  return {
-    signal: expired.signal,
-    abort: (reason) => expired.abort(reason),
-    [Symbol.dispose]: () => {
-      expired[Symbol.dispose]();
-      cancel();
-    },
-  };
+  const expired = new LinkedAbort(signal, cancel);
+  return expired;
 }

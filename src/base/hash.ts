@@ -7,7 +7,7 @@ import { createHash, type Hash, hash } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import { createBLAKE3, createCRC32, type IHasher } from 'hash-wasm';
-import { totalBytes } from './bytes.ts';
+import { totalBytes, writeHex } from './bytes.ts';
 
 /** Multihash codes, frozen in the disk format. 0x80 and above are reserved for keyed variants. */
 export const hashAlgorithms = { sha256: 0x12, blake3: 0x1e } as const;
@@ -25,10 +25,17 @@ const maxConcatenatedBytes = 4096;
 
 export function sha256(...pieces: readonly Uint8Array[]): Uint8Array {
   const whole = concatenateShort(pieces);
-  if (whole !== undefined) return new Uint8Array(hash('sha256', whole, 'buffer'));
+  if (whole !== undefined) return digestFromText(hash('sha256', whole, 'binary'));
   const hasher = createHash('sha256');
   for (const piece of pieces) hasher.update(piece);
   return new Uint8Array(hasher.digest());
+}
+
+/** Node returns a digest much faster as text, one character for each byte, than in a buffer of its own. */
+function digestFromText(text: string): Uint8Array {
+  const digest = new Uint8Array(digestBytes);
+  for (let at = 0; at < digestBytes; at++) digest[at] = text.charCodeAt(at);
+  return digest;
 }
 
 function concatenateShort(pieces: readonly Uint8Array[]): Uint8Array | undefined {
@@ -41,15 +48,16 @@ export type Blake3 = (pieces: readonly Uint8Array[]) => Uint8Array;
 
 /** Undefined if no prebuilt binary fits this machine. */
 export function nativeBlake3(): Blake3 | undefined {
-  type Hasher = { update(bytes: Uint8Array): Hasher; digestBuffer(): Uint8Array };
+  type Hasher = { update(bytes: Uint8Array): Hasher; digest(format: 'hex'): string; reset(): void };
   try {
     const { Blake3Hasher } = createRequire(import.meta.url)('@napi-rs/blake-hash') as {
       Blake3Hasher: new () => Hasher;
     };
+    const hasher = new Blake3Hasher();
     return (pieces) => {
-      const hasher = new Blake3Hasher();
+      hasher.reset();
       for (const piece of pieces) hasher.update(piece);
-      return new Uint8Array(hasher.digestBuffer());
+      return writeHex(hasher.digest('hex'), new Uint8Array(digestBytes));
     };
   } catch {
     return undefined; // an optional dependency; WASM replaces it
@@ -82,6 +90,31 @@ export function nameHashOf(algorithm: number): NameHash | undefined {
 
 export function startHash(algorithm: 'sha256' | 'sha512' | 'md5' | 'sha1'): Hash {
   return createHash(algorithm);
+}
+
+/** Hashes a body. Small ones arrive in one piece, which is faster without an incremental hash. */
+export class BodyHasher {
+  readonly #algorithm: 'sha256' | 'md5';
+  #first: Uint8Array | undefined;
+  #hash: Hash | undefined;
+
+  constructor(algorithm: 'sha256' | 'md5') {
+    this.#algorithm = algorithm;
+  }
+
+  update(piece: Uint8Array): void {
+    if (this.#first === undefined && this.#hash === undefined && piece.byteLength <= maxConcatenatedBytes) {
+      this.#first = Buffer.from(piece); // the caller may reuse its memory
+      return;
+    }
+    this.#hash ??= createHash(this.#algorithm).update(this.#first ?? '');
+    this.#hash.update(piece);
+  }
+
+  /** The digest in hex. Call it once. */
+  finish(): string {
+    return this.#hash?.digest('hex') ?? hash(this.#algorithm, this.#first ?? '', 'hex');
+  }
 }
 
 /** Undefined if no prebuilt binary fits this machine. */

@@ -31,6 +31,11 @@ export type Libc = {
    * (statx(2) with AT_STATX_DONT_SYNC: ctime and size). Undefined if unknown.
    */
   changeOf(fd: number): string | undefined;
+  /**
+   * `device:inode` of the file at this path, if the kernel finds it without asking the device (openat2(2) with
+   * RESOLVE_CACHED, Linux 5.12). Undefined otherwise.
+   */
+  cachedIdentity(path: string): string | undefined;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
   /** The memory address of `bytes`, which must not be shared with other threads. It stays the same. */
@@ -48,19 +53,22 @@ export const pageBytes = 4096;
 /** Under load cachestat sometimes counts only a part (seen on Linux 6.18). */
 const attempts = 3;
 /** The same on every architecture, like all system calls since number 424. */
-const cachestatCall = 451;
+const [openat2Call, cachestatCall] = [437, 451];
+/** struct open_how: O_PATH and O_CLOEXEC, no mode, RESOLVE_CACHED. */
+const openCachedPath = BigUint64Array.of(0x28_0000n, 0n, 0x20n);
+const currentDirectory = -100;
 const [ipprotoTcp, tcpCork, tcpQuickAck] = [6, 3, 12];
 const rwfNowait = 8;
 const sendFlags = { dontWait: 0x40, noSignal: 0x4000, more: 0x8000 } as const;
 
 /** Frozen by the kernel: offsets in struct statx. */
-const statxAt = { size: 40, changedSeconds: 96, changedNanoseconds: 104 } as const;
+const statxAt = { inode: 32, size: 40, changedSeconds: 96, changedNanoseconds: 104, major: 136, minor: 140 } as const;
 const statxBytes = 256;
 /** More than struct timex has. Zeros ask for the state of the clock and change nothing. */
 const timexBytes = 256;
 const clockIsUnsynchronized = 5;
 const statxFlags = { emptyPath: 0x1000, dontSync: 0x4000 } as const;
-const statxMask = { ctime: 0x80, size: 0x200 } as const;
+const statxMask = { ctime: 0x80, inode: 0x100, size: 0x200 } as const;
 
 type Koffi = {
   load(path: null): { func(prototype: string): (...args: readonly unknown[]) => number };
@@ -88,8 +96,6 @@ function bind(koffi: Koffi): Libc {
   );
   const setsockopt = lib.func('int setsockopt(int socket, int level, int name, const void *value, uint32_t length)');
   const [off, on] = [Int32Array.of(0), Int32Array.of(1)];
-  const statx = lib.func('int statx(int fd, const char *path, int flags, unsigned int mask, void *stat)');
-  const file = Buffer.alloc(statxBytes);
   const adjtimex = lib.func('int adjtimex(void *timex)');
   const offset = new BigInt64Array(1);
   const range = new BigUint64Array(2);
@@ -127,11 +133,31 @@ function bind(koffi: Koffi): Libc {
       const state = adjtimex(Buffer.alloc(timexBytes));
       return state < 0 ? undefined : state !== clockIsUnsynchronized;
     },
+    ...bindFileStatus(lib),
+  };
+}
+
+function bindFileStatus(lib: ReturnType<Koffi['load']>): Pick<Libc, 'changeOf' | 'cachedIdentity'> {
+  const statx = lib.func('int statx(int fd, const char *path, int flags, unsigned int mask, void *stat)');
+  const file = Buffer.alloc(statxBytes);
+  const openat2 = lib.func('int64_t syscall(int64_t number, int64_t at, const char *path, void *how, int64_t bytes)');
+  const close = lib.func('int close(int fd)');
+  const flags = statxFlags.emptyPath | statxFlags.dontSync;
+  return {
     changeOf(fd) {
-      const flags = statxFlags.emptyPath | statxFlags.dontSync;
       if (statx(fd, '', flags, statxMask.ctime | statxMask.size, file) !== 0) return undefined;
       const [seconds, bytes] = [file.readBigInt64LE(statxAt.changedSeconds), file.readBigUInt64LE(statxAt.size)];
       return `${seconds}.${file.readUInt32LE(statxAt.changedNanoseconds)}.${bytes}`;
+    },
+    cachedIdentity(path) {
+      const fd = openat2(openat2Call, currentDirectory, path, openCachedPath, openCachedPath.byteLength);
+      if (fd < 0) return undefined;
+      const result = statx(fd, '', flags, statxMask.inode, file);
+      close(fd);
+      if (result !== 0) return undefined;
+      const [major, minor] = [file.readUInt32LE(statxAt.major), file.readUInt32LE(statxAt.minor)];
+      const device = (minor >>> 8) * 2 ** 20 + major * 2 ** 8 + (minor & 0xff); // as in stat(2)
+      return `${device}:${file.readBigUInt64LE(statxAt.inode)}`;
     },
   };
 }

@@ -1,5 +1,5 @@
 /** Calls `make` once for each object and keeps the result for as long as the object exists. */
-export function memoize<K extends object, V extends object>(make: (key: K) => V): (key: K) => V {
+export function memoize<K extends object, V extends object | string>(make: (key: K) => V): (key: K) => V {
   const known = new WeakMap<K, V>();
   return (key) => {
     const kept = known.get(key);
@@ -8,4 +8,13 @@ export function memoize<K extends object, V extends object>(make: (key: K) => V)
     known.set(key, made);
     return made;
   };
+}
+
+/** Returns the value of the key. Creates and adds it if there is none. */
+export function getOrCreate<K, V>(map: Map<K, V>, key: K, create: () => NoInfer<V>): V {
+  const known = map.get(key);
+  if (known !== undefined) return known;
+  const created = create();
+  map.set(key, created);
+  return created;
 }

@@ -11,7 +11,7 @@ export type Stored<R> = { readonly key: Uint8Array; readonly value: Uint8Array; 
 export type KeyRange = { readonly from: Uint8Array; readonly to: Uint8Array };
 
 /** `suffixBytes` has the meaning defined in `RangeQuery`. */
-export type TailedRange = KeyRange & { readonly suffixBytes: number };
+export type TailedRange = KeyRange & { readonly suffixBytes?: number };
 
 const scanPageSize = 500;
 
@@ -29,10 +29,10 @@ export async function readRecord<R>(
 export async function firstRecord<R>(
   kv: Kv,
   codec: RecordCodec<R>,
-  range: TailedRange,
+  { from, to, suffixBytes }: TailedRange,
   options: CallOptions = {},
 ): Promise<Stored<R> | undefined> {
-  const { entries } = await kv.range({ ...range, limit: 1 }, options);
+  const { entries } = await kv.range({ from, to, suffixBytes, limit: 1 }, options);
   const entry = entries[0];
   return entry === undefined ? undefined : { key: entry.key, value: entry.value, record: codec.decode(entry.value) };
 }
@@ -73,7 +73,7 @@ export function absent(key: Uint8Array): Expectation {
 }
 
 export function emptyRange(range: KeyRange): Expectation {
-  return { kind: 'empty-range', ...range };
+  return { kind: 'empty-range', from: range.from, to: range.to };
 }
 
 /** Attempts of a commit that conflicts with others: one succeeds each time, so as many clients can write one key. */

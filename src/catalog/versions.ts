@@ -74,8 +74,14 @@ export async function findCurrent(
   options: CallOptions = {},
 ): Promise<Found> {
   const versions = versionsOf(bucket.id, key);
-  const range = { ...versions, suffixBytes: versionTailBytes };
+  const range = { from: versions.from, to: versions.to, suffixBytes: versionTailBytes };
   return { versions, current: await firstRecord(kv, currentCodec, range, options) };
+}
+
+/** Like `findCurrent`, for a version that is about to be replaced and therefore not worth caching. */
+export async function findReplaceable(kv: Kv, bucket: BucketRecord, key: string, options: CallOptions): Promise<Found> {
+  const versions = versionsOf(bucket.id, key);
+  return { versions, current: await firstRecord(kv, versionCodec, versions, options) };
 }
 
 export function findVersion(

@@ -51,6 +51,7 @@ export function limitDisk(disk: Disk, limits: DiskLimits): Disk {
       return openAbortable(() => calls.run(open), options);
     },
     stat: (path, options) => calls.run(() => disk.stat(path), options),
+    cachedIdentity: (path) => disk.cachedIdentity?.(path),
     list: (path, options) => calls.run(() => disk.list(path), options),
     makeDirectory: (path, options) => calls.run(() => disk.makeDirectory(path), options),
     rename: (from, to, options) => calls.run(() => disk.rename(from, to), options),
@@ -91,8 +92,9 @@ class CallLimiter {
   async run<T>(work: () => Promise<T>, { signal }: CallOptions = {}): Promise<T> {
     if (signal?.aborted) throw abortedError(signal);
     const permit = this.#permits.tryAcquire() ?? (await this.#wait(signal));
-    const running = work().finally(permit.release);
-    return signal === undefined ? running : raceAbort(running, signal);
+    const running = work();
+    running.then(permit.release, permit.release);
+    return await (signal === undefined ? running : raceAbort(running, signal));
   }
 
   async close(file: DiskFile): Promise<void> {

@@ -3,6 +3,7 @@
  * the number and the bytes of waiting commits, and every commit gets its own result.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../base/async/abort.ts';
+import type { Gather } from '../base/async/gather.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Commit, CommitResult } from './kv.ts';
 
@@ -23,7 +24,7 @@ export type CommitQueueOptions = {
    */
   readonly newBatch?: () => (commit: Commit) => boolean;
   /** Awaited before each batch, so that callers whose commits were just answered can join it. */
-  readonly gather?: (() => Promise<void>) | undefined;
+  readonly gather?: Gather | undefined;
 };
 
 type Queued = {
@@ -51,7 +52,7 @@ export class CommitQueue {
     this.#queue.push(queued);
     this.#queuedBytes += bytes;
     this.#draining ??= this.#drain();
-    return raceAbort(queued.settled.promise, signal);
+    return await raceAbort(queued.settled.promise, signal);
   }
 
   /** Resolves when no commit is waiting or running. */
@@ -67,7 +68,7 @@ export class CommitQueue {
 
   async #drain(): Promise<void> {
     while (this.#queue.length > 0) {
-      await this.#options.gather?.();
+      await this.#options.gather?.(() => this.#queue.length);
       await this.#runBatch(this.#take());
     }
     this.#draining = undefined;

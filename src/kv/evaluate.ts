@@ -3,7 +3,7 @@
  * next revision. Each commit sees the state that the previous one left. The driver provides that state and must hide it
  * from readers until the batch is accepted.
  */
-import { equalBytes } from '../base/bytes.ts';
+import { equalBytes, shortLivedCopy } from '../base/bytes.ts';
 import type { Change, Commit, CommitResult, Expectation, Put, Revision } from './kv.ts';
 
 export type MutableState = {
@@ -51,8 +51,8 @@ function holds(state: MutableState, expectation: Expectation): boolean {
 
 /** Applies the commit and returns a copy of what it changed; undefined if nothing changed. */
 function effect(state: MutableState, commit: Commit, revision: Revision): Change | undefined {
-  const puts = (commit.put ?? []).map(({ key, value }) => ({ key: key.slice(), value: value.slice() }));
+  const puts = (commit.put ?? []).map(({ key, value }) => ({ key: shortLivedCopy(key), value: shortLivedCopy(value) }));
   for (const put of puts) state.put(put, revision);
-  const deletes = (commit.delete ?? []).filter((key) => state.delete(key)).map((key) => key.slice());
+  const deletes = (commit.delete ?? []).filter((key) => state.delete(key)).map((key) => shortLivedCopy(key));
   return puts.length + deletes.length === 0 ? undefined : { revision, puts, deletes };
 }

@@ -93,7 +93,7 @@ export type RangeQuery = {
    * The caller guarantees that every key in this range, now and later, is `from` followed by exactly this many bytes.
    * Results are the same without it, but a driver can cache the first entry of such a range.
    */
-  readonly suffixBytes?: number;
+  readonly suffixBytes?: number | undefined;
 };
 
 export type RangeResult = {

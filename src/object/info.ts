@@ -27,6 +27,11 @@ export function objectInfo(bucket: BucketRecord, version: VersionRecord): Object
   return (bucket.versioning ?? 'never') === 'never' ? infoOfOnly(version) : infoOfVersion(version);
 }
 
+/** Like `objectInfo`, for a record that is used only once. */
+export function newObjectInfo(bucket: BucketRecord, version: VersionRecord): ObjectInfo {
+  return infoOf(version, (bucket.versioning ?? 'never') === 'never' ? undefined : versionIdOf(version));
+}
+
 const infoOfOnly = memoize((version: VersionRecord) => infoOf(version, undefined));
 const infoOfVersion = memoize((version: VersionRecord) => infoOf(version, versionIdOf(version)));
 

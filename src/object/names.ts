@@ -21,11 +21,11 @@ export function checkKey(key: string): void {
     throw new CopysetError('request.invalid', 'the key is not valid Unicode', { details: { reason: 'key' } });
 }
 
-const bucketPattern = /^[a-z0-9](?:[a-z0-9.-]{1,61})[a-z0-9]$/;
+/** Neither an IP address nor a name with two dots in a row. */
+const bucketPattern = /^(?!\d+\.\d+\.\d+\.\d+$|.*\.\.)[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/;
 
 export function checkBucketName(name: string): void {
-  const isAddress = /^\d+\.\d+\.\d+\.\d+$/.test(name);
-  if (bucketPattern.test(name) && !name.includes('..') && !isAddress) return;
+  if (bucketPattern.test(name)) return;
   throw new CopysetError(
     'request.invalid',
     `Invalid bucket name "${name}": use 3–63 characters from a–z, 0–9, "." and "-", with a letter or digit at both ` +

@@ -13,6 +13,7 @@ import {
   changeVersion,
   type Found,
   findCurrent,
+  findReplaceable,
   findVersion,
   type NewVersion,
   type PutVersion,
@@ -22,7 +23,7 @@ import {
 import { readContent, readPieces, readWhole } from './content/read-content.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
-import { headersOf, objectInfo, resolveReadRange } from './info.ts';
+import { headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { checkKey } from './names.ts';
 import type { ObjectContext } from './object-store.ts';
 import type {
@@ -50,7 +51,7 @@ export async function withSession<T>(
   using limit = deadline(context.clock, context.limits.requestDeadlineMs, 'the request', options);
   const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.writeQuorum });
   try {
-    return await work(session, limit);
+    return await work(session, { signal: limit.signal });
   } finally {
     session.end();
   }
@@ -70,7 +71,7 @@ export async function putObject(
   const found = checkPreconditions(context, bucket.record, { key, condition, bytes }, options);
   found.catch(() => undefined); // without a condition, only the commit needs it: it is read while the body arrives
   if (condition !== undefined || bucket.record.quotaBytes !== undefined) await found;
-  return withSession(
+  return await withSession(
     context,
     bucket.record,
     async (session, call) => {
@@ -78,7 +79,7 @@ export async function putObject(
       const rule = { ...call, blockBytes, md5Etags: md5Etags || options.md5Etag === true };
       const written = await writeContent(context, session, object.body, rule);
       const version = newVersion(key, object, written);
-      return commitVersion(context, { session, bucket, version, condition, found: await found }, call);
+      return await commitVersion(context, { session, bucket, version, condition, found: await found }, call);
     },
     options,
   );
@@ -86,6 +87,7 @@ export async function putObject(
 
 export function newVersion(key: string, { headers, tags, acl }: NewObject, written: WrittenContent): NewVersion {
   return {
+    ...headersOf(headers),
     key,
     site: 0,
     homeEpoch: 0,
@@ -94,7 +96,6 @@ export function newVersion(key: string, { headers, tags, acl }: NewObject, writt
     etag: written.etag,
     checksum: written.checksum,
     ...written.content,
-    ...headersOf(headers),
     ...(tags === undefined || Object.keys(tags).length === 0 ? {} : { tags }),
     ...(acl === undefined ? {} : { acl }),
   };
@@ -109,10 +110,10 @@ export async function tryCommitVersion(
   options: CallOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { session, ...request } = commit;
-  return session.commit(async (guard, put) => {
+  return await session.commit(async (guard, put) => {
     const { kv, stamps } = context;
     const outcome = await putVersion(kv, { ...request, stamps, guard, put }, options);
-    return outcome.kind === 'committed' ? objectInfo(outcome.bucket, outcome.version) : outcome.kind;
+    return outcome.kind === 'committed' ? newObjectInfo(outcome.bucket, outcome.version) : outcome.kind;
   }, options);
 }
 
@@ -205,7 +206,7 @@ class ContentReader implements ObjectReader {
   }
 
   get #window() {
-    return { ...this.range, bucket: this.#path.bucket };
+    return { from: this.range.from, to: this.range.to, bucket: this.#path.bucket };
   }
 
   #observe(isImmediate: boolean): void {
@@ -297,7 +298,7 @@ export async function checkPreconditions(
   { key, condition, bytes = 0 }: PlannedWrite,
   options: CallOptions,
 ): Promise<Found> {
-  const found = await findCurrent(kv, bucket, key, options);
+  const found = await findReplaceable(kv, bucket, key, options);
   const current = found.current?.record;
   condition?.(current?.isDeleteMarker === true ? undefined : current);
   const { quotaBytes } = bucket;

@@ -69,12 +69,11 @@ export class RunningWrites {
       throwIfAborted(signal);
       const end = this.begin();
       const outcome = kv.commit(commit); // without the signal: the outcome matters even if the caller has left
-      outcome
-        .catch((error: unknown) => {
-          if (isCopysetError(error, 'kv.unknown_outcome')) this.#unknownSinceMs = this.#clock.monotonicMs();
-        })
-        .finally(end);
-      return raceAbort(outcome, signal);
+      outcome.then(end, (error: unknown) => {
+        if (isCopysetError(error, 'kv.unknown_outcome')) this.#unknownSinceMs = this.#clock.monotonicMs();
+        end();
+      });
+      return await raceAbort(outcome, signal);
     });
   }
 }

@@ -311,7 +311,11 @@ export type ObjectStore = {
     object: NewObject & { readonly body: Body },
     options?: PutOptions,
   ): Promise<ObjectInfo>;
-  get(bucket: string, key: string, options?: VersionOptions & { readonly range?: ReadRange }): Promise<ObjectReader>;
+  get(
+    bucket: string,
+    key: string,
+    options?: VersionOptions & { readonly range?: ReadRange | undefined },
+  ): Promise<ObjectReader>;
   head(bucket: string, key: string, options?: VersionOptions): Promise<ObjectInfo>;
   /** Not an error if it does not exist. */
   delete(bucket: string, key: string, options?: WriteOptions & VersionOptions): Promise<Deletion>;

@@ -19,8 +19,9 @@ import type { BlockRef } from '../catalog/codec/fields.ts';
 import type { PlacementGuard } from '../catalog/versions.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
+import type { SharedFileRange } from '../volume/page-cache.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
-import type { PutOptions, SharedFileRange, Volume } from '../volume/volume.ts';
+import type { PutOptions, Volume } from '../volume/volume.ts';
 
 export type WrittenBlock = {
   readonly ref: BlockRef;

@@ -8,8 +8,9 @@ import type { Clock } from '../base/clock.ts';
 import { toCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
+import type { SharedFileRange } from '../volume/page-cache.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
-import type { SharedFileRange, Volume } from '../volume/volume.ts';
+import type { Volume } from '../volume/volume.ts';
 import type { ReadContext } from './read-copies.ts';
 
 /** Chunks [first, end) of a block with `of` chunks. */
@@ -87,9 +88,9 @@ export function placeMarker(
   volume: Volume,
   address: BlockAddress,
 ): (range: ByteRange) => void {
-  const before = verified.counts ? volume.placeOf?.(address) : undefined;
+  const before = verified.counts ? volume.pageCache?.placeOf(address) : undefined;
   return (range) => {
-    if (before !== undefined && volume.placeOf?.(address) === before)
+    if (before !== undefined && volume.pageCache?.placeOf(address) === before)
       verified.mark(volume.id + before, chunkRange(range));
   };
 }
@@ -104,9 +105,9 @@ export function shareCopy(
   const chunks = chunkRange(range);
   for (const id of holders) {
     const volume = members.volume(id);
-    const place = volume?.placeOf?.(address);
+    const place = volume?.pageCache?.placeOf(address);
     if (place === undefined || !verified.covers(id + place, chunks)) continue;
-    const share = volume?.share?.(address, payloadSpan(range));
+    const share = volume?.pageCache?.share(address, payloadSpan(range));
     if (share !== undefined) return share;
   }
   return undefined;

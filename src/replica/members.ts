@@ -5,6 +5,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, deadline } from '../base/clock.ts';
 import type { VolumeId } from '../base/ids.ts';
+import { memoize } from '../base/memoize.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { Volume } from '../volume/volume.ts';
 import { LatencyTracker } from './core/latency.ts';
@@ -90,9 +91,11 @@ export class Members {
   /** `site/zone/rack/node/disk`. Copies in the same domain count as one for the write quorum. */
   domainOf(id: VolumeId): string {
     const member = this.#members.get(id);
-    return member === undefined ? id : member.entry.domain.join('/');
+    return member === undefined ? id : domainText(member.entry.domain);
   }
 }
+
+const domainText = memoize((domain: readonly string[]) => domain.join('/'));
 
 /** Much longer than a loaded disk needs. */
 export const volumeTimeoutMs = 30_000;

@@ -6,6 +6,7 @@ import { bodyOf, readAll } from '../../test/support/bodies.ts';
 import { newFileVolume, readExtent } from '../../test/support/file-volumes.ts';
 import { type MemorySite, startMemorySite } from '../../test/support/memory-site.ts';
 import { listBlocks } from '../../test/support/site-blocks.ts';
+import { present } from '../base/assert.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import { systemClock } from '../base/clock.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -42,10 +43,11 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
       reads += 1;
       return read(...args);
     };
-    const readNow = volume.readNow?.bind(volume);
-    volume.readNow = (...args) => {
+    const pageCache = present(volume.pageCache, 'a volume in files');
+    const readNow = pageCache.readNow.bind(pageCache);
+    pageCache.readNow = (...args) => {
       reads += 1;
-      return readNow?.(...args) ?? false;
+      return readNow(...args);
     };
     return volume;
   }
@@ -145,7 +147,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     const [piece] = (await piecesOf()) as [FileRange];
     const address = await blockOf();
     await volume().delete(address);
-    expect([volume().placeOf?.(address), volume().share?.(address, { from: 0, to: 1 })]).toEqual([
+    expect([volume().pageCache?.placeOf(address), volume().pageCache?.share(address, { from: 0, to: 1 })]).toEqual([
       undefined,
       undefined,
     ]);
@@ -167,7 +169,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     piece.release();
     await closing;
     expect(events).toEqual(['released', 'closed']);
-    expect(volume().share?.(address, { from: 0, to: 1 })).toBeUndefined();
+    expect(volume().pageCache?.share(address, { from: 0, to: 1 })).toBeUndefined();
   });
 
   test('and reads use released memory, not abandoned memory', async () => {

@@ -49,7 +49,7 @@ export function writeCopies(
   let set = startWriteSet({ targets, quorum, domainOf: (id) => members.domainOf(id) });
   let decision: WriteDecision = targets.length === 0 ? 'failed' : 'pending';
   const decided = Promise.withResolvers<void>();
-  const answered = Promise.withResolvers<void>();
+  const answered = Promise.withResolvers<boolean>();
   const skipped = SkippedVolumes.find(context, set);
   let wasPresent = false;
   const report = (event: WriteEvent) => {
@@ -57,7 +57,7 @@ export function writeCopies(
     set = onWriteEvent(set, event);
     decision = decideWrite(set);
     if (decision !== 'pending') decided.resolve();
-    if (set.durable.size + set.failures.size === targets.length) answered.resolve();
+    if (set.durable.size + set.failures.size === targets.length) answered.resolve(!wasGivenUp(set));
     skipped?.reconsider(set, decision);
   };
   const finish = async () => {
@@ -65,18 +65,18 @@ export function writeCopies(
     if (decision === 'pending' || decision === 'failed') throw notDurable(set);
     const isPending = (id: VolumeId) => !set.durable.has(id) && !set.failures.has(id);
     const stragglers = () => targets.filter(isPending).flatMap((id) => members.get(id) ?? []);
-    const isWorthWaiting = stragglers().some(({ isUnreliable }) => !isUnreliable);
+    const isWorthWaiting = targets.some((id) => isPending(id) && members.get(id)?.isUnreliable === false);
     if (isWorthWaiting && !(await settlesWithin(answered.promise, stragglerMs, { clock })))
       for (const straggler of stragglers()) straggler.isUnreliable = true;
     return { missing: () => missingTargets(set), wasPresent };
   };
-  const writes = targets.map((id) => writeCopy(context, block, { ...request, id, skipped }));
-  for (const write of writes) void write.then(report);
-  return { outcome: finish(), buffersReleased: Promise.all(writes).then((events) => !events.some(wasGivenUp)) };
+  if (targets.length === 0) answered.resolve(true);
+  for (const id of targets) void writeCopy(context, block, { request, id, skipped }).then(report);
+  return { outcome: finish(), buffersReleased: answered.promise };
 }
 
-function wasGivenUp(event: WriteEvent): boolean {
-  return event.kind === 'failed' && isCopysetError(event.error, 'request.aborted', 'timeout');
+function wasGivenUp({ failures }: WriteSet): boolean {
+  return [...failures.values()].some((error) => isCopysetError(error, 'request.aborted', 'timeout'));
 }
 
 /**
@@ -130,10 +130,14 @@ class SkippedVolumes {
   }
 }
 
-type CopyRequest = WriteRequest & { readonly id: VolumeId; readonly skipped: SkippedVolumes | undefined };
+type CopyRequest = {
+  readonly request: WriteRequest;
+  readonly id: VolumeId;
+  readonly skipped: SkippedVolumes | undefined;
+};
 
-async function writeCopy(context: WriteContext, block: SealedBlock, request: CopyRequest): Promise<WriteEvent> {
-  const { id, skipped } = request;
+async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRequest): Promise<WriteEvent> {
+  const { request, id, skipped } = copy;
   const member = context.members.get(id);
   if (member?.volume === undefined)
     return { kind: 'failed', volume: id, error: new CopysetError('volume.gone', `volume ${id} is not here`) };

@@ -61,6 +61,8 @@ export type AuthorizedRequest = Authenticated & {
   readonly mayList: () => boolean;
 };
 
+const always = () => true;
+
 const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
 
 export type AdmitOptions = CallOptions & { readonly client?: Client };
@@ -91,8 +93,13 @@ export class Authorizer {
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
     const operation = this.#routes.match(request.head, { target, query: request.query });
     const resource = resourceOf(target);
-    const permissions = requiredPermissions(operation, request).map((permission) => ({ resource, ...permission }));
-    if (identity.kind !== 'root') await readPolicies(policies, permissions, options);
+    const required = requiredPermissions(operation, request);
+    if (identity.kind === 'root') {
+      this.#checkExpectedOwner(request.head.headers);
+      return { ...request, target, operation, limits: unlimited, may: always, mayList: always };
+    }
+    const permissions = required.map((permission) => ({ resource, ...permission }));
+    await readPolicies(policies, permissions, options);
     const [nowMs, accountId] = [this.#clock.wallMs(), this.#accountId];
     const facts = { ...request, query, client: options.client, nowMs, accountId };
     const context: RequestContext = (key) => contextReaders[key](facts);

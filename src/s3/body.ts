@@ -1,14 +1,8 @@
-/**
- * The body of a request. The headers announce its length, digests and trailers; they are checked before the first byte
- * is read, so that invalid requests fail early. `Payload` then decodes the body in any payload mode, counts and hashes
- * its bytes, and `seal` verifies them. Operations with an XML document use `readDocument`.
- */
-import type { Hash } from 'node:crypto';
 import { assert } from '../base/assert.ts';
 import type { Semaphore } from '../base/async/semaphore.ts';
-import { asBuffer, concatBytes, equalBytes, fromHex, fromUtf8, totalBytes } from '../base/bytes.ts';
+import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../base/bytes.ts';
 import { type ChecksumHasher, type ChecksumKind, type ObjectChecksum, startChecksum } from '../base/checksum.ts';
-import { startHash } from '../base/hash.ts';
+import { BodyHasher, startHash } from '../base/hash.ts';
 import type { Body, BodySeal, BodySource, PooledBuffer } from '../object/store.ts';
 import type { ChunkSeed } from '../sigv4/signing-key.ts';
 import { s3Error } from './errors.ts';
@@ -38,10 +32,10 @@ const emptySha256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b785
 export class Payload implements Body {
   readonly declaredBytes: number | undefined;
   readonly md5: Uint8Array | undefined;
-  readonly buffers: BodySource;
   readonly #options: PayloadOptions;
   readonly #decoder: ChunkDecoder | undefined;
-  #sha256: Hash | undefined;
+  #buffers: BodySource | undefined;
+  #sha256: BodyHasher | undefined;
   #checksum: ChecksumHasher | undefined;
   #bytes = 0;
   #ended = false;
@@ -53,7 +47,12 @@ export class Payload implements Body {
     this.#decoder = chunkDecoder(options);
     this.declaredBytes = expected.decodedBytes;
     this.md5 = expected.md5;
-    this.buffers = Object.assign(this.#read(), { grant: options.source.grant }); // plus chunk framing
+  }
+
+  get buffers(): BodySource {
+    const grant = (bytes: number) => this.#options.source.grant?.(bytes); // plus chunk framing
+    this.#buffers ??= Object.assign(this.#read(), { grant });
+    return this.#buffers;
   }
 
   /** Whether the headers already prove that there is no body, so that nothing needs to be read or verified. */
@@ -73,7 +72,7 @@ export class Payload implements Body {
 
   async *#read(): AsyncGenerator<PooledBuffer> {
     const { expected, mode, maxBytes } = this.#options;
-    if (mode.kind === 'hashed') this.#sha256 = startHash('sha256');
+    if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
     if (expected.checksum !== undefined) this.#checksum = await startChecksum(expected.checksum.kind);
     for await (const buffer of this.#pieces()) {
       const { bytes } = buffer;
@@ -95,17 +94,17 @@ export class Payload implements Body {
   }
 
   #verifySha256(expected: string): void {
-    const digest = this.#sha256?.digest();
+    const digest = this.#sha256?.finish();
     assert(digest !== undefined, 'a hashed body is hashed');
-    if (!equalBytes(digest, fromHex(expected) as Uint8Array)) throw s3Error('XAmzContentSHA256Mismatch');
+    if (digest !== expected) throw s3Error('XAmzContentSHA256Mismatch');
   }
 
-  #verifyChecksum(trailers: ReadonlyMap<string, string> = new Map()): ObjectChecksum | undefined {
+  #verifyChecksum(trailers: ReadonlyMap<string, string> | undefined): ObjectChecksum | undefined {
     const { checksum } = this.#options.expected;
     if (checksum === undefined || this.#checksum === undefined) return undefined;
     const { kind } = checksum;
     const name = checksumHeader(kind);
-    const digest = checksum.digest ?? parseChecksum(kind, trailers.get(name) ?? '');
+    const digest = checksum.digest ?? parseChecksum(kind, trailers?.get(name) ?? '');
     if (!equalBytes(this.#checksum.digest(), digest)) throw s3Error('BadDigest', `The ${name} does not match the body`);
     return { kind, type: 'whole', digest };
   }

@@ -155,7 +155,10 @@ export function keyFromBytes(bytes: Uint8Array): string {
   return key;
 }
 
+const noQuery: ReadonlyMap<string, string> = new Map();
+
 export function parseQuery(raw: string): ReadonlyMap<string, string> {
+  if (raw === '') return noQuery;
   const query = new Map<string, string>();
   for (const pair of queryPairs(raw)) {
     const name = queryText(pair.name);

@@ -1,15 +1,18 @@
 /** Processes a request independently of the HTTP server: authorizes it, opens its body and runs the operation. */
+
+import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Permit, Semaphore } from '../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { BodySource, ObjectStore, WriteOptions } from '../object/store.ts';
 import { type AclLimits, type AuthorizedRequest, Authorizer, type AuthorizerOptions, unlimited } from './authorizer.ts';
-import { expectEmpty, Payload, type PayloadOptions, readExpectedBody } from './body.ts';
+import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
 import { s3Error, toFailure } from './errors.ts';
 import type { S3Limits } from './limits.ts';
-import { type AnyOperation, type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
+import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
+import type { Target } from './request.ts';
 
 export type S3ApiOptions = AuthorizerOptions &
   CrossOriginOptions & {
@@ -44,11 +47,11 @@ export class S3Api {
 
   /** Runs the operation of an authorized request. The body is read only from here on. */
   async serve(authorized: AuthorizedRequest, incoming: Incoming): Promise<Reply> {
-    const { query, may, head, operation, identity, limits } = authorized;
+    const { query, may, head, operation, identity, limits, target } = authorized;
     const { signal } = incoming;
     const body = this.#openBody(authorized, incoming);
     const [store, region] = [limitedStore(this.#store, limits), this.#region];
-    const call = { query, may, body, identity, headers: head.headers, store, region, signal };
+    const call = { target, query, may, body, identity, headers: head.headers, store, region, signal };
     if (operation.body === 'document') return await this.#serveDocument(authorized, call);
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
@@ -56,7 +59,7 @@ export class S3Api {
     return reply.body.kind === 'late' ? lateReply(reply.body.reply.catch(hideKey)) : reply;
   }
 
-  async #serveDocument(authorized: AuthorizedRequest, call: Omit<Call, 'target'>): Promise<Reply> {
+  async #serveDocument(authorized: AuthorizedRequest, call: Call<Target>): Promise<Reply> {
     using held = new DisposableStack();
     held.use(await this.#holdDocument(call.body, { signal: call.signal }));
     const reply = await handle(authorized, call);
@@ -69,33 +72,29 @@ export class S3Api {
 
   #openBody({ head, mode, seed, operation }: AuthorizedRequest, incoming: Incoming): Payload {
     const { headers } = head;
-    if (operation.body === 'object' && !headers.has('content-length') && !headers.has('transfer-encoding')) {
+    const isObject = operation.body === 'object';
+    if (isObject && !headers.has('content-length') && !headers.has('transfer-encoding')) {
       throw s3Error('MissingContentLength');
     }
     const hasBodyChecksum = operation.body !== 'none' && operation.checksumIsOfObject !== true;
     return new Payload({
-      ...incoming,
+      source: incoming.source,
+      signal: incoming.signal,
       mode,
       seed,
       expected: readExpectedBody(headers, mode, hasBodyChecksum),
-      ...this.#limitOf(operation),
+      maxBytes: isObject ? this.#limits.maxBodyBytes : this.#limits.maxDocumentBytes,
+      tooLarge: isObject ? 'EntityTooLarge' : 'MaxMessageLengthExceeded',
       maxHeldBytes: this.#limits.maxChunkBytes,
       budget: this.#chunks,
     });
   }
-
-  #limitOf({ body }: AnyOperation): Pick<PayloadOptions, 'maxBytes' | 'tooLarge'> {
-    if (body === 'object') return { maxBytes: this.#limits.maxBodyBytes, tooLarge: 'EntityTooLarge' };
-    return { maxBytes: this.#limits.maxDocumentBytes, tooLarge: 'MaxMessageLengthExceeded' };
-  }
 }
 
-/** The route table has matched the levels already; this proves it to the compiler. */
-function handle({ operation, target }: AuthorizedRequest, call: Omit<Call, 'target'>): Promise<Reply> {
-  if (operation.level === 'service' && target.level === 'service') return operation.handle({ ...call, target });
-  if (operation.level === 'bucket' && target.level === 'bucket') return operation.handle({ ...call, target });
-  if (operation.level === 'object' && target.level === 'object') return operation.handle({ ...call, target });
-  throw new CopysetError('bug', `${operation.name} was routed to a target of another level`);
+/** The route table has matched the levels of operation and target. */
+function handle({ operation }: AuthorizedRequest, call: Call<Target>): Promise<Reply> {
+  assert(operation.level === call.target.level, 'an operation gets a target of its level');
+  return operation.handle(call as Call<never>);
 }
 
 /** As in S3, clients learn that a key does not exist only if they may list the bucket. */

@@ -1,6 +1,8 @@
 /** Starts the S3 API with the configured HTTP server. */
+
+import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
-import { newId, type RequestId } from '../base/ids.ts';
+import { idBytes, type RequestId } from '../base/ids.ts';
 import { libc } from '../base/libc.ts';
 import type { Random } from '../base/random.ts';
 import type { S3Log } from './http/exchange.ts';
@@ -39,7 +41,7 @@ export async function startS3(options: S3Options): Promise<S3Server> {
   const { random, httpServer = 'auto', waiting = () => 0, sharesBodies = false } = options;
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
-  const newRequestId = () => newId<RequestId>(random).toUpperCase() as RequestId;
+  const newRequestId = requestIds(random);
   const serverOptions = { ...options, limits, s3Api, waiting, sharesBodies, newRequestId };
   if (options.tls !== undefined) return await startWithTls(httpServer, serverOptions);
   const parser = httpServer === 'portable' ? undefined : loadParser();
@@ -49,6 +51,15 @@ export async function startS3(options: S3Options): Promise<S3Server> {
       ? await startFastHttpServer(parser, serverOptions)
       : await startPortableHttpServer(serverOptions);
   return Object.assign(server, { status });
+}
+
+/** Formats many ids at once, which takes hardly longer than one. */
+function requestIds(random: Random): () => RequestId {
+  let digits = '';
+  return () => {
+    digits = digits.slice(2 * idBytes) || hex(random.bytes(256 * idBytes)).toUpperCase();
+    return digits.slice(0, 2 * idBytes) as RequestId;
+  };
 }
 
 async function startWithTls(choice: HttpServerChoice, options: HttpServerOptions): Promise<S3Server> {

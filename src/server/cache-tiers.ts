@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { utf8 } from '../base/bytes.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
+import { getOrCreate } from '../base/memoize.ts';
 import type { CacheServers } from '../cache/cache-servers.ts';
 import { MemcachedServers } from '../cache/memcached/memcached-servers.ts';
 import { RedisServers, type RedisServersOptions } from '../cache/redis/redis-servers.ts';
@@ -39,18 +40,13 @@ export function readCounter(metrics: Metrics): CountRead {
     'copyset_bucket_read_bytes_total',
     'Bytes of objects that were read, by bucket and tier: `memory`, `volumes` or a cache tier.',
   );
-  const known = new Map<string, CounterSeries>();
+  const known = new Map<string, Map<string, CounterSeries>>();
   return (tier, bytes, bucket) => {
     if (tier !== 'memory' && tier !== 'volumes') ofTiers.add(bytes, { tier });
     if (bucket === undefined) return;
-    const key = `${tier} ${bucket}`;
-    let ofBucket = known.get(key);
-    if (ofBucket === undefined) {
-      if (known.size >= maxKnown) known.clear();
-      ofBucket = ofBuckets.with({ bucket, tier });
-      known.set(key, ofBucket);
-    }
-    ofBucket.add(bytes);
+    if (known.size > maxKnown) known.clear();
+    const byTier = getOrCreate(known, bucket, () => new Map());
+    getOrCreate(byTier, tier, () => ofBuckets.with({ bucket, tier })).add(bytes);
   };
 }
 

@@ -1,7 +1,7 @@
-/** The drivers for volumes. To add one, write it below src/volume/ and add it to `drivers`. */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { gatherWhileBusy } from '../base/async/gather.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { Clock } from '../base/clock.ts';
+import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { RunId, StoreId, VolumeId } from '../base/ids.ts';
 import type { Random } from '../base/random.ts';
@@ -85,7 +85,8 @@ const drivers: Readonly<Record<string, VolumeDriver>> = {
       await makeDirectory(path);
       await createFileVolume({ disk: openNodeDisk(path), ...volume });
     },
-    open: (path, volume) => openFileVolume({ disk: openNodeDisk(path), gather: nextTurn, ...volume }),
+    open: (path, volume) =>
+      openFileVolume({ disk: openNodeDisk(path), gather: gatherWhileBusy(systemClock), ...volume }),
     identify: (path) => readVolumeIdentity(openNodeDisk(path)),
   },
   s3: inEngine({ locate: openS3Location, create: createS3Volume, identify: readS3Identity, open: openS3Volume }),

@@ -19,8 +19,12 @@ type SignedHead = {
 export function canonicalRequest(head: SignedHead, signedHeaders: readonly string[], payloadHash: string): string {
   const { path, query } = splitTarget(head.target);
   let text = `${head.method}\n${canonicalPath(path)}\n${canonicalQuery(query)}\n`;
-  for (const name of signedHeaders) text += `${name}:${canonicalValue(head.headers.all(name))}\n`;
-  return `${text}\n${signedHeaders.join(';')}\n${payloadHash}`;
+  let names = '';
+  for (const name of signedHeaders) {
+    text += `${name}:${canonicalValue(head.headers.all(name))}\n`;
+    names += names === '' ? name : `;${name}`;
+  }
+  return `${text}\n${names}\n${payloadHash}`;
 }
 
 export function splitTarget(target: string): { readonly path: string; readonly query: string } {
@@ -30,6 +34,7 @@ export function splitTarget(target: string): { readonly path: string; readonly q
 
 /** The `name=value` pairs, still encoded; empty pairs are skipped. */
 export function queryPairs(query: string): readonly { readonly name: string; readonly value: string }[] {
+  if (query === '') return [];
   const pairs = query.split('&').filter((pair) => pair !== '');
   return pairs.map((pair) => {
     const at = pair.indexOf('=');
@@ -54,14 +59,15 @@ function compareAscii(left: string, right: string): number {
 }
 
 function canonicalValue(values: readonly string[]): string {
-  const [only = ''] = values;
+  const only = values[0] ?? '';
   if (values.length === 1 && !/\s/.test(only)) return only;
   return values.map((value) => value.trim().replace(/ +/g, ' ')).join(',');
 }
 
 /** Header values are bytes, so the canonical request is hashed as latin1. */
 export function stringToSign(amzDate: string, scope: string, canonical: string): string {
-  const digest = hash('sha256', Buffer.from(canonical, 'latin1'), 'hex');
+  const isAscii = Buffer.byteLength(canonical) === canonical.length;
+  const digest = hash('sha256', isAscii ? canonical : Buffer.from(canonical, 'latin1'), 'hex');
   return `${signingAlgorithm}\n${amzDate}\n${scope}\n${digest}`;
 }
 

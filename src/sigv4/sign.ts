@@ -1,9 +1,3 @@
-/**
- * Signs requests in their headers, or in the URL so that anybody who has it can send the request.
- * Sources: "Signature Calculations for the Authorization Header" and "Authenticating Requests: Using Query Parameters",
- * Amazon S3 API reference.
- */
-import { hex } from '../base/bytes.ts';
 import {
   amzDate,
   canonicalRequest,
@@ -124,6 +118,6 @@ function seedOf({ method, target, headers }: SigningRequest, parts: SignaturePar
   const key = keys.find(secretAccessKey, parts.scope);
   keys.keep(secretAccessKey, parts.scope, key);
   const scope = scopeText(parts.scope);
-  const signature = hex(key.sign(stringToSign(parts.date, scope, canonical)));
+  const signature = key.signAsHex(stringToSign(parts.date, scope, canonical));
   return { key, amzDate: parts.date, scope, signature };
 }

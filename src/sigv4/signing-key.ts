@@ -27,12 +27,17 @@ export class SigningKey {
   }
 
   sign(text: string): Uint8Array {
+    return Buffer.from(this.signAsHex(text), 'hex');
+  }
+
+  signAsHex(text: string): string {
     const fits = text.length * maxBytesPerCharacter <= bufferedTextBytes;
     const inner = fits ? this.#inner : Buffer.alloc(blockBytes + text.length * maxBytesPerCharacter);
     if (!fits) this.#inner.copy(inner, 0, 0, blockBytes);
     const bytes = inner.write(text, blockBytes);
-    this.#outer.write(hash('sha256', inner.subarray(0, blockBytes + bytes), 'binary'), blockBytes, 'latin1');
-    return Buffer.from(hash('sha256', this.#outer, 'hex'), 'hex');
+    const digest = hash('sha256', inner.subarray(0, blockBytes + bytes), 'binary');
+    for (let at = 0; at < digestBytes; at++) this.#outer[blockBytes + at] = digest.charCodeAt(at);
+    return hash('sha256', this.#outer, 'hex');
   }
 }
 

@@ -171,14 +171,14 @@ export class ResidentReader {
   read(volume: Volume, address: BlockAddress, range: Range): Uint8Array | undefined {
     const span = chunkSpan(range.of, range.from, range.to);
     const tableBytes = span.table.to - span.table.from;
-    if (tableBytes > this.#table.byteLength || !volume.readNow?.(address, 0, this.#head)) return undefined;
+    if (tableBytes > this.#table.byteLength || !volume.pageCache?.readNow(address, 0, this.#head)) return undefined;
     const table = this.#table.subarray(0, tableBytes);
-    if (!volume.readNow(address, span.table.from, table)) return undefined;
+    if (!volume.pageCache.readNow(address, span.table.from, table)) return undefined;
     const data = this.#memory.take(span.data.to - span.data.from);
     let verified: Uint8Array | undefined;
     try {
       const expected = { volume, address, range, payloadBytes: range.of, span };
-      if (volume.readNow(address, span.data.from, data))
+      if (volume.pageCache.readNow(address, span.data.from, data))
         verified = verifiedRange({ head: this.#head, data, table }, expected);
     } finally {
       if (verified === undefined) this.#memory.give(data);

@@ -11,7 +11,7 @@
 import { assert } from '../base/assert.ts';
 import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../base/block-address.ts';
 import { type BlockName, digestOf, knownNameHash, nameBlock } from '../base/block-name.ts';
-import { asBuffer, equalBytes, hex, totalBytes } from '../base/bytes.ts';
+import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { crc32, crc32c, digestBytes, type NameHash, nameDigest, sha256 } from '../base/hash.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -96,7 +96,7 @@ export function sealAt(address: BlockAddress, payload: readonly Uint8Array[]): S
 /** One pass over the pieces, which can have any size. */
 function checksumTable(payload: readonly Uint8Array[], payloadBytes: number, checksum: ChunkChecksum): Uint8Array {
   const crcOf = chunkCrcs[checksum];
-  const table = Buffer.alloc(tableBytesOf(payloadBytes));
+  const table = shortLivedBuffer(tableBytesOf(payloadBytes));
   let [at, crc] = [0, 0];
   for (const piece of payload) {
     for (let from = 0; from < piece.byteLength; ) {
@@ -128,19 +128,19 @@ export function encodeHeader({ volumeId, ...header }: StoredHeader): Uint8Array 
 
 /** Everything that is the same on all volumes. */
 function startHeader({ address, payloadBytes, checksum }: Omit<StoredHeader, 'volumeId'>): Buffer {
-  const bytes = Buffer.alloc(storedHeaderBytes);
+  const bytes = shortLivedBuffer(storedHeaderBytes);
   bytes.writeUInt32BE(magic, 0);
   bytes.writeUInt16LE(formatVersions[checksum][knownNameHash(address.name)], 4);
   bytes.writeUInt8(encodings.plain, 6);
   bytes.set(encodeAddress(address), addressAt);
-  bytes.writeBigUInt64LE(BigInt(payloadBytes), payloadBytesAt);
-  bytes.writeBigUInt64LE(BigInt(payloadBytes), 60);
+  bytes.writeUIntLE(payloadBytes, payloadBytesAt, 6);
+  bytes.writeUIntLE(payloadBytes, 60, 6);
   bytes.writeUInt32LE(chunkBytes, 68);
   return bytes;
 }
 
 function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
-  bytes.write(volumeId, volumeIdAt, 'hex');
+  writeHex(volumeId, bytes, volumeIdAt);
   bytes.writeUInt32LE(crc32c(bytes.subarray(0, headerCrcAt)), headerCrcAt);
   return bytes;
 }

@@ -85,7 +85,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
     test('readNow returns the same bytes as read, or nothing', async () => {
       const block = blockOf(1, 100_000);
       const into = new Uint8Array(Buffer.allocUnsafeSlow(50_000).buffer);
-      const readNow = (from: number) => volume.readNow?.(block.address, from, into) ?? false;
+      const readNow = (from: number) => volume.pageCache?.readNow(block.address, from, into) ?? false;
       expect(readNow(0)).toBe(false);
       await volume.put(block);
       const whole = await volume.read(block.address);

@@ -26,8 +26,8 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { VolumeId } from '../base/ids.ts';
-import type { FileSpan } from '../base/libc.ts';
 import type { DeleteToken } from './delete-fence.ts';
+import type { PageCache } from './page-cache.ts';
 import type { SealedBlock } from './stored-form.ts';
 
 export type BlockStat = {
@@ -58,15 +58,6 @@ export type ListQuery = {
   readonly limit: number;
 };
 
-/** Part of a stored form in its file, which stays open and unchanged until `release`. Call that exactly once. */
-export type SharedFileRange = { readonly span: FileSpan; release(): void };
-
-/**
- * Identifies a stored copy and the state of its file. It changes when the copy is moved or rewritten, and when the file
- * is written to. Valid for one volume in one process.
- */
-export type BlockPlace = string;
-
 export type PutOptions = CallOptions & { readonly replace?: boolean };
 
 /** Without a token the delete is unconditional, for volumes with a single user, such as in tests. */
@@ -83,21 +74,11 @@ export type Volume = {
    * was restored from an old copy. Undefined if the driver does not support it.
    */
   readonly position?: number | undefined;
+  /** Only the file driver has it. */
+  readonly pageCache?: PageCache | undefined;
   put(block: SealedBlock, options?: PutOptions): Promise<'stored' | 'present'>;
   /** Returns the stored form or a range of it, up to its end, without verification. Rejects with `block.missing`. */
   read(address: BlockAddress, range?: StoredRange, options?: CallOptions): Promise<Uint8Array>;
-  /** Undefined if the block is missing or its place is not known immediately. */
-  placeOf?(address: BlockAddress): BlockPlace | undefined;
-  /**
-   * A file range that the kernel can send, unverified. Undefined if it is probably not in the page cache. Drivers that
-   * do not store blocks in files have neither this nor `placeOf`.
-   */
-  share?(address: BlockAddress, range: StoredRange): SharedFileRange | undefined;
-  /**
-   * Fills `into` with the stored form from `from` on, unverified, if all of it is in the page cache. Returns false
-   * otherwise. Never waits. Drivers that do not store blocks in files do not have it.
-   */
-  readNow?(address: BlockAddress, from: number, into: Uint8Array): boolean;
   /** Returns undefined if the block is missing. */
   stat(address: BlockAddress, options?: CallOptions): Promise<BlockStat | undefined>;
   /** Take the token before you check that the block may be deleted. */

@@ -8,8 +8,8 @@ export type Plant = { readonly file: string; readonly original: string; readonly
 
 export const withoutFileSync: Plant = {
   file: 'src/disk/node/node-disk.ts',
-  original: 'this.#handle.datasync()',
-  planted: 'Promise.resolve()',
+  original: 'fdatasync(fd, done)',
+  planted: 'setImmediate(done, null)',
 };
 
 export const withoutDirectorySync: Plant = {

@@ -45,8 +45,10 @@ export class LinkedAbort implements Disposable {
   readonly #controller = new AbortController();
   readonly #parent: AbortSignal | undefined;
   readonly #onAbort = () => this.#controller.abort(this.#parent?.reason);
+  readonly #onDispose: (() => void) | undefined;
 
-  constructor(parent: AbortSignal | undefined) {
+  constructor(parent: AbortSignal | undefined, onDispose?: () => void) {
+    this.#onDispose = onDispose;
     this.#parent = parent;
     this.signal = this.#controller.signal;
     if (parent?.aborted) this.#onAbort();
@@ -59,10 +61,12 @@ export class LinkedAbort implements Disposable {
 
   [Symbol.dispose](): void {
     this.#parent?.removeEventListener('abort', this.#onAbort);
+    this.#onDispose?.();
   }
 }
 
 /** A signal that aborts as soon as one of `signals` does. */
 export function anySignal(...signals: readonly (AbortSignal | undefined)[]): AbortSignal {
-  return AbortSignal.any(signals.filter((signal) => signal !== undefined));
+  const given = signals.filter((signal) => signal !== undefined);
+  return given.length === 1 ? (given[0] as AbortSignal) : AbortSignal.any(given);
 }

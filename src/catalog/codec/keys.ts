@@ -3,7 +3,7 @@
  * and listed in docs/formats/catalog.md.
  */
 import { present } from '../../base/assert.ts';
-import { prefixEnd, totalBytes } from '../../base/bytes.ts';
+import { prefixEnd, shortLivedBytes, totalBytes, writeHex } from '../../base/bytes.ts';
 
 export const keyPrefixes = {
   active: 'A',
@@ -32,7 +32,7 @@ export const keyPrefixes = {
 export type RecordKind = keyof typeof keyPrefixes;
 
 export function keyOf(kind: RecordKind, ...parts: readonly Uint8Array[]): Uint8Array {
-  const key = new Uint8Array(1 + totalBytes(parts));
+  const key = shortLivedBytes(1 + totalBytes(parts));
   key[0] = keyPrefixes[kind].charCodeAt(0);
   let at = 1;
   for (const part of parts) {
@@ -49,7 +49,18 @@ export function rangeOf(kind: RecordKind, ...parts: readonly Uint8Array[]): { fr
 }
 
 export function idKey(id: string): Uint8Array {
-  return new Uint8Array(Buffer.from(id, 'hex'));
+  return writeHex(id, new Uint8Array(id.length / 2));
+}
+
+/** The text as UTF-8. Most names are ASCII, which needs no call of native code. */
+export function textKey(text: string): Uint8Array {
+  const bytes = shortLivedBytes(text.length);
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code > 0x7f) return Buffer.from(text);
+    bytes[at] = code;
+  }
+  return bytes;
 }
 
 export function uint16Key(value: number): Uint8Array {
@@ -58,7 +69,7 @@ export function uint16Key(value: number): Uint8Array {
 
 /** Eight bytes in descending order, so that scans return the newest record first. */
 export function descendingKey(value: number): Uint8Array {
-  const bytes = Buffer.alloc(8);
+  const bytes = Buffer.allocUnsafe(8);
   bytes.writeBigUInt64BE(0xffff_ffff_ffff_ffffn - BigInt(value));
   return new Uint8Array(bytes);
 }

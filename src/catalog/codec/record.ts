@@ -54,7 +54,7 @@ export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>
   const known = Object.entries(table).map(([key, field]) => ({ key, ...field }) as KnownField);
   const all = definitionOf(name, version, known, { keepsUnknown: true });
   return {
-    encode: (record) => encodeRecord(version, table, record as Readonly<Record<string, unknown>>),
+    encode: (record) => encodeRecord(version, known, record as Readonly<Record<string, unknown>>),
     decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
     only: (...names) => {
       const selected = known.filter(({ key }) => (names as readonly string[]).includes(key));
@@ -74,11 +74,15 @@ function definitionOf(
   return { name, version, required, byTag: new Map(fields.map((field) => [field.tag, field])), keepsUnknown };
 }
 
-function encodeRecord(version: number, fields: Fields, record: Readonly<Record<string, unknown>>): Uint8Array {
+function encodeRecord(
+  version: number,
+  fields: readonly KnownField[],
+  record: Readonly<Record<string, unknown>>,
+): Uint8Array {
   const writer = new ByteWriter().byte(version);
-  for (const [key, field] of Object.entries(fields)) {
+  for (const { key, tag, codec } of fields) {
     const value = record[key];
-    if (value !== undefined) writer.varint(field.tag).within(field.codec, value as never);
+    if (value !== undefined) writer.varint(tag).within(codec, value);
   }
   for (const unknown of (record.unknownFields as readonly UnknownField[] | undefined) ?? []) {
     writer.varint(unknown.tag).block(unknown.bytes);

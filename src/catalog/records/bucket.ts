@@ -1,9 +1,8 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
 import { cannedAcls, objectOwnerships } from '../../base/acl.ts';
-import { utf8 } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { enumField, flagField, idField, textField, textMapField, uintField } from '../codec/fields.ts';
-import { keyOf, rangeOf } from '../codec/keys.ts';
+import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
@@ -45,7 +44,7 @@ export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'cop
 }
 
 export function bucketKey(name: string): Uint8Array {
-  return keyOf('bucket', utf8(name));
+  return keyOf('bucket', textKey(name));
 }
 
 export const bucketRange = rangeOf('bucket');

@@ -3,7 +3,7 @@
  * refers to a manifest (a tree of references, stored as blocks). The versions of a key are sorted newest first.
  */
 import { cannedAcls } from '../../base/acl.ts';
-import { hex, successor, utf8 } from '../../base/bytes.ts';
+import { hex, successor } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
 import {
   type BlockRef,
@@ -17,7 +17,7 @@ import {
   textMapField,
   uintField,
 } from '../codec/fields.ts';
-import { descendingKey, idKey, keyOf, rangeOf, terminator, uint16Key } from '../codec/keys.ts';
+import { descendingKey, idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
@@ -94,7 +94,7 @@ export function versionKey(
   return keyOf(
     'object',
     idKey(bucket),
-    utf8(version.key),
+    textKey(version.key),
     terminator,
     descendingKey(version.stamp),
     uint16Key(version.site),
@@ -116,7 +116,7 @@ export function olderThan(
 
 /** All versions of a key, newest first. Their keys are `versionTailBytes` longer than `from`. */
 export function versionsOf(bucket: BucketId, key: string): { from: Uint8Array; to: Uint8Array } {
-  return rangeOf('object', idKey(bucket), utf8(key), terminator);
+  return rangeOf('object', idKey(bucket), textKey(key), terminator);
 }
 
 /** Stamp and site. */
@@ -124,7 +124,7 @@ export const versionTailBytes = 10;
 
 /** All versions in a bucket, or those whose key starts with `prefix`. */
 export function versionsIn(bucket: BucketId, prefix = ''): { from: Uint8Array; to: Uint8Array } {
-  return rangeOf('object', idKey(bucket), utf8(prefix));
+  return rangeOf('object', idKey(bucket), textKey(prefix));
 }
 
 export const allVersions = rangeOf('object');

@@ -1,5 +1,5 @@
 /** The disk driver for real file systems. Only the owner of the process can access its files and directories. */
-import { constants } from 'node:fs';
+import { constants, fdatasync, writev } from 'node:fs';
 import type { FileHandle } from 'node:fs/promises';
 import * as fs from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -52,6 +52,10 @@ class NodeDisk implements Disk {
 
   stat(path: string, options?: CallOptions): Promise<DiskEntry | undefined> {
     return this.#call('stat', path, statEntry, options);
+  }
+
+  cachedIdentity(path: string): string | undefined {
+    return libc?.cachedIdentity(absolutePath(this.root, path));
   }
 
   list(path: string, options?: CallOptions): Promise<string[]> {
@@ -180,6 +184,9 @@ class NodeFile implements DiskFile {
   readonly #handle: FileHandle;
   readonly #path: string;
   readonly #direct: boolean;
+  /** Calls that use the descriptor without the handle. */
+  #descriptorUsers = 0;
+  #onUnused: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(handle: FileHandle, path: string, { direct }: { readonly direct: boolean }) {
@@ -197,7 +204,7 @@ class NodeFile implements DiskFile {
   }
 
   sync(options?: CallOptions): Promise<void> {
-    return this.#call('sync', () => this.#handle.datasync(), options);
+    return this.#call('sync', () => this.#withDescriptor<void>((fd, done) => fdatasync(fd, done)), options);
   }
 
   truncate(bytes: number, options?: CallOptions): Promise<void> {
@@ -225,16 +232,39 @@ class NodeFile implements DiskFile {
     return this.#closing === undefined ? libc?.changeOf(this.#handle.fd) : undefined;
   }
 
-  /** Node closes the descriptor only after all operations on it, so an aborted one cannot hit a reused descriptor. */
+  /** Closes the descriptor only after all operations on it, so an aborted one cannot hit a reused descriptor. */
   close(): Promise<void> {
-    this.#closing ??= this.#call('close', () => this.#handle.close());
+    this.#closing ??= this.#call('close', async () => {
+      while (this.#descriptorUsers > 0) {
+        await new Promise<void>((resolve) => {
+          this.#onUnused = resolve;
+        });
+      }
+      await this.#handle.close();
+    });
     return this.#closing;
+  }
+
+  /** For writes and syncs: Node's functions with callbacks need much less CPU time than the methods of the handle. */
+  #withDescriptor<T>(start: (fd: number, done: (error: Error | null, result: T) => void) => void): Promise<T> {
+    return new Promise((resolve, reject) => {
+      start(this.#handle.fd, (error, result) => {
+        if (error === null) resolve(result);
+        else reject(error);
+        this.#descriptorUsers -= 1;
+        this.#onUnused?.();
+      });
+      this.#descriptorUsers += 1;
+    });
   }
 
   async #call<T>(operation: string, work: () => Promise<T>, options?: CallOptions): Promise<T> {
     if (this.#closing !== undefined) throw new CopysetError('closed', `${operation} ${this.#path}: file is closed`);
-    const running = options?.signal ? runAbortable(work, options) : work();
-    return running.catch((error) => Promise.reject(diskError(`${operation} ${this.#path}`, error)));
+    try {
+      return await (options?.signal ? runAbortable(work, options) : work());
+    } catch (error) {
+      throw diskError(`${operation} ${this.#path}`, error);
+    }
   }
 
   /** Continues short reads. A direct read that ends inside a block has reached the end of the file. */
@@ -255,7 +285,7 @@ class NodeFile implements DiskFile {
     const total = totalBytes(pieces);
     for (let done = 0; done < total; ) {
       const rest = done === 0 ? pieces : slicePieces(pieces, done, total);
-      const { bytesWritten } = await this.#handle.writev(rest, position + done);
+      const bytesWritten = await this.#withDescriptor<number>((fd, then) => writev(fd, rest, position + done, then));
       if (bytesWritten === 0) throw new CopysetError('disk.io', `write ${this.#path}: the device accepts no bytes`);
       done += bytesWritten;
     }

@@ -113,7 +113,7 @@ export class EtcdKv implements Kv {
     limits: queueLimits,
     run: (commits) => this.#commitAll(commits),
     newBatch: newGroup,
-    gather: nextTurn,
+    gather: () => nextTurn(),
   });
   readonly #waiters = new ChangeWaiters(0);
   #watching: Promise<void> | undefined;

@@ -126,11 +126,11 @@ export class JournaledKv implements Kv {
   }
 
   async get(key: Uint8Array, options?: CallOptions): Promise<Entry | undefined> {
-    return this.#open().get(key, options);
+    return await this.#open().get(key, options);
   }
 
   async range(query: RangeQuery, options?: CallOptions): Promise<RangeResult> {
-    return this.#open().range(query, options);
+    return await this.#open().range(query, options);
   }
 
   async changes(after: Revision, limit: number, options?: CallOptions): Promise<readonly Change[]> {
@@ -154,7 +154,7 @@ export class JournaledKv implements Kv {
     checkCommit(commit, this.limits);
     this.#refuseReadOnly();
     if (this.#isFull) this.#refuseGrowth(commit);
-    return this.#queue.submit(commit, options);
+    return await this.#queue.submit(commit, options);
   }
 
   journalStatus(): JournalStatus {

@@ -119,12 +119,14 @@ export class LogWriter {
   /** Resolves with their size when the records are durable. After a rejection the writer can only be closed. */
   async append(records: readonly EncodedRecord[]): Promise<number> {
     const { disk, name, file } = this.#log;
-    const pieces = records.flatMap((record) => frameRecord(record, this.#synced.sequence));
+    const pieces: Uint8Array[] = [];
+    for (const record of records) pieces.push(...frameRecord(record, this.#synced.sequence));
     const [at, bytes] = [this.#bytes, totalBytes(pieces)];
     this.#bytes += bytes;
     await file.write(pieces, at);
     await file.sync();
-    if (!this.isAt(await disk.stat(name))) throw goneError(disk, name);
+    const isThere = disk.cachedIdentity?.(name) === this.#log.identity || this.isAt(await disk.stat(name));
+    if (!isThere) throw goneError(disk, name);
     this.#synced = records.at(-1)?.point ?? this.#synced;
     return bytes;
   }

@@ -3,7 +3,7 @@
  * of a record is the same in all journals and includes the hash of the previous record. The frame around it belongs to
  * one journal and stores up to where that journal had synced, which distinguishes an incomplete write from damage.
  */
-import { asBuffer, equalBytes, hex } from '../../base/bytes.ts';
+import { asBuffer, equalBytes, hex, shortLivedBuffer } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { crc32c, digestBytes, sha256 } from '../../base/hash.ts';
 import { idBytes, type StoreId, type VolumeId } from '../../base/ids.ts';
@@ -185,7 +185,7 @@ export function encodeRecord({ storeId, previous, term, committed, content }: Re
   const changes = content.kind === 'batch' ? content.changes : [];
   const sequence = previous.sequence + 1;
   const revision = changes.at(-1)?.revision ?? previous.revision;
-  const body = Buffer.alloc(payloadAt + payload.byteLength + digestBytes);
+  const body = shortLivedBuffer(payloadAt + payload.byteLength + digestBytes);
   body.writeUInt8(kinds.indexOf(content.kind), 0);
   writeId(body, 4, storeId);
   writeUint64(body, 12, sequence);
@@ -247,7 +247,7 @@ function encodeContent(content: Content): Uint8Array {
  * 28 CRC32C of 0..27
  */
 export function frameRecord({ body, bodyCrc }: EncodedRecord, synced: number): Uint8Array[] {
-  const head = Buffer.alloc(frameHeadBytes);
+  const head = shortLivedBuffer(frameHeadBytes);
   head.writeUInt32BE(frameMagic, 0);
   head.writeUInt16LE(formatVersion, 4);
   head.writeUInt32LE(body.byteLength, 8);

@@ -1,4 +1,6 @@
 /** Options and limits of a journaled store, with their defaults. */
+
+import type { Gather } from '../../base/async/gather.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { CopysetError } from '../../base/errors.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -70,7 +72,7 @@ export type JournaledKvOptions = {
   readonly random: Random;
   readonly limits?: Partial<JournalLimits>;
   /** Awaited before each batch, so that more commits can share its syncs. */
-  readonly gather?: () => Promise<void>;
+  readonly gather?: Gather;
   /**
    * Asked when the start is refused. If it resolves with true, the store continues with what remains and a new
    * incarnation, even if acknowledged commits are lost.

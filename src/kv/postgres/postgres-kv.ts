@@ -80,7 +80,7 @@ export class PostgresKv implements Kv {
   readonly #commits = new CommitQueue({
     limits: queueLimits,
     run: (commits) => this.#commitAll(commits),
-    gather: nextTurn,
+    gather: () => nextTurn(),
   });
   #session: Promise<Session> | undefined;
   #closing: Promise<void> | undefined;

@@ -156,7 +156,7 @@ export class SqliteKv implements StagingKv {
     checkRange(query);
     const { revision } = this.#status;
     const first = this.#cache.first(query);
-    if (first !== undefined) return { ...first, revision };
+    if (first !== undefined) return { entries: first.entries, revision, more: first.more };
     const entries = this.#transactions.read(() => this.#reader.range(query));
     const more = entries.length > query.limit;
     if (more) entries.pop();

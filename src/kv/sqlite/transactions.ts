@@ -183,6 +183,8 @@ export class Transactions {
  */
 export class SqliteWriter implements MutableState {
   readonly #database: DatabaseSync;
+  readonly #begin: StatementSync;
+  readonly #commit: StatementSync;
   readonly #value: StatementSync;
   readonly #anyIn: StatementSync;
   readonly #put: StatementSync;
@@ -192,6 +194,8 @@ export class SqliteWriter implements MutableState {
 
   constructor(database: DatabaseSync) {
     this.#database = database;
+    this.#begin = database.prepare('BEGIN IMMEDIATE');
+    this.#commit = database.prepare('COMMIT');
     this.#value = database.prepare('SELECT value FROM entries WHERE key = ?');
     this.#anyIn = database.prepare('SELECT 1 FROM entries WHERE key >= ? AND key < ? LIMIT 1');
     this.#put = database.prepare('REPLACE INTO entries (key, value, revision) VALUES (?, ?, ?)');
@@ -201,11 +205,11 @@ export class SqliteWriter implements MutableState {
   }
 
   begin(): void {
-    this.#database.exec('BEGIN IMMEDIATE');
+    this.#begin.run();
   }
 
   commit(): void {
-    this.#database.exec('COMMIT');
+    this.#commit.run();
   }
 
   /** Does nothing if SQLite already rolled back, as it does after some errors. */

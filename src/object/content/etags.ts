@@ -1,9 +1,7 @@
-/** ETags of objects and parts. */
-import type { Hash } from 'node:crypto';
 import type { BlockName } from '../../base/block-name.ts';
-import { equalBytes, hex, utf8 } from '../../base/bytes.ts';
+import { hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { sha256, startHash } from '../../base/hash.ts';
+import { BodyHasher, sha256, startHash } from '../../base/hash.ts';
 
 const md5LimitBytes = 64 * 1024;
 
@@ -23,13 +21,13 @@ type EtagRule = {
 export class EtagHasher {
   readonly #expected: Uint8Array | undefined;
   readonly #always: boolean;
-  #md5: Hash | undefined;
+  #md5: BodyHasher | undefined;
   #bytes = 0;
 
   constructor({ md5, always, declaredBytes = 0 }: EtagRule) {
     this.#expected = md5;
     this.#always = always || md5 !== undefined;
-    if (this.#always || declaredBytes <= md5LimitBytes) this.#md5 = startHash('md5');
+    if (this.#always || declaredBytes <= md5LimitBytes) this.#md5 = new BodyHasher('md5');
   }
 
   update(bytes: Uint8Array): void {
@@ -41,11 +39,11 @@ export class EtagHasher {
   /** Returns the ETag. Throws if the body does not match the client's MD5. */
   finish(names: readonly BlockName[]): string {
     if (this.#md5 === undefined) return opaqueEtag(names.join(''), 1);
-    const digest = new Uint8Array(this.#md5.digest());
-    if (this.#expected !== undefined && !equalBytes(digest, this.#expected)) {
+    const digest = this.#md5.finish();
+    if (this.#expected !== undefined && digest !== hex(this.#expected)) {
       throw new CopysetError('request.digest_mismatch', 'the body does not match its Content-MD5');
     }
-    return hex(digest);
+    return digest;
   }
 }
 

@@ -83,10 +83,13 @@ async function writeBlocks({ context, session, body, blocks }: Writing, rule: Wr
       reserved = bytesLeft === 0 ? noTurn : await reserveMemory(bytesLeft, { context, body, rule, isFirst: false });
     }
     return await Promise.all(writes);
-  } finally {
-    reserved.release();
+  } catch (error) {
+    reserved.release(); // others need not wait for the running writes
     await blocks.return(undefined);
     await Promise.allSettled(writes);
+    throw error;
+  } finally {
+    reserved.release();
   }
 }
 
@@ -178,14 +181,8 @@ export async function* cutBlocks(
   let shares: Share[] = [];
   let bytes = 0;
   const take = (): BodyBlock => {
-    const block = {
-      pieces,
-      bytes,
-      release: (
-        (held) => () =>
-          held.forEach(releaseShare)
-      )(shares),
-    };
+    const held = shares;
+    const block = { pieces, bytes, release: () => held.forEach(releaseShare) };
     pieces = [];
     shares = [];
     bytes = 0;

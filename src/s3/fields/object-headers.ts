@@ -36,7 +36,7 @@ export function readObjectHeaders(headers: HeaderFields): ObjectHeaders {
     else if (name.startsWith(metadataPrefix))
       metadata.push([name.slice(metadataPrefix.length), metadataText(headers, name)]);
   }
-  const metadataBytes = metadata.flat().reduce((sum, text) => sum + Buffer.byteLength(text), 0);
+  const metadataBytes = metadata.reduce((sum, [name, text]) => sum + Buffer.byteLength(name + text), 0);
   if (metadataBytes > maxMetadataBytes) throw s3Error('MetadataTooLarge');
   return { ...system, metadata: Object.fromEntries(metadata) };
 }

@@ -14,7 +14,7 @@ import type { HeaderFields, RequestHead } from '../request.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import { declaration } from '../xml.ts';
 import type { HttpServerOptions } from './http-server.ts';
-import type { LoadLimiter, Work } from './load-limiter.ts';
+import type { LoadLimiter } from './load-limiter.ts';
 import { sendBuffers } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
@@ -54,7 +54,7 @@ export type ExchangeContext = HttpServerOptions & {
   readonly isDraining: () => boolean;
 };
 
-type Outcome = { operation?: string; action?: Action; status: number; error?: CopysetError };
+type Outcome = { operation?: string; action?: Action; accessKeyId?: string; status: number; error?: CopysetError };
 
 export class Exchange {
   readonly #context: ExchangeContext;
@@ -62,7 +62,7 @@ export class Exchange {
   readonly #requestId: RequestId;
   readonly #head: RequestHead;
   readonly #startedAtMs: number;
-  #crossOrigin: CorsHeaders = {};
+  #crossOrigin: CorsHeaders | undefined;
   #firstByteMs: number | undefined;
 
   constructor(context: ExchangeContext, transport: Transport) {
@@ -77,15 +77,21 @@ export class Exchange {
   /** Never rejects: a failure becomes an error response, or closes the connection if a response has started. */
   async run(): Promise<void> {
     const outcome: Outcome = { status: 0 };
-    const work = this.#beginWork();
+    const work = this.#context.work.begin(this.#startedAtMs, this.#context.waiting());
+    this.#transport.clientWait.work = work;
     try {
       if (work === undefined) await refuseAsOverloaded();
-      await this.#answer(outcome);
+      this.#checkHead();
+      if (this.#head.headers.has('origin')) await this.#readCrossOrigin();
+      const reply = await (this.#head.method === 'OPTIONS' ? this.#preflight(outcome) : this.#serve(outcome));
+      const sending = reply.body.kind === 'late' ? this.#sendLate(reply, reply.body.reply, outcome) : this.#send(reply);
+      if (sending !== undefined) await sending;
+      outcome.status = reply.status;
     } catch (thrown) {
       outcome.error = toCopysetError(thrown);
       await this.#fail(outcome.error, outcome);
     }
-    this.#transport.clientWait.onChange = undefined;
+    this.#transport.clientWait.work = undefined;
     const endedAtMs = this.#context.clock.monotonicMs();
     work?.end(endedAtMs);
     this.#report(outcome, endedAtMs);
@@ -102,25 +108,9 @@ export class Exchange {
     if (!isArriving) await clock.sleep(limits.overloadPauseMs, { signal }).catch(() => undefined); // disconnected
   }
 
-  /** Undefined if the server is overloaded. */
-  #beginWork(): Work | undefined {
-    const begun = this.#context.work.begin(this.#startedAtMs, this.#context.waiting());
-    this.#transport.clientWait.onChange = (isWaiting) => (isWaiting ? begun?.pause() : begun?.resume());
-    return begun;
-  }
-
-  async #answer(outcome: Outcome): Promise<void> {
+  async #readCrossOrigin(): Promise<void> {
     const { signal } = this.#transport;
-    throwIfAborted(signal);
-    this.#checkHead();
-    const head = this.#head;
-    if (head.headers.has('origin')) {
-      this.#crossOrigin = await this.#context.s3Api.crossOrigin.headersFor(head, { signal });
-    }
-    const reply = head.method === 'OPTIONS' ? await this.#preflight(outcome) : await this.#serve(outcome);
-    if (reply.body.kind === 'late') await this.#sendLate(reply, reply.body.reply, outcome);
-    else await this.#send(reply);
-    outcome.status = reply.status;
+    this.#crossOrigin = await this.#context.s3Api.crossOrigin.headersFor(this.#head, { signal });
   }
 
   async #preflight(outcome: Outcome): Promise<Reply> {
@@ -138,6 +128,7 @@ export class Exchange {
       client: { address: remoteAddress, isSecure },
     });
     outcome.operation = authorized.operation.name;
+    if (authorized.identity.kind !== 'anonymous') outcome.accessKeyId = authorized.identity.accessKeyId;
     outcome.action = actionOf(authorized.operation, authorized.query);
     const reply = await s3Api.serve(authorized, { source: this.#transport.draw(), signal });
     return reply.body.kind === 'late' ? await this.#inTime(reply, reply.body.reply) : reply;
@@ -173,6 +164,7 @@ export class Exchange {
   }
 
   #checkHead(): void {
+    throwIfAborted(this.#transport.signal);
     if (this.#head.headers.count > this.#context.limits.maxHeaders) {
       throw s3Error('RequestHeaderSectionTooLarge');
     }
@@ -197,14 +189,13 @@ export class Exchange {
     return errorReply(toFailure(error), { resource, requestId: this.#requestId });
   }
 
-  async #send(reply: Reply): Promise<void> {
+  /** Returns undefined if everything was sent without waiting. */
+  #send(reply: Reply): Promise<void> | undefined {
     const sending =
       reply.body.kind === 'buffers'
         ? sendBuffers(this.#transport, reply.body, () => this.#begin(reply))
         : this.#sendWhole(reply);
-    if (sending !== undefined) await sending;
-    const ending = this.#transport.end();
-    if (ending !== undefined) await ending;
+    return sending === undefined ? this.#transport.end() : sending.then(() => this.#transport.end());
   }
 
   #sendWhole(reply: Reply): Promise<void> | undefined {
@@ -214,15 +205,15 @@ export class Exchange {
   }
 
   #begin(reply: Reply): void {
-    const headers = { ...reply.headers, ...this.#crossOrigin, ...this.#ownHeaders(reply) };
-    this.#transport.begin({ status: reply.status, headers });
+    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply) });
     this.#firstByteMs ??= this.#context.clock.monotonicMs() - this.#startedAtMs;
   }
 
-  #ownHeaders({ status, headers, body }: Reply): Record<string, string> {
+  #headersOf({ status, headers, body }: Reply): Record<string, string> {
     const own: Record<string, string> = {
+      ...headers,
       'x-amz-request-id': this.#requestId,
-      'x-amz-id-2': Buffer.from(this.#requestId).toString('base64'),
+      'x-amz-id-2': this.#requestId,
       server: 'Copyset',
       date: this.#context.date.now(),
     };
@@ -231,10 +222,10 @@ export class Exchange {
     const { isArriving, awaitsContinue } = this.#transport;
     // the rest of this request would be parsed as the next one
     if (isArriving || awaitsContinue || this.#context.isDraining()) own.connection = 'close';
-    return own;
+    return Object.assign(own, this.#crossOrigin);
   }
 
-  #report({ operation, action, status, error }: Outcome, endedAtMs: number): void {
+  #report({ operation, action, accessKeyId, status, error }: Outcome, endedAtMs: number): void {
     const { s3Api, log } = this.#context;
     const head = this.#head;
     log({
@@ -242,7 +233,7 @@ export class Exchange {
       method: head.method,
       path: splitTarget(head.target).path,
       remoteAddress: this.#transport.remoteAddress,
-      accessKeyId: claimedAccessKeyId(head),
+      accessKeyId: accessKeyId ?? claimedAccessKeyId(head),
       action: action ?? s3Api.authorizer.actionOf(head),
       operation,
       status,
@@ -259,12 +250,12 @@ export class Exchange {
 /** Rejects unknown transfer encodings, because the encoded bytes would be stored as data. */
 function checkFraming(headers: HeaderFields): void {
   headers.required('host');
-  const coding = headers.get('transfer-encoding') ?? 'chunked';
-  if (coding.toLowerCase() !== 'chunked') {
+  const coding = headers.get('transfer-encoding');
+  if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
     throw s3Error('NotImplemented', `Transfer-Encoding: ${coding} is not supported; only chunked is`);
   }
-  const expected = headers.get('expect') ?? '100-continue';
-  if (expected.toLowerCase() !== '100-continue') {
+  const expected = headers.get('expect');
+  if (expected !== undefined && expected.toLowerCase() !== '100-continue') {
     throw s3Error('InvalidRequest', `Expect: ${expected} is not supported; only 100-continue is`);
   }
 }

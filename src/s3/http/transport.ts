@@ -9,6 +9,7 @@ import type { FileSpan } from '../../base/libc.ts';
 import type { BodySource } from '../../object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
+import type { Work } from './load-limiter.ts';
 
 export type ReplyHead = { readonly status: number; readonly headers: Readonly<Record<string, string>> };
 
@@ -70,8 +71,8 @@ export class ClientWait {
   /** Since the last check of the transfer rate. */
   #waitedMs = 0;
   #receivedBytes = 0;
-  /** Called when waiting for the client starts and when it ends. */
-  onChange: ((isWaiting: boolean) => void) | undefined;
+  /** Paused while the server waits for the client. */
+  work: Work | undefined;
 
   constructor(clock: Clock, limits: Pick<S3Limits, 'minBytesPerSecond' | 'idleTimeoutMs'>) {
     this.#clock = clock;
@@ -82,13 +83,13 @@ export class ClientWait {
   async during<T>(step: Promise<T>): Promise<T> {
     const sinceMs = this.#clock.monotonicMs();
     this.#sinceMs = sinceMs;
-    this.onChange?.(true);
+    this.work?.pause();
     try {
       return await step;
     } finally {
       this.#waitedMs += this.#clock.monotonicMs() - sinceMs;
       this.#sinceMs = undefined;
-      this.onChange?.(false);
+      this.work?.resume();
     }
   }
 

@@ -107,7 +107,7 @@ const getObject = {
 
 async function read(call: Call<ObjectTarget>, asked: ReadRange | undefined): Promise<Reply> {
   const { target, query, headers, store, signal } = call;
-  const options = { signal, versionId: versionIdField(query), ...(asked === undefined ? {} : { range: asked }) };
+  const options = { signal, versionId: versionIdField(query), range: asked };
   const reader = await store.get(target.bucket, target.key, options);
   const { info, range } = reader;
   try {
@@ -120,7 +120,8 @@ async function read(call: Call<ObjectTarget>, asked: ReadRange | undefined): Pro
       return await read(call, undefined);
     }
     const body = { kind: 'buffers', bytes: range.to - range.from, reader } as const;
-    return { ...objectReply(call, info, { asked, range }), body };
+    const reply = objectReply(call, info, { asked, range });
+    return { status: reply.status, headers: reply.headers, body };
   } catch (error) {
     await closeUnread(reader);
     throw error;
@@ -177,6 +178,8 @@ type Shown = { readonly asked: ReadRange | undefined; readonly range: ByteRange 
 /** Status and headers, without Content-Length. */
 function objectReply(call: Pick<Call, 'query' | 'headers' | 'identity'>, info: ObjectInfo, shown: Shown) {
   const { asked, range } = shown;
+  const isPlain = asked === undefined && call.query.size === 0 && !call.headers.has('x-amz-checksum-mode');
+  if (isPlain) return { status: 200, headers: objectReplyHeaders(info) };
   const isPartial = asked !== undefined && range.from < range.to;
   const headers: Record<string, string> = {
     ...objectReplyHeaders(info),
@@ -226,7 +229,8 @@ function overriddenValue(name: string, text: string): string {
  * malformed, names several ranges or uses another unit is ignored.
  */
 export function parseRange(header: string | undefined): RangeRequest | undefined {
-  const [, first = '', last = ''] = /^bytes\s*=\s*(\d*)-(\d*)\s*$/i.exec(header ?? '') ?? [];
+  if (header === undefined) return undefined;
+  const [, first = '', last = ''] = /^bytes\s*=\s*(\d*)-(\d*)\s*$/i.exec(header) ?? [];
   if (first === '') return last === '' ? undefined : { kind: 'suffix', bytes: count(last) };
   if (last !== '' && count(last) < count(first)) return undefined;
   return { kind: 'from', first: count(first), last: last === '' ? undefined : count(last) };

@@ -1,5 +1,3 @@
-/** Verifies the signature of a request. A request may use only one method of authentication. */
-import { timingSafeEqual } from 'node:crypto';
 import { anonymous, type Credentials, type Identity } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -71,7 +69,8 @@ export class Authenticator {
     if (byQuery) return await this.#presigned(request, options);
     if (!byHeader) return { ...request, identity: anonymous, mode: modeWithoutSeed(head), seed: undefined };
     const claim = this.#claims.read(head, this.#clock.wallMs());
-    return { ...request, ...(await this.#verify(head, claim, options)) };
+    const { identity, mode, seed } = await this.#verify(head, claim, options);
+    return { head, query, identity, mode, seed };
   }
 
   async #presigned({ head, query }: SignedRequest, options: CallOptions): Promise<Authenticated> {
@@ -110,7 +109,7 @@ export class Authenticator {
     const scope = scopeText(claim.scope);
     const key = this.#keys.find(secretAccessKey, claim.scope);
     const text = stringToSign(amzDate, scope, canonicalRequest(head, signedHeaders, payloadHash));
-    if (!sameSignature(key.sign(text), signature)) throw s3Error('SignatureDoesNotMatch');
+    if (!sameSignature(key.signAsHex(text), signature)) throw s3Error('SignatureDoesNotMatch');
     this.#keys.keep(secretAccessKey, claim.scope, key);
     return { identity, mode, seed: { key, amzDate, scope, signature } };
   }
@@ -124,8 +123,10 @@ function modeWithoutSeed(head: RequestHead): PayloadMode {
 }
 
 /** Takes constant time, so that timing does not reveal correct digits. */
-export function sameSignature(expected: Uint8Array, given: string): boolean {
-  return /^[0-9a-f]{64}$/.test(given) && timingSafeEqual(Buffer.from(given, 'hex'), expected);
+export function sameSignature(expected: string, given: string): boolean {
+  let difference = expected.length ^ given.length;
+  for (let at = 0; at < expected.length; at++) difference |= expected.charCodeAt(at) ^ given.charCodeAt(at);
+  return difference === 0;
 }
 
 /** Unsigned `x-amz-*` headers are refused, because an attacker could have added them. */
@@ -133,7 +134,7 @@ function checkSignedHeaders(headers: HeaderFields, signed: readonly string[]): v
   const unsigned: string[] = signed.includes('host') ? [] : ['host'];
   for (const name of headers.names) if (name.startsWith('x-amz-') && !signed.includes(name)) unsigned.push(name);
   if (unsigned.length > 0) throw s3Error('AccessDenied', `These headers must be signed: ${unsigned.join(', ')}`);
-  const absent = signed.filter((name) => !headers.names.includes(name));
+  const absent = signed.filter((name) => !headers.has(name));
   if (absent.length > 0) throw s3Error('SignatureDoesNotMatch', `Signed headers are missing: ${absent.join(', ')}`);
   headers.required('host');
 }

@@ -3,6 +3,7 @@ import type { Hash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Permit, Semaphore } from '../../base/async/semaphore.ts';
+import { hex } from '../../base/bytes.ts';
 import { sha256, startHash } from '../../base/hash.ts';
 import type { PooledBuffer } from '../../object/store.ts';
 import { ChunkChain, type ChunkSeed } from '../../sigv4/signing-key.ts';
@@ -254,7 +255,7 @@ export class ChunkSignatures {
 }
 
 function accept(expected: Uint8Array, signature: string): void {
-  if (!sameSignature(expected, signature)) {
+  if (!sameSignature(hex(expected), signature)) {
     throw s3Error('SignatureDoesNotMatch', 'The signature of a chunk or trailer does not match');
   }
 }

@@ -49,8 +49,12 @@ export function parseSignedHeaders(text: string, refuse: Refuse): readonly strin
 }
 
 export function parseSignature(text: string, refuse: Refuse): string {
-  if (!/^[0-9a-f]{64}$/.test(text)) throw refuse('the Signature must be 64 lower-case hex digits');
+  if (!isDigest(text)) throw refuse('the Signature must be 64 lower-case hex digits');
   return text;
+}
+
+function isDigest(text: string): boolean {
+  return text.length === 64 && !/[^0-9a-f]/.test(text);
 }
 
 /** A signing key is valid for one day, so the request must have the same date. */
@@ -73,6 +77,8 @@ type Authorization = Omit<Claim, 'payloadHash' | 'amzDate'>;
 /** Reads the Authorization header and related ones. The part before the signature is cached. */
 export class HeaderClaims {
   readonly #kept = new Map<string, Omit<Authorization, 'signature'>>();
+  /** Comparing with the previous header is faster than hashing it for the map. */
+  #last: { readonly before: string; readonly kept: Omit<Authorization, 'signature'> } | undefined;
   /** Busy clients send many requests in the same second. */
   #lastDate: RequestDate | undefined;
 
@@ -98,8 +104,13 @@ export class HeaderClaims {
 
   #authorization(header: string): Authorization {
     const before = header.slice(0, -signatureLength);
-    const kept = this.#kept.get(before);
-    if (kept !== undefined) return { ...kept, signature: parseSignature(header.slice(-signatureLength), malformed) };
+    const kept = before === this.#last?.before ? this.#last.kept : this.#kept.get(before);
+    if (kept !== undefined) {
+      if (kept !== this.#last?.kept) this.#last = { before, kept };
+      const { accessKeyId, scope, signedHeaders } = kept;
+      const signature = parseSignature(header.slice(-signatureLength), malformed);
+      return { accessKeyId, scope, signedHeaders, signature };
+    }
     const authorization = parseAuthorization(header);
     if (before.endsWith('Signature=')) this.#keep(before, authorization);
     return authorization;
@@ -181,8 +192,7 @@ export type PayloadMode =
   /** aws-chunked without signatures and with a checksum in the trailer. */
   | { readonly kind: 'unsigned-chunks-trailer' };
 
-const namedModes: Readonly<Record<string, PayloadMode>> = {
-  'UNSIGNED-PAYLOAD': { kind: 'unsigned' },
+const streamingModes: Readonly<Record<string, PayloadMode>> = {
   'STREAMING-AWS4-HMAC-SHA256-PAYLOAD': { kind: 'signed-chunks' },
   'STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER': { kind: 'signed-chunks-trailer' },
   'STREAMING-UNSIGNED-PAYLOAD-TRAILER': { kind: 'unsigned-chunks-trailer' },
@@ -190,8 +200,9 @@ const namedModes: Readonly<Record<string, PayloadMode>> = {
 
 /** Parses the value of x-amz-content-sha256. */
 export function parsePayloadMode(value: string): PayloadMode {
-  if (Object.hasOwn(namedModes, value)) return namedModes[value] as PayloadMode;
-  if (/^[0-9a-f]{64}$/.test(value)) return { kind: 'hashed', sha256: value };
+  if (value === 'UNSIGNED-PAYLOAD') return { kind: 'unsigned' };
+  if (isDigest(value)) return { kind: 'hashed', sha256: value };
+  if (Object.hasOwn(streamingModes, value)) return streamingModes[value] as PayloadMode;
   if (value.startsWith('STREAMING-'))
     throw s3Error('NotImplemented', `x-amz-content-sha256: ${value} is not supported`);
   throw s3Error(

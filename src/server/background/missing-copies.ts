@@ -96,7 +96,8 @@ async function isAnywhere(
   const holders = holdersOf(layout, address.name);
   for (const id of [...holders, ...members.others(holders)]) {
     const volume = members.volume(id);
-    if (volume?.placeOf?.(address) !== undefined || (await volume?.stat(address, options)) !== undefined) return true;
+    if (volume?.pageCache?.placeOf(address) !== undefined || (await volume?.stat(address, options)) !== undefined)
+      return true;
   }
   return false;
 }
@@ -146,7 +147,7 @@ async function volumesWithout(
     copyset.map(async (id) => {
       const volume = members.volume(id);
       if (volume === undefined) return undefined;
-      return volume.placeOf?.(address) !== undefined || (await volume.stat(address, options)) !== undefined;
+      return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
     }),
   );
   const isNowhere = isThere.every((there) => there === false);

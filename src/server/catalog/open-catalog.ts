@@ -1,12 +1,8 @@
-/**
- * The catalog of one machine: a SQLite database, and journals on several volumes in which every commit becomes durable.
- * A lost or damaged database is rebuilt from the journals before requests are served. If too few journals are
- * available, the start reports the missing ones and waits for them.
- */
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { CatalogService, CatalogStatus, Finding } from '../../admin/contract.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { gatherWhileBusy } from '../../base/async/gather.ts';
 import type { Clock } from '../../base/clock.ts';
+import { systemClock } from '../../base/clock.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -148,7 +144,7 @@ async function openOver(
       storeId: directory.storeId,
       clock,
       random,
-      gather: nextTurn,
+      gather: gatherWhileBusy(systemClock),
       ...(onRebuild === undefined ? {} : { progress: onRebuild }),
       ...(waitsForJournals ? { waitFor: waitForJournals(options) } : {}),
     });

@@ -2,7 +2,8 @@
 import type { Clock } from '../../base/clock.ts';
 import { toCopysetError } from '../../base/errors.ts';
 import { type Kv, withCommit } from '../../kv/kv.ts';
-import { fineLatencyBounds, type Metrics } from '../../observe/metrics/metrics.ts';
+import { type CounterSeries, fineLatencyBounds, type Metrics } from '../../observe/metrics/metrics.ts';
+import type { PageCache } from '../../volume/page-cache.ts';
 import type { Volume } from '../../volume/volume.ts';
 
 /** Measures the duration of commits, which is the minimum duration of every write. */
@@ -38,7 +39,6 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
   return (volume) => {
     const labels = { volume: volume.id };
     const [writeSeconds, readSeconds] = [writes.with(labels), reads.with(labels)];
-    const [sharedBytes, readNowBytes] = [shared.with(labels), readNow.with(labels)];
     const countError = (error: unknown): never => {
       const { code } = toCopysetError(error);
       if (code !== 'request.aborted') errors.add(1, { ...labels, code });
@@ -55,9 +55,13 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
       },
       put: async (block, options) => {
         const startedMs = clock.monotonicMs();
-        const result = await volume.put(block, options).catch(countError);
-        if (result === 'stored') writeSeconds.observe((clock.monotonicMs() - startedMs) / 1000);
-        return result;
+        try {
+          const result = await volume.put(block, options);
+          if (result === 'stored') writeSeconds.observe((clock.monotonicMs() - startedMs) / 1000);
+          return result;
+        } catch (error) {
+          return countError(error);
+        }
       },
       read: async (address, range, options) => {
         const startedMs = clock.monotonicMs();
@@ -65,17 +69,7 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
         readSeconds.observe((clock.monotonicMs() - startedMs) / 1000);
         return bytes;
       },
-      placeOf: (address) => volume.placeOf?.(address),
-      share: (address, range) => {
-        const share = volume.share?.(address, range);
-        if (share !== undefined) sharedBytes.add(share.span.bytes);
-        return share;
-      },
-      readNow: (address, from, into) => {
-        const isRead = volume.readNow?.(address, from, into) ?? false;
-        if (isRead) readNowBytes.add(into.byteLength);
-        return isRead;
-      },
+      pageCache: volume.pageCache && meteredPageCache(volume.pageCache, shared.with(labels), readNow.with(labels)),
       stat: (address, options) => volume.stat(address, options),
       deleteToken: (options) => volume.deleteToken(options),
       delete: (address, options) => volume.delete(address, options),
@@ -84,5 +78,21 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
       check: (options) => volume.check(options),
       close: (options) => volume.close(options),
     };
+  };
+}
+
+function meteredPageCache(cache: PageCache, sharedBytes: CounterSeries, readBytes: CounterSeries): PageCache {
+  return {
+    placeOf: (address) => cache.placeOf(address),
+    share: (address, range) => {
+      const share = cache.share(address, range);
+      if (share !== undefined) sharedBytes.add(share.span.bytes);
+      return share;
+    },
+    readNow: (address, from, into) => {
+      const isRead = cache.readNow(address, from, into);
+      if (isRead) readBytes.add(into.byteLength);
+      return isRead;
+    },
   };
 }

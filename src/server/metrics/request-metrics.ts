@@ -3,6 +3,7 @@
  * process.
  */
 import { readdir, readFile } from 'node:fs/promises';
+import { getOrCreate } from '../../base/memoize.ts';
 import { latencyBounds, type Metrics } from '../../observe/metrics/metrics.ts';
 import type { RequestRecord } from '../../s3/http/exchange.ts';
 
@@ -43,11 +44,10 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
       objects: op === undefined ? undefined : objects.with({ op }),
     };
   };
-  const known = new Map<string, ReturnType<typeof seriesOf>>();
+  const known = new Map<string, Map<number, ReturnType<typeof seriesOf>>>();
   return ({ operation = 'refused', status, durationMs, firstByteMs, receivedBytes, sentBytes }) => {
-    const key = `${operation} ${status}`;
-    const series = known.get(key) ?? seriesOf(operation, status);
-    known.set(key, series);
+    const byStatus = getOrCreate(known, operation, () => new Map());
+    const series = getOrCreate(byStatus, status, () => seriesOf(operation, status));
     series.requests.add();
     series.received.add(receivedBytes);
     series.sent.add(sentBytes);

@@ -5,6 +5,8 @@
  *
  * There is no signal here: a caller who stops waiting leaves the job running, as the contracts of disk and volume say.
  */
+
+import type { Gather } from '../../base/async/gather.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
 import { alignUp } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -73,7 +75,7 @@ export type AppendLogParts = {
   readonly nextSequence: number;
   /** Called after each group with the space that is left for puts, if that is known. */
   readonly onGroup: (roomBytes: number | undefined) => void;
-  readonly gather: (() => Promise<void>) | undefined;
+  readonly gather: Gather | undefined;
 };
 
 /**
@@ -131,9 +133,9 @@ export class AppendLog {
     return job === undefined ? undefined : { kind: job.content.kind, done: job.done.promise };
   }
 
-  /** Rejects with `busy` if too many writes are waiting. */
-  async put(block: SealedBlock): Promise<void> {
-    await this.#write(block.address, this.#admit(newJob({ kind: 'put', block })));
+  /** Throws `busy` if too many writes are waiting. */
+  put(block: SealedBlock): Promise<void> {
+    return this.#write(block.address, this.#admit(newJob({ kind: 'put', block })));
   }
 
   /** Rejects with `busy` if too many writes are waiting. */
@@ -208,7 +210,7 @@ export class AppendLog {
     this.#scheduled = true;
     void this.#inTurn(async () => {
       const { gather } = this.#parts;
-      if (gather !== undefined && this.#queuedBytes < largeFrameBytes) await gather();
+      if (gather !== undefined && this.#queuedBytes < largeFrameBytes) await gather(() => this.#queue.length);
       this.#scheduled = false;
       await this.#appendGroup(this.#nextGroup());
       if (this.#queue.length > 0 && !this.#scheduled) this.#schedule();

@@ -22,7 +22,7 @@ const storeId = '00000000000000aa' as StoreId;
 
 async function newVolume(disk: Disk): Promise<FileVolume> {
   await createFileVolume({ disk, storeId, clock: systemClock, random: systemRandom });
-  return openFileVolume({ disk, storeId, clock: systemClock, gather: nextTurn });
+  return openFileVolume({ disk, storeId, clock: systemClock, gather: () => nextTurn() });
 }
 
 for (const direct of [false, true]) {

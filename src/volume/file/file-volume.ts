@@ -12,20 +12,11 @@ import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
 import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
 import type { VolumeIdentity } from '../identity.ts';
+import type { BlockPlace, PageCache, SharedFileRange } from '../page-cache.ts';
 import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
 import type { Ledger } from '../segment/ledger.ts';
 import type { SealedBlock } from '../stored-form.ts';
-import type {
-  BlockPlace,
-  BlockStat,
-  DeleteOptions,
-  ListQuery,
-  PutOptions,
-  SharedFileRange,
-  StoredRange,
-  Volume,
-  VolumeUsage,
-} from '../volume.ts';
+import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StoredRange, Volume, VolumeUsage } from '../volume.ts';
 import type { AppendLog } from './append-log.ts';
 import type { Compactor } from './compactor.ts';
 import { type VolumeGuard, volumeGone } from './guard.ts';
@@ -47,7 +38,8 @@ export type FileVolumeParts = {
   readonly reserveBytes: number;
 };
 
-export class FileVolume implements Volume {
+export class FileVolume implements Volume, PageCache {
+  readonly pageCache: PageCache = this;
   readonly identity: VolumeIdentity;
   readonly #parts: FileVolumeParts;
   readonly #fence = new DeleteFence();

@@ -56,9 +56,9 @@ function directWriter(memory: Uint8Array, { spanBytes, maxSpansInFlight }: SpanL
     direct: true,
     write: async (file, pieces, position) => {
       const [span] = spans;
-      const bytes = totalBytes(pieces);
-      if (span !== undefined && bytes < Math.min(leastUncopiedBytes, span.byteLength)) {
-        return file.write([copyTogether(pieces, span)], position); // faster for most groups
+      const areSmall = pieces.every(({ byteLength }) => byteLength < leastUncopiedBytes);
+      if (span !== undefined && areSmall && totalBytes(pieces) < span.byteLength) {
+        return await file.write([copyTogether(pieces, span)], position); // faster for most groups
       }
       const group = new DirectGroup(pieces, position);
       const writes: Promise<void>[] = [];

@@ -3,7 +3,7 @@
  * and their frames in the segment.
  */
 import { type BlockAddress, encodeAddress } from '../../base/block-address.ts';
-import { alignUp } from '../../base/bytes.ts';
+import { alignUp, shortLivedBytes } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Disk } from '../../disk/disk.ts';
@@ -79,18 +79,16 @@ export function placeGroup(
   at: Pick<Frame, 'segment' | 'position' | 'sequence' | 'writtenAtMs'>,
   alignBytes: number,
 ): Frame[] {
+  const { segment, sequence, writtenAtMs } = at;
   let end = at.position;
   return jobs.map(({ content, address, storedBytes, frameBytes }, index) => {
     const position = frameBytes < largeFrameBytes ? end : alignUp(end, alignBytes);
     end = position + frameBytes;
-    if (content.kind === 'move') return { ...content.from, segment: at.segment, position };
+    if (content.kind === 'move') return { ...content.from, segment, position };
     const kind = content.kind === 'put' ? 'put' : 'tombstone';
-    return { ...at, kind, address, position, storedBytes, sequence: at.sequence + index };
+    return { kind, address, segment, position, storedBytes, sequence: sequence + index, writtenAtMs };
   });
 }
-
-/** Frames up to this size are copied into one buffer, which is faster than writing many small ones. */
-const copiedBytes = 32 * 1024;
 
 /** The bytes of the group, in pieces. `seed`: of the checksums in the segment. */
 export function encodeGroup(
@@ -104,10 +102,8 @@ export function encodeGroup(
     const frame = frames[at] as Frame;
     if (frame.position > end) pieces.push(new Uint8Array(frame.position - end));
     end = frame.position + frameBytes;
-    const bytes = [encodeFrameHeader(frame, seed), ...storedPieces(content, volumeId)];
-    if (frameBytes <= copiedBytes)
-      pieces.push(Buffer.concat(bytes, frameBytes)); // with zeros at the end
-    else pieces.push(...bytes, new Uint8Array(frameBytes - frameHeaderBytes - storedBytes));
+    const padding = shortLivedBytes(frameBytes - frameHeaderBytes - storedBytes);
+    pieces.push(encodeFrameHeader(frame, seed), ...storedPieces(content, volumeId), padding);
   }
   return pieces;
 }

@@ -53,6 +53,7 @@ export class VolumeGuard {
   /** Whether the segment is still the opened file. If not, also does `check`. */
   async leadsTo(segment: number, disk: Disk, options?: CallOptions): Promise<boolean> {
     const opened = this.#segments.get(segment);
+    if (opened !== undefined && disk.cachedIdentity?.(opened.path) === opened.identity) return true;
     const entry = opened && (await disk.stat(opened.path, options));
     if (entry !== undefined && entry.identity === opened?.identity) return true;
     await this.check(disk, options);

@@ -2,6 +2,7 @@
  * Creates file volumes and opens them: checks the identity, locks the volume, and loads its segments, in this order.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import type { Gather } from '../../base/async/gather.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -90,7 +91,7 @@ export type OpenFileVolume = {
   /** Pool of read buffers; by default each read allocates memory. */
   readonly memory?: ReadBufferPool;
   /** Awaited before a group of writes starts, so that writes that are about to arrive share its sync. */
-  readonly gather?: () => Promise<void>;
+  readonly gather?: Gather;
   /** Called when compaction finds a damaged block, which is missing or unreadable from then on. */
   readonly onDamage?: (address: BlockAddress) => void;
   /** Called for errors in the background. The volume stays in service. */

@@ -4,7 +4,7 @@
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
-import type { SharedFileRange } from '../volume.ts';
+import type { SharedFileRange } from '../page-cache.ts';
 import { segmentPath } from './paths.ts';
 
 type Entry = {

@@ -81,7 +81,9 @@ function search({ bytes, end }: Partition, address: Uint8Array): number {
   while (low < high) {
     const middle = (low + high) >> 1;
     const at = middle * recordBytes;
-    const order = bytes.compare(address, 0, blockAddressBytes, at, at + blockAddressBytes);
+    let order = 0; // addresses differ early, so a loop is faster than Buffer.compare
+    for (let byte = 0; order === 0 && byte < blockAddressBytes; byte++)
+      order = (bytes[at + byte] as number) - (address[byte] as number);
     if (order === 0) return at;
     if (order < 0) low = middle + 1;
     else high = middle;

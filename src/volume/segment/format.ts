@@ -9,7 +9,7 @@
 import { blockPageOffset } from '../../base/aligned-memory.ts';
 import { assert } from '../../base/assert.ts';
 import { blockAddressBytes } from '../../base/block-address.ts';
-import { asBuffer, hex } from '../../base/bytes.ts';
+import { asBuffer, hex, shortLivedBuffer } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { crc32c } from '../../base/hash.ts';
 import type { Incarnation, VolumeIdentity } from '../identity.ts';
@@ -63,7 +63,7 @@ export function segmentSeed(incarnation: Incarnation, segment: number): number {
  */
 export function encodeFrameHeader(frame: Frame, seed: number): Uint8Array {
   assert(frame.address.byteLength === blockAddressBytes, 'an encoded address');
-  const bytes = Buffer.alloc(frameHeaderBytes);
+  const bytes = shortLivedBuffer(frameHeaderBytes);
   bytes.writeUInt32BE(magic, 0);
   bytes.writeUInt32LE(frame.storedBytes, 4);
   bytes.writeUIntLE(frame.sequence, 8, 6);

@@ -127,6 +127,7 @@ class FastConnection implements HttpConnection {
   #current: FastTransport | undefined;
   #last: Promise<void> = Promise.resolve();
   readonly #closed = Promise.withResolvers<void>();
+  readonly #gone = new AbortController();
   #buffer: FillingBuffer | undefined;
   #held: Buffer[] = [];
   #heldBytes = 0;
@@ -144,11 +145,12 @@ class FastConnection implements HttpConnection {
     this.#headSinceMs = clock.monotonicMs();
     const onread = { buffer: () => this.#nextBuffer(), callback: (bytes: number) => this.#onRead(bytes) };
     this.#socket = new Socket({ handle, allowHalfOpen: true, onread } as object);
-    const writer = new Writer(this.#socket, shared.writeBuffer);
+    const writer = new Writer(this.#socket, shared.writeBuffer, handle);
     this.#connection = {
       clock,
       limits,
       remoteAddress: this.#socket.remoteAddress ?? '', // undefined if the socket is already closed
+      signal: this.#gone.signal,
       writer,
       files: libc && new FileSender({ libc, socket: this.#socket, handle, writer }),
       onReadable: () => this.#readOn(),
@@ -167,7 +169,7 @@ class FastConnection implements HttpConnection {
 
   cut(reason: CopysetError): void {
     this.#isOver = true;
-    this.#current?.abort(reason);
+    this.#abort(reason);
     this.#socket.destroy();
   }
 
@@ -194,9 +196,16 @@ class FastConnection implements HttpConnection {
     socket.on('close', () => this.#onClose());
   }
 
+  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
+  #abort(reason: CopysetError): void {
+    if (this.#current === undefined) return;
+    this.#gone.abort(reason);
+    this.#current.failBody(reason);
+  }
+
   #onClose(): void {
     this.#isOver = true;
-    this.#current?.abort(new CopysetError('request.aborted', 'the client disconnected during its request'));
+    this.#abort(new CopysetError('request.aborted', 'the client disconnected during its request'));
     this.#parser.close();
     this.#buffer?.drop();
     this.#buffer = undefined;
@@ -206,12 +215,13 @@ class FastConnection implements HttpConnection {
 
   /**
    * Called when no byte was sent or received for `idleTimeoutMs`. If the server was the slow side, the timeout starts
-   * again.
+   * again. So it does after a recent response, because the socket does not notice direct writes.
    */
   #onIdle(idleTimeoutMs: number): void {
     const current = this.#current;
     const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
-    if (isServerSlow) this.#socket.setTimeout(idleTimeoutMs);
+    const hasJustReplied = this.#shared.context.clock.monotonicMs() - this.#headSinceMs < idleTimeoutMs / 2;
+    if (isServerSlow || hasJustReplied) this.#socket.setTimeout(idleTimeoutMs);
     else if (current?.canRefuse) current.failBody(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
     else this.#socket.destroy();
   }

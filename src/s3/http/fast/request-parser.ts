@@ -110,7 +110,7 @@ export class RequestParser {
   #finishHead(): ParsedHead {
     const [llhttp, parser, message] = [this.#llhttp, this.#parser, this.#message];
     const headers = new HeaderFields(message.rawHeaders);
-    const [bodyBytes] = headers.all('content-length');
+    const bodyBytes = headers.all('content-length')[0];
     const minorVersion = llhttp.minorVersion(parser);
     message.isComplete = false;
     this.#isChunked = headers.has('transfer-encoding');
@@ -331,9 +331,9 @@ export class Llhttp {
         this.#message.onBody(at - this.#scratch, bytes);
         return ok;
       },
-      wasm_on_headers_complete: (...[, , , keepsAlive]) => {
+      wasm_on_headers_complete: (...told) => {
         this.#message.isHeadComplete = true;
-        this.#message.keepsAlive = keepsAlive === 1;
+        this.#message.keepsAlive = told[3] === 1;
         return paused;
       },
       wasm_on_message_complete: () => {

@@ -31,6 +31,7 @@ beforeEach(() => {
       clock: systemClock,
       limits: defaultS3Limits,
       remoteAddress: '',
+      signal: new AbortController().signal,
       writer: new Writer(new Socket(), new WriteBuffer()),
       files: undefined,
       onReadable: () => {

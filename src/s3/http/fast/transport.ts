@@ -17,6 +17,8 @@ export type ConnectionContext = {
   readonly clock: Clock;
   readonly limits: S3Limits;
   readonly remoteAddress: string;
+  /** Aborts when the connection ends during a request. All of its requests share it, because signals are costly. */
+  readonly signal: AbortSignal;
   readonly writer: Writer;
   /** Undefined if `sendfile` is not available. */
   readonly files: FileSender | undefined;
@@ -45,7 +47,6 @@ export class FastTransport implements Transport {
   receivedBytes = 0;
   sentBytes = 0;
   readonly #connection: ConnectionContext;
-  readonly #gone = new AbortController();
   readonly #body = new BodyQueue(maxQueuedBytes);
   #arrivedBytes = 0;
   /** The end of the data that may be received, as an offset in the body; undefined before the first grant. */
@@ -64,7 +65,7 @@ export class FastTransport implements Transport {
     const { clock, limits } = connection;
     this.head = head;
     this.remoteAddress = connection.remoteAddress;
-    this.signal = this.#gone.signal;
+    this.signal = connection.signal;
     this.#connection = connection;
     this.isArriving = head.hasBody;
     if (!head.hasBody) this.#body.end();
@@ -135,19 +136,17 @@ export class FastTransport implements Transport {
     this.#onArrived?.();
   }
 
-  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
-  abort(reason: CopysetError): void {
-    this.#gone.abort(reason);
-    this.failBody(reason);
-  }
-
   draw(): BodySource {
     if (!this.head.hasBody) this.#proceed();
-    return { grant: (bytes) => this.#grant(bytes), [Symbol.asyncIterator]: () => ({ next: () => this.#next() }) };
+    return this;
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<PooledBuffer> {
+    return { next: () => this.#next() };
   }
 
   /** Starts after the previous grant, or after the data that was read beyond it. */
-  #grant(bytes: number): void {
+  grant(bytes: number): void {
     this.#grantBegins = Math.max(this.#grantedBytes ?? 0, this.receivedBytes);
     this.#grantedBytes = this.#grantBegins + bytes;
     this.#connection.onReadable();

@@ -1,5 +1,5 @@
 /** Writes responses to a raw socket, with as few system calls as possible. */
-import { readSync } from 'node:fs';
+import { readSync, writeSync } from 'node:fs';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -69,8 +69,11 @@ export class WriteBuffer {
 export class Writer {
   readonly #socket: Socket;
   readonly #buffer: WriteBuffer;
+  readonly #handle: SocketHandle | undefined;
 
-  constructor(socket: Socket, buffer: WriteBuffer) {
+  /** With `handle`, small responses bypass the stream of the socket. */
+  constructor(socket: Socket, buffer: WriteBuffer, handle?: SocketHandle) {
+    this.#handle = handle;
     this.#socket = socket;
     this.#buffer = buffer;
   }
@@ -79,9 +82,21 @@ export class Writer {
   write(head: string, body: Uint8Array): Promise<void> | undefined {
     const joined = body.byteLength <= smallBytes ? this.#buffer.join(head, body) : undefined;
     if (joined === undefined) return this.#writeBoth(Buffer.from(head, 'latin1'), body);
-    const pending = this.#write(joined);
+    const sent = this.#writeDirectly(joined);
+    if (sent > 0 && sent === joined.byteLength) return undefined;
+    const pending = this.#write(joined.subarray(sent));
     if (pending !== undefined) this.#buffer.leave();
     return pending;
+  }
+
+  /** Returns the number of bytes that the kernel accepted. */
+  #writeDirectly(bytes: Buffer): number {
+    if (this.#handle === undefined || !this.#socket.writable || this.#socket.writableLength > 0) return 0;
+    try {
+      return writeSync(this.#handle.fd, bytes);
+    } catch {
+      return 0; // the socket is full or broken; its stream waits or reports the error
+    }
   }
 
   #writeBoth(head: Buffer, body: Uint8Array): Promise<void> | undefined {
