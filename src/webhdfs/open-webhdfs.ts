@@ -148,7 +148,7 @@ class Client implements WebHdfs {
   /** Each attempt writes its own file, because an earlier one may still arrive. */
   #upload(path: string, body: HdfsStreamBody, options: HdfsWriteOptions): Promise<Uploaded> {
     const failed: FailedNodes = new Set();
-    const query = { replication: options.replication, blocksize: options.blockBytes };
+    const query = { replication: options.replication, blocksize: options.blockBytes, createflag: 'create,sync_block' };
     const { temporaryDirectory = path.slice(0, path.lastIndexOf('/')) } = options;
     const name = path.slice(path.lastIndexOf('/') + 1);
     return this.#requests.retry(async () => {

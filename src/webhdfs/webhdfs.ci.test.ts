@@ -47,6 +47,17 @@ describe.skipIf(missing !== undefined)(
       expect(await client.summarize('/files')).toEqual({ bytes: 11, files: 2, directories: 1 });
     });
 
+    test('makes the data nodes sync a file, although they are not configured to', async () => {
+      await client.write('/synced', utf8('durable'));
+      const url = `http://${hdfs.nameNodes[0]}/webhdfs/v1/synced?op=OPEN&user.name=ann`;
+      const { origin } = new URL((await fetch(url, { redirect: 'manual' })).headers.get('location') ?? '');
+      const countSyncs = async () => {
+        const response = await fetch(`${origin}/jmx?qry=Hadoop:service=DataNode,name=DataNodeActivity*`);
+        return ((await response.json()) as { beans: { FsyncCount: number }[] }).beans[0]?.FsyncCount;
+      };
+      await expect.poll(countSyncs, { timeout: 30_000, interval: 1000 }).toBeGreaterThan(0); // updated every 10 seconds
+    });
+
     test('replaces files only on request', async () => {
       await client.write('/replaced', utf8('old'));
       await expect(client.write('/replaced', utf8('new'))).rejects.toMatchObject({ code: 'already_exists' });

@@ -7,6 +7,7 @@
  *   random pauses. A retry can see the effect of its own first attempt: a repeated `rename` can end in `not_found`.
  * - Atomic writes: HDFS keeps an interrupted upload as a shorter file, so `write` uploads under another name and
  *   renames the complete file. Such names end in `.tmp`; a crash can leave them behind.
+ * - Durability: `write` asks the data nodes to sync the file to their disks, which they do not do by default.
  * - Limits: `maxConnections` requests run in parallel and `maxWaiting` wait; further ones get `busy`. A `read` holds
  *   its connection until its data is read or its iterator is closed.
  * - Errors: `not_found`, `already_exists`, `not_empty`, `access.denied`, `disk.full`, `disk.io` (HDFS has lost the

@@ -377,7 +377,6 @@ const settings: Readonly<Record<string, string>> = {
   'dfs.datanode.http.address': '127.0.0.1:0',
   'dfs.datanode.ipc.address': '127.0.0.1:0',
   'dfs.datanode.hostname': '127.0.0.1',
-  'dfs.datanode.synconclose': 'true',
   'dfs.namenode.datanode.registration.ip-hostname-check': 'false',
   'dfs.permissions.enabled': 'false',
   'dfs.blocksize': '8388608',
