@@ -118,8 +118,15 @@ async function send(request: ClientRequest, { bytes, body }: OutgoingRequest, se
   if (bytes >= expectContinueFromBytes) await waitForContinue(request, sending);
   else if (bytes > 0 && request.socket === null) await waitForEvent(request, 'socket', sending.signal);
   if (sending.signal.aborted) return;
+  const pieces = body();
+  if (Symbol.iterator in pieces) {
+    request.cork(); // the data is in memory already, so one system call can send all of it
+    for (const piece of pieces) request.write(piece);
+    request.end();
+    return;
+  }
   request.socket?.setTimeout(0); // a slow source must not count as a stalled endpoint
-  for await (const piece of body()) {
+  for await (const piece of pieces) {
     if (sending.signal.aborted) return;
     request.socket?.setTimeout(sending.stallTimeoutMs);
     if (!request.write(piece)) await waitForEvent(request, 'drain', sending.signal);
