@@ -1,10 +1,12 @@
 /**
  * Compares Copyset with nginx, the disk and other limits in the same run: `npm run bench -- [--quick] [--json]
  * [--repeats N] [--seconds S] [--only TEXT,...] [--dir PATH]`. `--only` selects the rows that contain one of the texts.
+ * `--baseline DIR` compares with the version of Copyset in another clone instead.
  */
 import { parseArgs } from 'node:util';
 import { type CommonOptions, commonOptions, optionsOrExit, readCommon } from './command-line.ts';
 import { writeResult } from './results-file.ts';
+import { askBoth, baselineTable, readBaseline } from './run/baseline.ts';
 import { cellRow, cellsIn, cellTable } from './run/cell-rows.ts';
 import { measured, prepareContenders } from './run/measured.ts';
 import type { Streams } from './run/streams.ts';
@@ -14,16 +16,19 @@ import { cellsOf, type TableRow, tableRows } from './table/rows.ts';
 import { evaluate } from './table/verdict.ts';
 import { tableWorkloads, type WorkloadName } from './table/workloads.ts';
 
-type Options = CommonOptions & { readonly rows: readonly TableRow[] };
+type Options = CommonOptions & { readonly rows: readonly TableRow[]; readonly baseline: string | undefined };
 
 const defaults = { repeats: 5, seconds: 3, quickSeconds: 0.3 };
 
 function readOptions(args: readonly string[]): Options {
-  const { values } = parseArgs({ args: [...args], options: { ...commonOptions, only: { type: 'string' } } });
+  const { values } = parseArgs({
+    args: [...args],
+    options: { ...commonOptions, only: { type: 'string' }, baseline: { type: 'string' } },
+  });
   const only = values.only?.split(',');
   const rows = tableRows.filter(({ what }) => only?.some((text) => what.includes(text)) ?? true);
   if (rows.length === 0) throw new Error(`no row contains "${values.only}"`);
-  return { ...readCommon(values, defaults), rows };
+  return { ...readCommon(values, defaults), rows, baseline: readBaseline(values.baseline) };
 }
 
 /** The measurements that these rows need, each once, in the order of the workloads. */
@@ -61,4 +66,18 @@ async function main({ rows, quick, json, write, repeats, cellMs, dir }: Options)
   if (write) await writeResult('data-plane', result);
 }
 
-if (import.meta.main) await main(optionsOrExit(readOptions));
+async function compareVersions({ rows, quick, json, write, repeats, cellMs, dir, baseline }: Options): Promise<void> {
+  const asked = askBoth(askedBy(rows, tableWorkloads(quick)));
+  const { names } = await prepareContenders(asked.flatMap(({ of }) => of));
+  const { samples, ran, about } = await measured({ names, asked, repeats, cellMs, dir, baseline, fresh: true });
+  const servers = ran.map(({ server }) => server);
+  if (json) return console.log(JSON.stringify({ about, cells: cellsIn(samples, servers).map(cellRow) }));
+  const result = [baselineTable(samples), '', ...about].join('\n');
+  console.log(result);
+  if (write) await writeResult('baseline', result);
+}
+
+if (import.meta.main) {
+  const options = optionsOrExit(readOptions);
+  await (options.baseline === undefined ? main(options) : compareVersions(options));
+}

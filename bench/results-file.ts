@@ -6,7 +6,15 @@ import { readFile, writeFile } from 'node:fs/promises';
 
 const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 
-export type ResultSection = 'data-plane' | 'peers' | 'catalog' | 'cache' | 'databases' | 'engines';
+export type ResultSection =
+  | 'data-plane'
+  | 'peers'
+  | 'catalog'
+  | 'cache'
+  | 'databases'
+  | 'engines'
+  | 'baseline'
+  | 'start';
 
 export async function writeResult(section: ResultSection, result: string): Promise<void> {
   const text = await readFile(resultsFile, 'utf8');

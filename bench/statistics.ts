@@ -23,3 +23,9 @@ export function formatFixed(value: number | undefined, digits: number): string {
 export function formatWhole(value: number): string {
   return Math.round(value).toLocaleString('en-US');
 }
+
+/** For values that were measured in pairs: the median of their ratios, and the range. */
+export function formatRatios(values: readonly number[], others: readonly number[]): string {
+  const ratios = values.map((value, at) => value / (others[at] ?? Number.NaN));
+  return `${median(ratios).toFixed(2)} (${Math.min(...ratios).toFixed(2)} .. ${Math.max(...ratios).toFixed(2)})`;
+}

@@ -1,8 +1,10 @@
 /**
  * Compares a bucket whose only copy is in a storage engine with the same engine used directly: `npm run bench:engines
- * -- [--quick] [--repeats N] [--only NAME,...] [--write]`. All measurements of a repetition follow each other, so that
- * other load on the machine affects them alike.
+ * -- [--quick] [--repeats N] [--only NAME,...] [--write]`. One engine runs at a time. Copyset and direct access take
+ * turns, so that other load on the machine affects them alike.
  */
+
+import { randomFillSync } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +16,7 @@ import { S3Client } from '../../test/support/client.ts';
 import { startDev } from '../../test/support/dev-process.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { writeResult } from '../results-file.ts';
-import { formatFixed, median } from '../statistics.ts';
+import { formatFixed, formatRatios, median } from '../statistics.ts';
 import { accessTo, type ObjectAccess, type RunningStorage, storageEngines } from './storage-engines.ts';
 
 const KiB = 1024;
@@ -38,48 +40,43 @@ const loads: readonly Load[] = [
 /** The share of the objects in a quick run, which only shows that it works. */
 const quickShare = 1 / 16;
 
-type Contender = { readonly engine: string; readonly isDirect: boolean; readonly access: ObjectAccess };
+type Rates = { readonly PUT: number; readonly GET: number };
 
-/** Objects per second, by load, operation, engine and way of access. */
-type Samples = Map<string, number[]>;
-
-const keyOf = (load: Load, verb: string, { engine, isDirect }: Pick<Contender, 'engine' | 'isDirect'>) =>
-  [load.name, verb, engine, isDirect].join();
-
-type Trial = { readonly contender: Contender; readonly load: Load; readonly round: number };
-
-async function measure({ contender, load, round }: Trial, samples: Samples): Promise<void> {
-  const { access } = contender;
+/** Objects per second. The content is random, because Copyset stores equal blocks only once. */
+async function measure(access: ObjectAccess, load: Load, round: number): Promise<Rates> {
   const keys = Array.from({ length: load.objects }, (_, at) => `${load.bytes}-${round}-${at}`);
-  const bodies = keys.map((key) => Buffer.alloc(load.bytes, `${contender.isDirect} ${key} `));
-  const timed = async (verb: string, work: (key: string, at: number) => Promise<unknown>) => {
+  const bodies = keys.map(() => randomFillSync(Buffer.allocUnsafe(load.bytes)));
+  const timed = async (work: (key: string, at: number) => Promise<unknown>) => {
     const startedMs = performance.now();
     await mapBounded(keys, load.atOnce, work);
-    const rate = (1000 * load.objects) / (performance.now() - startedMs);
-    const key = keyOf(load, verb, contender);
-    samples.set(key, [...(samples.get(key) ?? []), rate]);
+    return (1000 * load.objects) / (performance.now() - startedMs);
   };
-  await timed('PUT', (key, at) => access.put(key, bodies[at] as Buffer));
-  await timed('GET', async (key) => {
-    const bytes = await access.get(key);
-    if (bytes !== load.bytes) throw new Error(`${contender.engine} returned ${bytes} of ${load.bytes} bytes of ${key}`);
-  });
+  return {
+    PUT: await timed((key, at) => access.put(key, bodies[at] as Buffer)),
+    GET: await timed(async (key) => {
+      const bytes = await access.get(key);
+      if (bytes !== load.bytes) throw new Error(`received ${bytes} of ${load.bytes} bytes of ${key}`);
+    }),
+  };
 }
 
-function report(engines: readonly string[], samples: Samples): string {
-  const rows = engines.flatMap((engine) =>
-    loads.flatMap((load) =>
-      ['PUT', 'GET'].map((verb) => {
-        const [ours, direct] = [false, true].map((isDirect) =>
-          median(samples.get(keyOf(load, verb, { engine, isDirect })) ?? []),
-        ) as [number, number];
-        const print = (rate: number) =>
-          load.bytes < MiB ? `${formatFixed(rate, 0)}/s` : `${formatFixed((rate * load.bytes) / MiB, 0)} MiB/s`;
-        return [engine, `${verb} ${load.name}`, print(ours), print(direct), formatFixed(ours / direct, 2)];
-      }),
-    ),
-  );
-  return markdownTable(['engine', 'request', 'Copyset', 'direct', 'ratio'], rows);
+type Both<T> = { readonly ours: T; readonly direct: T };
+
+/** Returns the rows for PUT and GET. */
+async function compareLoad(access: Both<ObjectAccess>, load: Load, { repeats, share }: Effort): Promise<string[][]> {
+  const rates: Both<Rates[]> = { ours: [], direct: [] };
+  const sides = ['ours', 'direct'] as const;
+  for (const side of sides) await measure(access[side], { ...load, objects: Math.ceil(load.warmUpObjects * share) }, 0);
+  for (let round = 1; round <= repeats; round++) {
+    for (const side of round % 2 === 0 ? sides : sides.toReversed())
+      rates[side].push(await measure(access[side], { ...load, objects: Math.ceil(load.objects * share) }, round));
+  }
+  const print = (rate: number) =>
+    load.bytes < MiB ? `${formatFixed(rate, 0)}/s` : `${formatFixed((rate * load.bytes) / MiB, 0)} MiB/s`;
+  return (['PUT', 'GET'] as const).map((verb) => {
+    const [ours, direct] = [rates.ours.map((each) => each[verb]), rates.direct.map((each) => each[verb])];
+    return [`${verb} ${load.name}`, print(median(ours)), print(median(direct)), formatRatios(ours, direct)];
+  });
 }
 
 type Effort = { readonly repeats: number; readonly share: number };
@@ -89,32 +86,21 @@ async function place(admin: AdminService, bucket: string, kind: string): Promise
     if (state === 'failed') throw new Error(error);
 }
 
-/** The store has a bucket for each engine, with its only copy there. */
-async function compare(engines: ReadonlyMap<string, RunningStorage>, folder: string, { repeats, share }: Effort) {
-  const store = join(folder, 'store');
+async function compare({ direct, volume }: RunningStorage, store: string, effort: Effort): Promise<string[][]> {
   await using dev = await startDev(store, '--replicas', '1', '--volumes', '1', '--lost-after', '10min');
   using client = new S3Client(dev.ready);
   const admin = connectAdmin(store);
-  const contenders: Contender[] = [];
-  for (const [engine, { direct, volume }] of engines) {
-    const kind = `bench-${engine}`;
-    await admin.addVolume({ path: volume, kind, allowUnbalanced: true });
-    await client.createBucket(kind);
-    await place(admin, kind, kind);
-    contenders.push({ engine, isDirect: false, access: accessTo(client, kind) });
-    contenders.push({ engine, isDirect: true, access: direct });
+  const [bucket, kind] = ['bench', 'engine'];
+  await admin.addVolume({ path: volume, kind, allowUnbalanced: true });
+  await client.createBucket(bucket);
+  await place(admin, bucket, kind);
+  const rows: string[][] = [];
+  for (const load of loads) {
+    const measured = await compareLoad({ ours: accessTo(client, bucket), direct }, load, effort);
+    for (const row of measured) console.error(`  ${row.join(', ')}`);
+    rows.push(...measured);
   }
-  const samples: Samples = new Map();
-  for (let round = -1; round < repeats; round++) {
-    const isWarmUp = round < 0;
-    if (round === 0) samples.clear();
-    const order = round % 2 === 0 ? contenders : contenders.toReversed();
-    for (const load of loads) {
-      const objects = Math.ceil((isWarmUp ? load.warmUpObjects : load.objects) * share);
-      for (const contender of order) await measure({ contender, load: { ...load, objects }, round }, samples);
-    }
-  }
-  return report([...engines.keys()], samples);
+  return rows;
 }
 
 const { values } = parseArgs({
@@ -125,20 +111,20 @@ const { values } = parseArgs({
     only: { type: 'string', default: Object.keys(storageEngines).join() },
   },
 });
-const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-engines-'));
-const running = new Map<string, RunningStorage>();
-try {
-  for (const name of values.only.split(',')) {
-    const engine = storageEngines[name];
-    const missing = engine === undefined ? 'there is no such engine' : await engine.whyMissing();
-    if (engine === undefined || missing !== undefined) console.error(`Without ${name}: ${missing}`);
-    else running.set(name, await engine.start(folder));
-  }
-  const effort = values.quick ? { repeats: 1, share: quickShare } : { repeats: Number(values.repeats), share: 1 };
-  const result = await compare(running, folder, effort);
-  console.log(result);
-  if (values.write) await writeResult('engines', result);
-} finally {
-  for (const engine of running.values()) await engine.stop();
-  await rm(folder, { recursive: true });
+const effort = values.quick ? { repeats: 1, share: quickShare } : { repeats: Number(values.repeats), share: 1 };
+const rows: string[][] = [];
+for (const name of values.only.split(',')) {
+  const engine = storageEngines[name];
+  const missing = engine === undefined ? 'there is no such engine' : await engine.whyMissing();
+  console.error(missing === undefined ? `Measuring ${name}` : `Without ${name}: ${missing}`);
+  if (engine === undefined || missing !== undefined) continue;
+  await using cleanUp = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-engines-'));
+  cleanUp.defer(() => rm(folder, { recursive: true }));
+  const running = await engine.start(folder);
+  cleanUp.defer(() => running.stop());
+  for (const row of await compare(running, join(folder, 'store'), effort)) rows.push([name, ...row]);
 }
+const result = markdownTable(['engine', 'request', 'Copyset', 'direct', 'ratio (least .. most)'], rows);
+console.log(result);
+if (values.write) await writeResult('engines', result);

@@ -34,7 +34,8 @@ const bucket = 'direct';
 
 export const storageEngines: Readonly<Record<string, StorageEngine>> = {
   disk: { whyMissing: () => undefined, start: startDisk },
-  ceph: { whyMissing: whyNoCeph, start: startInCeph },
+  ceph: { whyMissing: whyNoCeph, start: () => startInCeph({ onDisk: true }) },
+  'ceph-in-memory': { whyMissing: whyNoCeph, start: () => startInCeph({ onDisk: false }) },
   hdfs: { whyMissing: whyNoHdfs, start: startInHdfs },
 };
 
@@ -51,8 +52,9 @@ async function startDisk(folder: string): Promise<RunningStorage> {
   return { direct: { put, get }, volume: join(folder, 'volume'), stop: async () => undefined };
 }
 
-async function startInCeph(): Promise<RunningStorage> {
-  const ceph = await startCeph({ monitors: 1, osds: 3 });
+/** On disks, Ceph uses BlueStore, as in production. In memory it is faster, but nothing is durable. */
+async function startInCeph({ onDisk }: { readonly onDisk: boolean }): Promise<RunningStorage> {
+  const ceph = await startCeph({ monitors: 1, osds: 3, onDisk });
   const client = new S3Client(ceph);
   await client.createBucket(bucket);
   return {

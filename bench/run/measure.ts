@@ -10,6 +10,7 @@ import { type Contender, contenders } from '../contenders.ts';
 import { loadProgram } from '../load/program.ts';
 import { loadText } from '../machine.ts';
 import { cacheFolder } from '../peers/packages.ts';
+import { withBaselines } from './baseline.ts';
 import { type CellOptions, runRepeat, type Sample } from './cells.ts';
 import { isServer, type Participant } from './participant.ts';
 import { preload } from './preload.ts';
@@ -28,6 +29,8 @@ export type MeasureJob = {
   /** Creates new stores for every repeat, so that written data does not accumulate. */
   readonly fresh: boolean;
   readonly dir: string;
+  /** The directory of another version of Copyset, which runs beside each contender. */
+  readonly baseline?: string | undefined;
 };
 
 export type Measured = {
@@ -92,8 +95,9 @@ class Bench {
   }
 
   async #startAll(): Promise<void> {
-    const { names } = this.#job;
-    for (const contender of contenders.filter(({ name }) => names.includes(name))) {
+    const { names, baseline } = this.#job;
+    const chosen = contenders.filter(({ name }) => names.includes(name));
+    for (const contender of baseline === undefined ? chosen : withBaselines(chosen, baseline)) {
       this.#options.signal.throwIfAborted();
       if (this.#missing[contender.name] === undefined) await this.#start(contender);
     }

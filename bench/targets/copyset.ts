@@ -1,7 +1,7 @@
 /** Copyset as a user starts it, with one volume per copy, all on the same disk. */
 import { options } from '../../src/config/options.ts';
 import { S3Client } from '../../test/support/client.ts';
-import { launchDev, startDev, whenReady } from '../../test/support/dev-process.ts';
+import { launchDev, whenReady } from '../../test/support/dev-process.ts';
 import { bucket } from '../load/endpoint.ts';
 import { loopback } from './server-process.ts';
 import type { RunningServer, Target } from './target.ts';
@@ -19,6 +19,8 @@ export type CopysetOptions = {
   /** Start with volumes whose segments were used and are empty again. */
   readonly isUsed?: boolean;
   readonly isTls?: boolean;
+  /** The directory of another version, with its packages installed. */
+  readonly clone?: string | undefined;
 };
 
 /** More than one core can write during a cell, including the warm-up. */
@@ -39,9 +41,9 @@ export function copyset(chosen: CopysetOptions): Target {
     name: `Copyset, M = ${copies}${apart === undefined ? '' : `, ${apart}`}`,
     durable: copies === 1 ? 'yes' : 'yes, a majority of the copies',
     lists: true,
-    start: (folder, cellMs) => {
+    start: (folder, cellMs, clone) => {
       const usedBytes = Math.min(usedBytesPerSecond * (cellMs / 1000), mostUsedBytes);
-      return startCopyset(`${folder}/store`, { ...chosen, usedBytes: chosen.isUsed === true ? usedBytes : 0 });
+      return startCopyset(`${folder}/store`, { ...chosen, clone, usedBytes: chosen.isUsed === true ? usedBytes : 0 });
     },
   };
 }
@@ -53,18 +55,19 @@ export async function startCopyset(
 ): Promise<RunningServer> {
   const { copies, flags = [], under = [], usedBytes = 0, isTls = false } = chosen;
   const args = ['--volumes', String(copies), '--replicas', String(copies), ...flags];
+  const launch = { under, ...(chosen.clone !== undefined && { root: `${chosen.clone}/` }) };
   if (usedBytes > 0) {
-    const first = await startDev(directory, ...args);
+    const first = await whenReady(launchDev(directory, args, launch));
     await first.end();
     for (const { path } of first.ready.volumes) await leaveUsedSegments(path, usedBytes / copies);
   }
-  let dev = await whenReady(launchDev(directory, args, { under }));
+  let dev = await whenReady(launchDev(directory, args, launch));
   using client = new S3Client(dev.ready);
   await client.createBucket(bucket);
   if (isTls) {
     await dev.end();
     const { cert, key } = await writeCertificate(directory);
-    dev = await whenReady(launchDev(directory, [...args, '--tls-cert', cert, '--tls-key', key], { under }));
+    dev = await whenReady(launchDev(directory, [...args, '--tls-cert', cert, '--tls-key', key], launch));
   }
   const { endpoint, accessKeyId, secretAccessKey, pid } = dev.ready;
   return {
