@@ -52,3 +52,11 @@ test('reading more than fits once does not evict frequently used entries', () =>
   for (let number = 0; number < 3 * fitting; number++) cache.put(...block(1000 + number));
   expect(count()).toBe(hot.length);
 });
+
+test('a small Buffer does not keep the pool of Node in memory', () => {
+  const cache = new MemoryCache({ capacityBytes });
+  const bytes = Buffer.from('small');
+  const name = nameBlock([bytes], 'blake3');
+  cache.keep(name, () => bytes);
+  expect(cache.get(name)?.buffer.byteLength).toBe(5);
+});

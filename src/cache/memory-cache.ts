@@ -70,7 +70,7 @@ export class MemoryCache {
     const evicted = this.#sieve.insert(name, cost);
     if (evicted === undefined) return;
     for (const each of evicted) this.#blocks.delete(each);
-    this.#blocks.set(name, isOwn ? bytes : bytes.slice());
+    this.#blocks.set(name, isOwn ? bytes : new Uint8Array(bytes));
   }
 }
 
