@@ -5,7 +5,8 @@ import { defineConfig } from 'vitest/config';
 const onlyInCi = [
   '{src,planner,tools,test}/**/*.ci.test.ts',
   'test/{bench,clients,deploy,engines,failover}/**/*.test.ts',
-  'test/{clock,disks,faults,models,overload,planted,predict,remote,simulation,wire}/**/*.test.ts',
+  'test/{serve,threads,upgrade/newer-store}.test.ts',
+  'test/{clock,disks,durability,faults,models,overload,planted,predict,remote,simulation,wire}/**/*.test.ts',
 ];
 
 const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000 } as const;

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { countReport } from './test.ts';
+import { budgetTable } from './time-budgets.ts';
 
 const file = (status: string, ...statuses: string[]) => ({
   name: 'some.test.ts',
@@ -18,4 +19,13 @@ test('a file that could not be loaded counts as failed', () => {
 
 test('an error outside of every test counts as failed', () => {
   expect(countReport({ testResults: [file('passed', 'passed')] }, 1).failed).toBe(1);
+});
+
+test('an area that takes too long is reported, and long tests count three times', () => {
+  const table = budgetTable([
+    { path: 'test/clients/a.long.test.ts', ms: 600_000 },
+    { path: 'src/base/b.test.ts', ms: 60_000 },
+  ]);
+  expect(table).toMatch(/clients and packages \| 30.0 \| \d+, exceeded/);
+  expect(table).toMatch(/everything else \| 1.0 \| \d+ \|/);
 });

@@ -7,9 +7,10 @@
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { runChecks } from './check.ts';
 import { packaged, run } from './process.ts';
+import { budgetTable } from './time-budgets.ts';
 
 type Counts = { readonly passed: number; readonly failed: number; readonly skipped: readonly string[] };
 
@@ -18,6 +19,8 @@ type Report = {
   readonly testResults: readonly {
     readonly name: string;
     readonly status: string;
+    readonly startTime?: number;
+    readonly endTime?: number;
     readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
   }[];
 };
@@ -49,7 +52,13 @@ async function runVitest(mode: string, args: readonly string[]): Promise<Counts>
     const chosen = projectsOf(mode).flatMap((name) => ['--project', name]);
     const reporters = ['--reporter=default', '--reporter=json', `--outputFile.json=${output}`];
     const exitCode = await run(packaged('vitest'), ['run', ...chosen, ...reporters, ...args]);
-    return countReport(JSON.parse(await readFile(output, 'utf8')) as Report, exitCode);
+    const report = JSON.parse(await readFile(output, 'utf8')) as Report;
+    const times = report.testResults.map(({ name, startTime = 0, endTime = 0 }) => ({
+      path: relative(process.cwd(), name),
+      ms: endTime - startTime,
+    }));
+    if (mode === 'ci') console.log(budgetTable(times));
+    return countReport(report, exitCode);
   } finally {
     await rm(folder, { recursive: true });
   }
