@@ -69,10 +69,19 @@ async function main({ rows, quick, json, write, repeats, cellMs, dir }: Options)
 async function compareVersions({ rows, quick, json, write, repeats, cellMs, dir, baseline }: Options): Promise<void> {
   const asked = askBoth(askedBy(rows, tableWorkloads(quick)));
   const { names } = await prepareContenders(asked.flatMap(({ of }) => of));
-  const { samples, ran, about } = await measured({ names, asked, repeats, cellMs, dir, baseline, fresh: true });
+  const { samples, ran, about, missing } = await measured({
+    names,
+    asked,
+    repeats,
+    cellMs,
+    dir,
+    baseline,
+    fresh: true,
+  });
   const servers = ran.map(({ server }) => server);
-  if (json) return console.log(JSON.stringify({ about, cells: cellsIn(samples, servers).map(cellRow) }));
-  const result = [baselineTable(samples), '', ...about].join('\n');
+  if (json) return console.log(JSON.stringify({ about, missing, cells: cellsIn(samples, servers).map(cellRow) }));
+  const left = Object.entries(missing).map(([who, why]) => `without ${who}: ${why.split('\n')[0]}`);
+  const result = [baselineTable(samples), '', ...about, ...left].join('\n');
   console.log(result);
   if (write) await writeResult('baseline', result);
 }

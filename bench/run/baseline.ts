@@ -36,7 +36,8 @@ export function withBaselines(ours: readonly Contender[], clone: string): readon
       const name = `${target.name} (baseline)`;
       return { target: { ...target, name, start: (folder, cellMs) => target.start(folder, cellMs, clone) } };
     };
-    return [contender, { ...contender, name: contender.name + suffix, prepare }];
+    // as a peer, it is left out if it lacks a feature
+    return [contender, { name: contender.name + suffix, role: 'peer', prepare }];
   });
 }
 

@@ -51,14 +51,15 @@ async function send(run: Pick<PlanRun, 'plan' | 'port'> & Partial<PlanRun>): Pro
 }
 
 async function createStore(folder: string, workload: Workload, clone: string | undefined): Promise<void> {
-  const { endpoint, stop } = await startCopyset(`${folder}/store`, { copies: 3, clone });
+  const server = await startCopyset(`${folder}/store`, { copies: 3, clone });
+  const { endpoint } = server;
   try {
     const puts = objectsBefore(workload).map((key) => putOf(endpoint, key, workload.bytes));
     if (puts.length === 0) return;
     await writePlan(`${folder}/plan`, puts);
     await send({ plan: `${folder}/plan`, port: endpoint.port, milliseconds: 60_000, limit: puts.length });
   } finally {
-    await stop();
+    await server.stop();
   }
 }
 

@@ -10,9 +10,11 @@ import {
   fromUtf8,
   hex,
   prefixEnd,
+  shortLivedBytes,
   slicePieces,
   totalBytes,
   utf8,
+  writeHex,
 } from './bytes.ts';
 
 const bytes = fc.uint8Array({ maxLength: 8 });
@@ -103,4 +105,19 @@ test('slicePieces slices like a single string, without copying', () => {
   const piece = Uint8Array.of(1, 2, 3);
   expect(slicePieces([piece], 1, 3)[0]?.buffer).toBe(piece.buffer);
   expect(slicePieces([emptyBytes], 0, 1)).toEqual([]);
+});
+
+test('short-lived arrays are zeroed and never overlap', () => {
+  const arrays = Array.from({ length: 250 }, (_, at) => {
+    const array = shortLivedBytes(at * 20);
+    expect([array.byteLength, array.some(Boolean)]).toEqual([at * 20, false]);
+    return array.fill(at);
+  });
+  expect(arrays.every((array, at) => array.every((byte) => byte === at))).toBe(true);
+});
+
+test('writeHex decodes every byte, in both cases', () => {
+  const all = Uint8Array.from({ length: 256 }, (_, at) => at);
+  for (const digits of [hex(all), hex(all).toUpperCase()])
+    expect(writeHex(digits, new Uint8Array(258), 2).subarray(2)).toEqual(all);
 });

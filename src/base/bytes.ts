@@ -31,7 +31,7 @@ export function shortLivedCopy(bytes: Uint8Array): Uint8Array {
   return copy;
 }
 
-/** Like `shortLivedBytes`, in the pool of Node. */
+/** Like `shortLivedBytes`, for callers that need the methods of Buffer. */
 export function shortLivedBuffer(bytes: number): Buffer {
   return Uint8Array.prototype.fill.call(Buffer.allocUnsafe(bytes), 0) as Buffer;
 }

@@ -4,6 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { concatBytes, hex, utf8 } from './bytes.ts';
 import {
   type Blake3,
+  BodyHasher,
   blake3,
   type Crc,
   crc32,
@@ -125,3 +126,17 @@ test('SHA-256 of pieces equals that of the whole', () => {
 test('MD5 is available for ETags', () => {
   expect(startHash('md5').update('abc').digest('hex')).toBe('900150983cd24fb0d6963f7d28e17f72');
 });
+
+test.each([[], [10], [0, 10], [10, 20, 30], [5000, 10], [10, 5000]])(
+  'hashes a body in reused pieces %#',
+  (...sizes) => {
+    const [hasher, expected] = [new BodyHasher('md5'), startHash('md5')];
+    for (const size of sizes) {
+      const piece = Buffer.alloc(size, size);
+      hasher.update(piece);
+      expected.update(piece);
+      piece.fill(0);
+    }
+    expect(hasher.finish()).toBe(expected.digest('hex'));
+  },
+);

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -44,6 +44,17 @@ describe.runIf(libc !== undefined)('the system calls', () => {
     };
     return { client, accepted, socket, close };
   }
+
+  test('the cached identity of a path is that of the file to which it leads now', ({ skip }) => {
+    const [path, moved] = [join(directory, 'file'), join(directory, 'moved')];
+    const { dev, ino } = statSync(path, { bigint: true });
+    skip(calls.cachedIdentity(path) === undefined, 'this kernel or file system does not look paths up in its cache');
+    expect(calls.cachedIdentity(path)).toBe(`${dev}:${ino}`);
+    renameSync(path, moved);
+    expect(calls.cachedIdentity(path)).toBeUndefined();
+    writeFileSync(path, 'another');
+    expect(calls.cachedIdentity(path)).not.toBe(`${dev}:${ino}`);
+  });
 
   test('send a header and then a part of a file, in order', async () => {
     const { client, accepted, socket, close } = await pair();

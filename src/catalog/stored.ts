@@ -11,7 +11,7 @@ export type Stored<R> = { readonly key: Uint8Array; readonly value: Uint8Array; 
 export type KeyRange = { readonly from: Uint8Array; readonly to: Uint8Array };
 
 /** `suffixBytes` has the meaning defined in `RangeQuery`. */
-export type TailedRange = KeyRange & { readonly suffixBytes?: number };
+type FirstRecordQuery = KeyRange & { readonly suffixBytes?: number };
 
 const scanPageSize = 500;
 
@@ -29,7 +29,7 @@ export async function readRecord<R>(
 export async function firstRecord<R>(
   kv: Kv,
   codec: RecordCodec<R>,
-  { from, to, suffixBytes }: TailedRange,
+  { from, to, suffixBytes }: FirstRecordQuery,
   options: CallOptions = {},
 ): Promise<Stored<R> | undefined> {
   const { entries } = await kv.range({ from, to, suffixBytes, limit: 1 }, options);

@@ -20,7 +20,11 @@ export class Draft implements MutableState {
   }
 
   put({ key, value }: Put, revision: Revision): void {
-    this.entries = insert(this.entries, mapKey(key), { key, value, revision });
+    this.entries = insert(this.entries, mapKey(key), {
+      key: new Uint8Array(key),
+      value: new Uint8Array(value),
+      revision,
+    });
   }
 
   delete(key: Uint8Array): boolean {

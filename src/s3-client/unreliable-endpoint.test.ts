@@ -312,6 +312,18 @@ describe('streams', () => {
     expect(opened).toBe(0);
   });
 
+  test('an upload that is rejected while it is sent does not keep its connection', async () => {
+    const rejectUnread: Handler = ({ socket }, response) => {
+      response.writeContinue();
+      setTimeout(() => socket.write('HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n'), 100);
+    };
+    handlers = [rejectUnread, reply(204)];
+    client.close();
+    client = open(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, { limits: { maxConnections: 1 } });
+    await expect(client.put(path, new Uint8Array(2 ** 26))).rejects.toMatchObject({ code: 'access.denied' });
+    await client.delete(path, { signal: AbortSignal.timeout(5000) });
+  });
+
   test('closing the client aborts its requests', async () => {
     handlers = [hang];
     const put = client.put(path, utf8('x'));

@@ -1,3 +1,8 @@
+/**
+ * The body of a request. The headers announce its length, digests and trailers; they are checked before the first byte
+ * is read, so that invalid requests fail early. `Payload` then decodes the body in any payload mode, counts and hashes
+ * its bytes, and `seal` verifies them. Operations with an XML document use `readDocument`.
+ */
 import { assert } from '../base/assert.ts';
 import type { Semaphore } from '../base/async/semaphore.ts';
 import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../base/bytes.ts';

@@ -14,12 +14,9 @@ export type MemoryShares = {
   readonly s3Api: Pick<S3Limits, 'keptBufferBytes' | 'heldChunkBytes' | 'heldDocumentBytes'>;
 };
 
-const shareOf = { tier: 1 / 8, keptReads: 1 / 16, keptBuffers: 1 / 16, heldChunks: 1 / 8, heldDocuments: 1 / 32 };
+const shareOf = { tier: 1 / 8, keptReads: 1 / 16, keptSlabs: 1 / 16, heldChunks: 1 / 8, heldDocuments: 1 / 32 };
 /** A single process does not benefit from more. */
 const most = { keptBytes: 32 * 2 ** 20, chunkBytes: 64 * 2 ** 20, documentBytes: 16 * 2 ** 20 };
-
-/** An upload to a storage engine releases five blocks at once. Allocating them again takes a sixth of its CPU time. */
-const ample = { memoryBytes: 512 * 2 ** 20, keptBufferBytes: 96 * 2 ** 20 };
 
 /** At least one chunk and one document must fit. */
 export function divideMemory(
@@ -29,8 +26,7 @@ export function divideMemory(
   const part = (share: number, maxBytes: number) => Math.min(Math.floor(memoryBytes * share), maxBytes);
   const tierBytes = part(shareOf.tier, Number.POSITIVE_INFINITY);
   const keptReadBytes = part(shareOf.keptReads, most.keptBytes);
-  const keptBufferBytes =
-    memoryBytes >= ample.memoryBytes ? ample.keptBufferBytes : part(shareOf.keptBuffers, most.keptBytes);
+  const keptBufferBytes = part(shareOf.keptSlabs, most.keptBytes);
   const heldChunkBytes = Math.max(part(shareOf.heldChunks, most.chunkBytes), least.maxChunkBytes);
   const heldDocumentBytes = Math.max(part(shareOf.heldDocuments, most.documentBytes), least.maxDocumentBytes);
   const bodyBytes = memoryBytes - tierBytes - keptReadBytes - keptBufferBytes - heldChunkBytes - heldDocumentBytes;

@@ -1,3 +1,4 @@
+/** The drivers for volumes. To add one, write it below src/volume/ and add it to `drivers`. */
 import { gatherWhileBusy } from '../base/async/gather.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { Clock } from '../base/clock.ts';

@@ -1,3 +1,8 @@
+/**
+ * Signs requests in their headers, or in the URL so that anybody who has it can send the request.
+ * Sources: "Signature Calculations for the Authorization Header" and "Authenticating Requests: Using Query Parameters",
+ * Amazon S3 API reference.
+ */
 import {
   amzDate,
   canonicalRequest,

@@ -14,7 +14,10 @@ const maxDelayMs = 5;
 /** Larger groups save little, and the disk would be idle meanwhile. */
 const enoughWrites = 32;
 
-/** Waits for one turn of the event loop. If several writes wait by then, it goes on until the loop is idle. */
+/**
+ * Waits for one turn of the event loop. If several writes wait by then, it goes on until the loop is idle. `clock` must
+ * show real time, because it measures the turns.
+ */
 export function gatherWhileBusy(clock: Pick<Clock, 'monotonicMs'>): Gather {
   return async (waiting) => {
     const startedMs = clock.monotonicMs();

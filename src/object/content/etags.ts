@@ -1,3 +1,4 @@
+/** ETags of objects and parts. */
 import type { BlockName } from '../../base/block-name.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';

@@ -44,7 +44,7 @@ export async function exchange(
   const stop = stopOn(request, { ...transport, requestName, signal: options.signal });
   const release = () => {
     stop.disarm();
-    if (!request.writableEnded) request.destroy();
+    if (!request.writableFinished) request.destroy();
     options.onRelease();
   };
   request.once('close', release);

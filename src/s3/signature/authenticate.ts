@@ -1,3 +1,4 @@
+/** Verifies the signature of a request. A request may use only one method of authentication. */
 import { anonymous, type Credentials, type Identity } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';

@@ -1,3 +1,8 @@
+/**
+ * The catalog of one machine: a SQLite database, and journals on several volumes in which every commit becomes durable.
+ * A lost or damaged database is rebuilt from the journals before requests are served. If too few journals are
+ * available, the start reports the missing ones and waits for them.
+ */
 import type { CatalogService, CatalogStatus, Finding } from '../../admin/contract.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../base/async/gather.ts';

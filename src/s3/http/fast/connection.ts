@@ -215,13 +215,13 @@ class FastConnection implements HttpConnection {
 
   /**
    * Called when no byte was sent or received for `idleTimeoutMs`. If the server was the slow side, the timeout starts
-   * again. So it does after a recent response, because the socket does not notice direct writes.
+   * again. It also starts again after a recent request or response, because the socket does not notice direct writes.
    */
   #onIdle(idleTimeoutMs: number): void {
     const current = this.#current;
     const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
-    const hasJustReplied = this.#shared.context.clock.monotonicMs() - this.#headSinceMs < idleTimeoutMs / 2;
-    if (isServerSlow || hasJustReplied) this.#socket.setTimeout(idleTimeoutMs);
+    const wasActive = this.#shared.context.clock.monotonicMs() - this.#headSinceMs < idleTimeoutMs / 2;
+    if (isServerSlow || wasActive) this.#socket.setTimeout(idleTimeoutMs);
     else if (current?.canRefuse) current.failBody(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
     else this.#socket.destroy();
   }

@@ -34,7 +34,8 @@ async function readAll(reading: Socket): Promise<Buffer> {
 test('a pending write is not changed by later writes that use the same buffer', async () => {
   const buffer = new WriteBuffer();
   const [slow, quick] = [await connected(), await connected()];
-  const [slowWriter, quickWriter] = [new Writer(slow.writing, buffer), new Writer(quick.writing, buffer)];
+  const { _handle: handle } = slow.writing as unknown as { _handle: { fd: number } };
+  const [slowWriter, quickWriter] = [new Writer(slow.writing, buffer, handle), new Writer(quick.writing, buffer)];
   const sent: Buffer[] = [];
   let pending: Promise<void> | undefined;
   while (pending === undefined) {
