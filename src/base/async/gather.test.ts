@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { gatherWhileBusy } from './gather.ts';
+import { gatherWhileBusy, startTogether } from './gather.ts';
 
 const busy = Array.from({ length: 20 }, () => 1);
 
@@ -13,4 +13,14 @@ test.each([
   const monotonicMs = () => turnsMs.slice(0, readings++).reduce((sum, ms) => sum + ms, 0);
   await gatherWhileBusy({ monotonicMs })(() => writes);
   expect(readings - 1).toBe(turns);
+});
+
+test('callers start together, at once if there are enough and otherwise after this turn', async () => {
+  const wait = startTogether(3);
+  let started = 0;
+  const callers = Array.from({ length: 5 }, () => wait().then(() => started++));
+  await callers[2];
+  expect(started).toBe(3);
+  await callers[3];
+  expect(started).toBe(5);
 });

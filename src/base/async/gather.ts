@@ -1,9 +1,6 @@
-/**
- * Decides when a group of writes starts. A group costs several times as much CPU time as one small write in it, so a
- * busy server gets faster if it first handles the requests that have arrived (docs/decisions/small-requests.md).
- */
+/** A busy server needs less CPU time if it handles requests and writes in groups (docs/decisions/small-requests.md). */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { Clock } from '../clock.ts';
+import { afterTurn, type Clock } from '../clock.ts';
 
 /** Resolves when the group should start. `waiting` returns the number of its writes so far. */
 export type Gather = (waiting: () => number) => Promise<void>;
@@ -30,4 +27,20 @@ export function gatherWhileBusy(clock: Pick<Clock, 'monotonicMs'>): Gather {
       isBusy = nowMs - beforeMs >= idleTurnMs;
     } while (isBusy && waiting() > 1 && waiting() < enoughWrites && nowMs - startedMs < maxDelayMs);
   };
+}
+
+/**
+ * Returns a function that lets its callers continue together: after the I/O of this turn of the event loop, or as soon
+ * as `maxCallers` wait. They then take each step one after the other, while its code is in the processor's cache.
+ */
+export function startTogether(maxCallers: number): () => Promise<void> {
+  const waiting: (() => void)[] = [];
+  const start = () => {
+    for (const resolve of waiting.splice(0)) resolve();
+  };
+  return () =>
+    new Promise((resolve) => {
+      if (waiting.push(resolve) === 1) afterTurn(start);
+      if (waiting.length >= maxCallers) start();
+    });
 }

@@ -3,7 +3,7 @@
  * response with one write. It behaves like the portable server but needs much less CPU time.
  */
 import { createServer, type Server, Socket } from 'node:net';
-import { assert } from '../../../base/assert.ts';
+import { startTogether } from '../../../base/async/gather.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { libc, pageBytes } from '../../../base/libc.ts';
 import type { PooledBuffer } from '../../../object/store.ts';
@@ -15,13 +15,15 @@ import { tooSlow } from '../transport.ts';
 import { BufferPool, type FillingBuffer } from './buffer-pool.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
 import { type ConnectionContext, FastTransport } from './transport.ts';
-import { FileSender, WriteBuffer, Writer } from './writer.ts';
+import { FileSender, type SocketHandle, takeHandle, WriteBuffer, Writer } from './writer.ts';
 
 const readBytes = 64 * 1024;
 /** One extra page, because the first block starts at an offset within its page. */
 const bufferBytes = 256 * 1024 + pageBytes;
 const mostBetweenChecksMs = 1_000;
 const trimEveryMs = 2_000;
+/** Far fewer than the load limiter always accepts, so that a burst of quick requests does not look like overload. */
+const maxStartedTogether = 16;
 
 export async function startFastHttpServer(llhttp: Llhttp, options: HttpServerOptions): Promise<HttpServer> {
   const { listener } = new FastHttpServer(llhttp, options);
@@ -53,6 +55,7 @@ class FastHttpServer {
         isShared: options.sharesBodies,
       }),
       writeBuffer: new WriteBuffer(),
+      gatherRequests: startTogether(maxStartedTogether),
       onClose: (connection) => void this.#connections.delete(connection),
     };
   }
@@ -102,6 +105,8 @@ type Shared = {
   /** For large bodies. */
   readonly buffers: BufferPool;
   readonly writeBuffer: WriteBuffer;
+  /** Requests that arrive together start together. */
+  readonly gatherRequests: () => Promise<void>;
   readonly onClose: (connection: FastConnection) => void;
 };
 
@@ -341,7 +346,13 @@ class FastConnection implements HttpConnection {
     const exchange = new Exchange(this.#shared.context, transport);
     this.#current = transport;
     this.#requests += 1;
-    this.#last = exchange.run().then(() => this.#onReplied(transport));
+    this.#last = this.#run(exchange, transport);
+  }
+
+  async #run(exchange: Exchange, transport: FastTransport): Promise<void> {
+    await this.#shared.gatherRequests();
+    await exchange.run();
+    this.#onReplied(transport);
   }
 
   #onReplied({ isLast, isArriving }: FastTransport): void {
@@ -373,21 +384,4 @@ class FastConnection implements HttpConnection {
     this.#isOver = true;
     this.#socket.destroySoon();
   }
-}
-
-/** The native handle of a net.Socket. */
-export type SocketHandle = { readonly fd: number };
-
-/**
- * Takes the handle from a socket that was accepted with `pauseOnConnect`, which cannot be used any more, for a socket
- * of our own: only one that is created with `onread` reads into memory that we provide. `_handle` and the option
- * `handle` are undocumented; connection.test.ts tests everything that is used of them.
- */
-export function takeHandle(accepted: Socket): SocketHandle {
-  const holder = accepted as unknown as { _handle: SocketHandle | null };
-  const handle = holder._handle;
-  assert(handle !== null, 'a socket has a handle when it is accepted');
-  holder._handle = null;
-  accepted.destroy();
-  return handle;
 }

@@ -8,8 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { type Libc, libc, linuxErrors } from '../../../base/libc.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { takeHandle } from './connection.ts';
-import { FileSender, WriteBuffer, Writer } from './writer.ts';
+import { FileSender, takeHandle, WriteBuffer, Writer } from './writer.ts';
 
 const content = seededRandom(1).bytes(12 * 2 ** 20 + 12_345);
 

@@ -3,11 +3,11 @@ import { readSync, writeSync } from 'node:fs';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { assert } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type FileSpan, type Libc, linuxErrors } from '../../../base/libc.ts';
 import type { ReplyHead } from '../transport.ts';
-import type { SocketHandle } from './connection.ts';
 
 type Framing = {
   /** Whether the body is chunked because its length is unknown. */
@@ -266,4 +266,21 @@ function failed(call: string, result: number): CopysetError {
 
 function endedEarly(): CopysetError {
   return new CopysetError('disk.io', 'the file is shorter than the range to send');
+}
+
+/** The native handle of a net.Socket. */
+export type SocketHandle = { readonly fd: number };
+
+/**
+ * Takes the handle from a socket that was accepted with `pauseOnConnect`, which cannot be used any more, for a socket
+ * of our own: only one that is created with `onread` reads into memory that we provide. `_handle` and the option
+ * `handle` are undocumented; connection.test.ts tests everything that is used of them.
+ */
+export function takeHandle(accepted: Socket): SocketHandle {
+  const holder = accepted as unknown as { _handle: SocketHandle | null };
+  const handle = holder._handle;
+  assert(handle !== null, 'a socket has a handle when it is accepted');
+  holder._handle = null;
+  accepted.destroy();
+  return handle;
 }
