@@ -8,11 +8,11 @@ import { markdownTable } from './docs/table.ts';
 
 /** The first area that matches the path of a test file applies. */
 const areas = [
-  { name: 'clusters and sites', minutes: 12, paths: /^(src|test)\/(cluster|site)\// },
-  { name: 'engines and failover', minutes: 24, paths: /engines|failover|hdfs|ceph|postgres|etcd|redis|memcached/ },
-  { name: 'clients and packages', minutes: 12, paths: /^test\/(clients|deploy)\// },
-  { name: 'faults and simulations', minutes: 14, paths: /durability|faults|disks|planted|simulation|overload/ },
-  { name: 'everything else', minutes: 18, paths: /^/ },
+  { name: 'clusters and sites', minutes: 8, paths: /^(src|test)\/(cluster|site)\// },
+  { name: 'engines and failover', minutes: 11, paths: /engines|failover|hdfs|ceph|postgres|etcd|redis|memcached/ },
+  { name: 'clients and packages', minutes: 10, paths: /^test\/(clients|deploy)\// },
+  { name: 'faults and simulations', minutes: 21, paths: /durability|faults|disks|planted|simulation|overload/ },
+  { name: 'everything else', minutes: 30, paths: /^/ },
 ];
 const filesAtOnce = 3;
 
