@@ -45,7 +45,7 @@ export class HangingStore {
    */
   async stopWhileStarting(): Promise<number> {
     const program = launchDev(`${this.#folder}/store`, []);
-    await sleep(3_000); // it listens to signals by now, also on a busy machine, and waits for the volume
+    await expect.poll(() => heldThreads(program.pid), { timeout: 30_000 }).toBeGreaterThan(0);
     const before = performance.now();
     program.signal('SIGTERM');
     await expect.poll(() => program.err, { timeout: 30_000 }).toContain('stopped before the store was ready');

@@ -69,6 +69,10 @@ export class CopysetProgram {
     this.ended = once(this.#child, 'close').then(([code]) => code as number | null);
   }
 
+  get pid(): number {
+    return this.#child.pid as number;
+  }
+
   /** Resolves when stdout contains the text; rejects if the program ends without it. */
   async printed(text: string): Promise<void> {
     while (!this.out.includes(text)) {
