@@ -20,7 +20,11 @@ export async function writeResult(section: ResultSection, result: string): Promi
   const text = await readFile(resultsFile, 'utf8');
   const place = new RegExp(`(<!-- result: ${section} -->\n)[^]*?(<!-- end -->)`);
   if (!place.test(text)) throw new Error(`docs/benchmarks.md has no section "${section}"`);
-  const command = `\`npm run ${process.env.npm_lifecycle_event ?? 'bench'} -- ${process.argv.slice(2).join(' ')}\``;
+  const args = process.argv
+    .slice(2)
+    .join(' ')
+    .replace(/--baseline[ =]\S+/, '--baseline DIR');
+  const command = `\`npm run ${process.env.npm_lifecycle_event ?? 'bench'} -- ${args}\``;
   const day = new Date().toISOString().slice(0, 10);
   const block = `${day}, ${command}\n\n${result}\n`;
   await writeFile(
