@@ -1,14 +1,16 @@
 /**
- * Counts what small requests cost the server: `npm run bench:calls -- [--files]`. It prints function calls, commits and
- * syncs per request. Unlike timings, they are almost the same on every machine. `--files` also lists the calls of each
- * function by file.
+ * Counts what small requests cost the server: `npm run bench:calls -- [--files] [--clone DIR]`. It prints function
+ * calls, commits and syncs per request. Unlike timings, they are almost the same on every machine. `--files` also lists
+ * the calls of each function by file. `--clone` counts the version in another clone instead.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
 import { S3Client } from '../../test/support/client.ts';
 import { launchDev, whenReady } from '../../test/support/dev-process.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
+import { optionsOrExit } from '../command-line.ts';
 import { type CalledFunction, Inspector } from './inspector.ts';
 
 const bucket = 'calls';
@@ -34,8 +36,9 @@ function sumOf(functions: readonly CalledFunction[]): number {
   return functions.reduce((sum, { calls }) => sum + calls, 0);
 }
 
-function callsOf({ functions }: Cost, file: string, name: string): string {
-  return sumOf(functions.filter((called) => called.file === file && called.name === name)).toFixed(1);
+/** The function must not be async, because V8 may count a call each time it continues after an `await`. */
+function callsOf({ functions }: Cost, folder: string, name: string): string {
+  return sumOf(functions.filter((called) => called.file.startsWith(folder) && called.name === name)).toFixed(1);
 }
 
 function rowOf(cost: Cost): readonly string[] {
@@ -46,8 +49,8 @@ function rowOf(cost: Cost): readonly string[] {
     sumOf(functions).toFixed(0),
     String(functions.length),
     String(files.size),
-    callsOf(cost, 'src/kv/journal/journaled-kv.ts', 'commit'),
-    callsOf(cost, 'src/disk/node/node-disk.ts', 'sync'),
+    callsOf(cost, 'src/kv/', 'checkCommit'),
+    callsOf(cost, 'src/disk/node/', 'sync'),
   ];
 }
 
@@ -64,9 +67,11 @@ function printFiles({ request, functions }: Cost): void {
   }
 }
 
+const options = { files: { type: 'boolean' }, clone: { type: 'string', default: '.' } } as const;
+const { values } = optionsOrExit((args) => parseArgs({ args: [...args], options }));
 const directory = await mkdtemp(join(tmpdir(), 'copyset-calls-'));
 try {
-  const launch = { under: ['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'] };
+  const launch = { root: `${resolve(values.clone)}/`, under: ['env', 'NODE_OPTIONS=--inspect=127.0.0.1:0'] };
   const args = ['--threads', '0', '--volumes', '3'];
   await using dev = await whenReady(launchDev(join(directory, 'store'), args, launch));
   const url = [...dev.err.matchAll(/ws:\/\/\S+/g)].at(-1)?.[0];
@@ -81,7 +86,7 @@ try {
     await measure(inspector, 'GET 1 KiB', (at) => client.get(bucket, `new-${at}`)),
   ];
   console.log(markdownTable(['request', 'calls', 'functions', 'files', 'commits', 'syncs'], costs.map(rowOf)));
-  if (process.argv.includes('--files')) for (const cost of costs) printFiles(cost);
+  if (values.files) for (const cost of costs) printFiles(cost);
 } finally {
   await rm(directory, { recursive: true, force: true });
 }

@@ -6,7 +6,7 @@ import { CopysetError } from '../base/errors.ts';
 import { getOrCreate } from '../base/memoize.ts';
 import type { CacheServers } from '../cache/cache-servers.ts';
 import { MemcachedServers } from '../cache/memcached/memcached-servers.ts';
-import { RedisServers, type RedisServersOptions } from '../cache/redis/redis-servers.ts';
+import type { RedisServersOptions } from '../cache/redis/redis-servers.ts';
 import { RemoteCache } from '../cache/remote-cache.ts';
 import { type Address, address, bytes, duration, printCacheUrl, readValue, type ValueType } from '../config/value.ts';
 import type { CountRead } from '../object/content/cached-blocks.ts';
@@ -79,7 +79,7 @@ async function openTier(url: string, { clock, log, secret }: Surroundings): Prom
     ttlSeconds: Math.ceil(read('ttl', duration(1000, 365 * day), 7 * day) / 1000),
   };
   const servers: CacheServers = isRedis
-    ? new RedisServers({ addresses, ...shared, ...loginOf(url, user), ...redisMode(url, parameters) })
+    ? await openRedis({ addresses, ...shared, ...loginOf(url, user), ...redisMode(url, parameters) })
     : new MemcachedServers({ servers: addresses, ...shared });
   return new RemoteCache({
     name: printCacheUrl(url),
@@ -90,6 +90,12 @@ async function openTier(url: string, { clock, log, secret }: Surroundings): Prom
     timeoutMs: read('timeout', duration(1, 60_000), 25),
     maxEntryBytes: read('max-entry', bytes(1, 2 ** 27), 2 ** 27),
   });
+}
+
+/** Loads the driver only when it is used, because its library delays the start. */
+async function openRedis(options: RedisServersOptions): Promise<CacheServers> {
+  const { RedisServers } = await import('../cache/redis/redis-servers.ts');
+  return new RedisServers(options);
 }
 
 function redisMode(url: string, parameters: URLSearchParams): Pick<RedisServersOptions, 'mode' | 'readReplicas'> {

@@ -3,9 +3,8 @@ import { readFile } from 'node:fs/promises';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type EtcdKvOptions, openEtcdKv } from '../../kv/etcd/etcd-kv.ts';
+import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { Kv, SpaceUsage } from '../../kv/kv.ts';
-import { openPostgresKv } from '../../kv/postgres/postgres-kv.ts';
 
 /**
  * When the leader dies, calls that it should have answered hang. Half of the lease (shared-catalog.ts) leaves time to
@@ -16,17 +15,16 @@ const etcdTimeoutMs = 2_000;
 /** Databases with a quota tell how full they are. */
 export type SharedKv = Kv & { space?(options: CallOptions): Promise<SpaceUsage | undefined> };
 
-/** By the scheme of the URL. */
-const databases: Readonly<Record<string, (url: string) => Promise<SharedKv>>> = {
-  postgres: (url) => openPostgresKv({ url }),
-  postgresql: (url) => openPostgresKv({ url }),
-  /** `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
-  etcd: async (url) => openEtcdKv(await etcdOptions(url)),
-};
-
+/** Loads a driver only when it is used, because its library delays the start. */
 export async function openCatalogAt(url: string): Promise<SharedKv> {
-  const open = databases[url.slice(0, url.indexOf('://'))];
-  if (open !== undefined) return open(url);
+  if (/^postgres(ql)?:\/\//.test(url)) {
+    const { openPostgresKv } = await import('../../kv/postgres/postgres-kv.ts');
+    return openPostgresKv({ url });
+  }
+  if (url.startsWith('etcd://')) {
+    const { openEtcdKv } = await import('../../kv/etcd/etcd-kv.ts');
+    return openEtcdKv(await etcdOptions(url));
+  }
   throw new CopysetError('request.invalid', `${withoutSecrets(url)}: the catalog is at postgres://… or etcd://…`);
 }
 
@@ -35,6 +33,7 @@ export function withoutSecrets(url: string): string {
   return url.replace(/^([a-z]+:\/\/)[^/]*@/, '$1').replace(/\?.*$/, '');
 }
 
+/** `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
 async function etcdOptions(url: string): Promise<EtcdKvOptions> {
   const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
   const [, name, password = '', hosts = '', prefix = '', query = ''] = parts;
