@@ -119,6 +119,12 @@ export type S3BucketSetting =
   | ('policy' | 'cors' | 'lifecycle' | 'tagging' | 'versioning')
   | ('encryption' | 'notification' | 'object-lock' | 'replication');
 
+type S3DeleteOptions = S3VersionOptions & {
+  readonly ifMatch?: string;
+  /** Called for each attempt, after it was signed. If it throws, the attempt is not sent. */
+  readonly beforeSend?: () => void;
+};
+
 export type S3Client = {
   listBuckets(options?: CallOptions): Promise<readonly S3Bucket[]>;
   createBucket(bucket: string, options?: CallOptions): Promise<void>;
@@ -149,7 +155,7 @@ export type S3Client = {
   /** Replaces all tags. */
   putTags(path: S3Path, tags: S3Tags, options?: S3VersionOptions): Promise<void>;
   /** Succeeds if the object does not exist. Deletes one version if `versionId` is given. */
-  delete(path: S3Path, options?: S3VersionOptions & { readonly ifMatch?: string }): Promise<void>;
+  delete(path: S3Path, options?: S3DeleteOptions): Promise<void>;
   /** Deletes up to 1,000 objects, or one version of each if `versionId` is given. Returns those that failed. */
   deleteObjects(
     bucket: string,

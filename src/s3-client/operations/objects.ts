@@ -41,7 +41,7 @@ export function objectOperations(sender: RequestSender) {
     head: (path, options = {}) => head(sender, path, options),
     delete: (path, options = {}) => {
       const request = { ...pathOf(path), query: versionQuery(options), headers: conditionPairs(options) };
-      return sender.do({ method: 'DELETE', ...request }, options);
+      return sender.do({ method: 'DELETE', ...request, beforeSend: options.beforeSend }, options);
     },
     copy: (from, to, options = {}) => copy(sender, from, to, options),
     presign: (path, { method, expiresSeconds }) => sender.presign({ method, ...pathOf(path) }, expiresSeconds),

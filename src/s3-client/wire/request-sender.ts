@@ -27,6 +27,7 @@ export type S3Request = {
   readonly query?: Readonly<Record<string, string | undefined>>;
   readonly headers?: readonly HeaderPair[];
   readonly body?: S3Body;
+  readonly beforeSend?: (() => void) | undefined;
 };
 
 /** The limit of AWS: seven days. */
@@ -168,6 +169,7 @@ export class RequestSender {
       const target = path + queryText(request.query ?? {});
       const headers = joinHeaders([['host', authority], ...payload.headers, ...(request.headers ?? [])]);
       const signed = this.#sign({ method: request.method, target, headers }, payload);
+      request.beforeSend?.();
       const body = () => payload.open(signed.seed);
       return {
         isSecure,

@@ -1,45 +1,82 @@
 /**
- * A DELETE that timed out may still arrive and remove a block that was stored again in the meantime. An endpoint cannot
- * prevent that, so such a block is not stored here until the signature of the DELETE has expired.
+ * A DELETE that was not confirmed may still arrive and remove a block that was stored again in the meantime. An
+ * endpoint cannot prevent that, so such a block is not stored here until the signature of the DELETE has expired. Each
+ * DELETE is announced by a marker object, so that the next owner of the volume knows it, too.
  */
+import type { CallOptions } from '../../base/async/abort.ts';
 import { addressKey, type BlockAddress } from '../../base/block-address.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
+import type { Owner } from './owner.ts';
+import { blockObject, deletesFolder, pathIn, type VolumePlace } from './place.ts';
 
 /** S3 rejects requests that were signed earlier than this. */
 const signatureLifetimeMs = 15 * 60_000;
+/** The DELETE of an older marker has expired, even after retries and with clocks that differ. */
+const markerLifetimeMs = 60 * 60_000;
 /** A slower DELETE was probably sent more than once, and only the last attempt was confirmed. */
 const slowMs = 2_000;
 
+type Parts = { readonly place: VolumePlace; readonly owner: Owner; readonly clock: Clock; readonly random: Random };
+
 export class LateDeletes {
-  readonly #clock: Clock;
-  /** Monotonic times, in ascending order. */
+  readonly #parts: Parts;
+  /** Monotonic times by `addressKey`, in ascending order. */
   readonly #expectedUntilMs = new Map<string, number>();
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
+  /** Reads the markers of previous owners and removes old ones. Call it after the lease was taken. */
+  static async open(parts: Parts, options: CallOptions): Promise<LateDeletes> {
+    const { place, clock } = parts;
+    const deletes = new LateDeletes(parts);
+    const { bucket, key: prefix } = pathIn(place, deletesFolder);
+    for await (const { objects } of place.client.list(bucket, { prefix }, options)) {
+      const old: { key: string }[] = [];
+      for (const { key, modifiedAtMs } of objects) {
+        if (clock.wallMs() - modifiedAtMs > markerLifetimeMs) old.push({ key });
+        else deletes.#expect(key.slice(prefix.length, key.lastIndexOf('-')));
+      }
+      if (old.length > 0) await place.client.deleteObjects(bucket, old, options).catch(throwIfBug);
+    }
+    return deletes;
   }
 
-  /** Runs the DELETE and remembers the block unless it is certain that nothing of it is still on its way. */
-  async watch(address: BlockAddress, send: () => Promise<unknown>): Promise<void> {
-    const startedMs = this.#clock.monotonicMs();
+  private constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Deletes the block. Its marker stays unless it is certain that no attempt is still on its way. */
+  async delete(address: BlockAddress): Promise<void> {
+    const { place, owner, clock, random } = this.#parts;
+    const marker = pathIn(place, `${deletesFolder}${addressKey(address)}-${newId(random)}`);
+    await place.client.put(marker, []).catch((error: unknown) => {
+      if (!isCopysetError(error, 'disk.full')) throw error; // otherwise a full bucket could never be emptied
+    });
+    const startedMs = clock.monotonicMs();
     let isCertain = false;
     try {
-      await send();
-      isCertain = this.#clock.monotonicMs() - startedMs < slowMs;
+      await place.client.delete(pathIn(place, blockObject(address)), { beforeSend: () => owner.assertFresh() });
+      isCertain = clock.monotonicMs() - startedMs < slowMs;
     } finally {
-      if (!isCertain) this.#expectedUntilMs.set(addressKey(address), this.#clock.monotonicMs() + signatureLifetimeMs);
+      if (isCertain) await place.client.delete(marker).catch(throwIfBug);
+      else this.#expect(addressKey(address));
     }
   }
 
   /** Throws `busy` if a DELETE of this block may still arrive. The block is then stored on other volumes. */
   assertNone(address: BlockAddress): void {
     for (const [key, untilMs] of this.#expectedUntilMs) {
-      if (untilMs > this.#clock.monotonicMs()) break;
+      if (untilMs > this.#parts.clock.monotonicMs()) break;
       this.#expectedUntilMs.delete(key);
     }
     if (this.#expectedUntilMs.has(addressKey(address))) {
-      throw new CopysetError('busy', 'a delete of the same block was not confirmed and may still arrive');
+      throw new CopysetError('busy', 'a delete of the same block may still arrive; try again in 15 minutes');
     }
+  }
+
+  #expect(key: string): void {
+    this.#expectedUntilMs.delete(key); // keeps the order
+    this.#expectedUntilMs.set(key, this.#parts.clock.monotonicMs() + signatureLifetimeMs);
   }
 }

@@ -19,7 +19,7 @@ import { RemoteCalls } from '../remote-calls.ts';
 import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';
 import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StoredRange, Volume, VolumeUsage } from '../volume.ts';
 import type { KnownBlocks } from './known-blocks.ts';
-import { LateDeletes } from './late-deletes.ts';
+import type { LateDeletes } from './late-deletes.ts';
 import type { BlockCount, FirstCount } from './open-s3-volume.ts';
 import type { Owner } from './owner.ts';
 import {
@@ -54,6 +54,7 @@ export type ObjectVolumeParts = {
   readonly known: KnownBlocks;
   readonly capacity: Capacity;
   readonly fence: DeleteFence;
+  readonly lateDeletes: LateDeletes;
   /** For reading. */
   readonly memory?: ReadBufferPool | undefined;
   readonly clock: Clock;
@@ -70,7 +71,6 @@ export class ObjectVolume implements Volume {
   readonly #parts: ObjectVolumeParts;
   readonly #lanes = new AddressLanes();
   readonly #fence: DeleteFence;
-  readonly #lateDeletes: LateDeletes;
   readonly #calls: RemoteCalls;
   #blocks: number;
   #liveBytes: number;
@@ -84,7 +84,6 @@ export class ObjectVolume implements Volume {
     this.target = parts.target;
     this.identity = parts.identity;
     this.#fence = parts.fence;
-    this.#lateDeletes = new LateDeletes(parts.clock);
     this.#calls = new RemoteCalls({ ...parts, maxCalls: parts.limits.maxCalls });
     this.#blocks = parts.count.blocks;
     this.#liveBytes = parts.count.liveBytes;
@@ -111,7 +110,7 @@ export class ObjectVolume implements Volume {
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
         this.#fence.recordPut(address);
-        this.#lateDeletes.assertNone(address);
+        this.#parts.lateDeletes.assertNone(address);
         const mayExist = !this.#isCounted || this.#parts.known.mayHave(address);
         const before = mayExist ? await this.#sizeOf(address) : undefined;
         if (before !== undefined && options.replace !== true) return 'present';
@@ -153,9 +152,7 @@ export class ObjectVolume implements Volume {
           return false;
         }
         this.#parts.owner.assertFresh();
-        await this.#changing(address, before, () =>
-          this.#lateDeletes.watch(address, () => this.#parts.place.client.delete(this.#pathOf(address))),
-        );
+        await this.#changing(address, before, () => this.#parts.lateDeletes.delete(address));
         this.#note(before, undefined);
         return true;
       }),

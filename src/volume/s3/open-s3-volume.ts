@@ -25,6 +25,7 @@ import {
 import { openPackedVolume } from '../packs/packed-volume.ts';
 import { volumeError } from '../remote-calls.ts';
 import { KnownBlocks } from './known-blocks.ts';
+import { LateDeletes } from './late-deletes.ts';
 import { assertVolume, ObjectVolume, type ObjectVolumeLimits } from './object-volume.ts';
 import { Owner, seeOwner } from './owner.ts';
 import {
@@ -158,7 +159,9 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
     const known = new KnownBlocks();
     const count = await countIn(place, blocksFolder, { ...options, known, maxPages: 1 });
     const countAll = (call: CallOptions) => countBlocks(place, known, call);
-    const openObjects = () => new ObjectVolume({ ...shared, place, target, count, countAll, known, limits });
+    const lateDeletes = await LateDeletes.open({ place, owner, clock, random }, options);
+    const openObjects = () =>
+      new ObjectVolume({ ...shared, place, target, count, countAll, known, lateDeletes, limits });
     if (!hasPacks) return openObjects();
     const files = new S3PackFiles(place, owner);
     const packs = await openPackedVolume(

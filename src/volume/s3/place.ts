@@ -43,6 +43,7 @@ export const identityName = 'identity.json';
 export const ownerName = 'owner.json';
 export const probeFolder = 'probe/';
 export const blocksFolder = 'blocks/';
+export const deletesFolder = 'deletes/';
 export const packsFolder = 'packs/';
 
 /** Common prefix of the blocks of a partition, after the prefix of the volume. */

@@ -70,21 +70,23 @@ function blockOf(number: number, bytes = 1000): SealedBlock {
 }
 
 const blocks = Array.from({ length: 60 }, (_, number) => blockOf(number));
+const [large, otherLarge] = [blockOf(300, 2 ** 20), blockOf(301, 2 ** 20)];
 
 async function expectAll(volume: S3Volume, expected: readonly SealedBlock[]): Promise<void> {
   for (const block of expected) expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
 }
 
-async function packs(): Promise<string[]> {
-  const pages = await Array.fromAsync(place.client.list('bucket', { prefix: `${place.prefix}packs/` }));
-  return pages.flatMap(({ objects }) => objects.map(({ key }) => key)).filter((key) => !key.endsWith('.json'));
+async function keysIn(folder: string): Promise<string[]> {
+  const pages = await Array.fromAsync(place.client.list('bucket', { prefix: place.prefix + folder }));
+  return pages.flatMap(({ objects }) => objects.map(({ key }) => key));
 }
+
+const packs = async () => (await keysIn('packs/')).filter((key) => !key.endsWith('.json'));
 
 const isPack = ({ target }: Asked) => /\/packs\/[0-9a-f]{8}\//.test(target);
 
 test('blocks that are written at the same time need few objects, and survive a restart', async () => {
   const volume = await open();
-  const large = blockOf(100, 2 ** 21);
   await Promise.all([...blocks, large].map((block) => volume.put(block)));
   expect((await packs()).length).toBeLessThan(10);
   await volume.delete(blocks[0]?.address as never);
@@ -222,4 +224,73 @@ test('a previous owner that removes merged objects too late removes nothing that
   await expectAll(next, blocks);
   await vi.waitFor(async () => expect((await packs()).length).toBeLessThan(10), 20_000); // it merges the others
   await expectAll(next, blocks);
+});
+
+const longLease = { limits: { leaseTtlMs: 60_000 } };
+const isLargeDelete = ({ method, target }: Asked) => method === 'DELETE' && target.includes('/blocks/');
+
+/** A clock that a test can set forward. */
+function skipping(clock: Clock): Clock & { skip(ms: number): void } {
+  let skippedMs = 0;
+  return {
+    ...clock,
+    wallMs: () => clock.wallMs() + skippedMs,
+    monotonicMs: () => clock.monotonicMs() + skippedMs,
+    skip: (ms) => {
+      skippedMs += ms;
+    },
+  };
+}
+
+test('no owner acknowledges a large block while a delete of it may still arrive', async () => {
+  const previous = await open(systemClock, longLease);
+  for (const block of [large, otherLarge]) await previous.put(block);
+  await previous.delete(otherLarge.address);
+  proxy.decide = (asked) => (isLargeDelete(asked) ? 'late' : undefined);
+  await expect(previous.delete(large.address)).rejects.toMatchObject({ code: 'timeout' });
+  proxy.decide = () => undefined;
+  await expect(previous.put(large)).rejects.toMatchObject({ code: 'busy' });
+  await previous.close();
+  const clock = skipping(systemClock);
+  const next = await open(clock);
+  await expect(next.put(large)).rejects.toMatchObject({ code: 'busy' });
+  expect(await next.put(otherLarge)).toBe('stored');
+  await proxy.deliverLate();
+  clock.skip(15 * 60_000);
+  expect(await next.put(large)).toBe('stored');
+});
+
+test('a slow delete may have been sent twice; its marker is removed after an hour', async () => {
+  const clock = skipping(systemClock);
+  const volume = await open(clock, longLease);
+  await volume.put(large);
+  proxy.decide = (asked) => void (isLargeDelete(asked) && clock.skip(3_000));
+  expect(await volume.delete(large.address)).toBe(true);
+  await expect(volume.put(large)).rejects.toMatchObject({ code: 'busy' });
+  await volume.close();
+  expect(await keysIn('deletes/')).toHaveLength(1);
+  clock.skip(61 * 60_000);
+  expect(await (await open(clock)).put(large)).toBe('stored');
+  expect(await keysIn('deletes/')).toEqual([]);
+});
+
+test('an owner that was paused does not repeat the delete of a large block', async () => {
+  const clock = skipping(paused);
+  const volume = await open(clock, longLease);
+  await volume.put(large);
+  proxy.decide = (asked) => {
+    if (!isLargeDelete(asked)) return undefined;
+    clock.skip(60_000);
+    return 'throttle';
+  };
+  await expect(volume.delete(large.address)).rejects.toMatchObject({ code: 'volume.locked' });
+  expect(proxy.asked.filter(isLargeDelete)).toHaveLength(1);
+});
+
+test('a large block can be deleted from a full bucket', async () => {
+  const volume = await open();
+  await volume.put(large);
+  proxy.decide = ({ method, target }) => (method === 'PUT' && !target.endsWith('/owner.json') ? 'full' : undefined);
+  expect(await volume.delete(large.address)).toBe(true);
+  expect(await keysIn('blocks/')).toEqual([]);
 });
