@@ -34,6 +34,12 @@ const youngGenerationMiB = 32;
 /** Starts a collection of the old generation earlier. By default it grew to 100 MiB of garbage without being faster. */
 const heapGrowthPercent = 100;
 
+/**
+ * Without it, every 64 MiB of new buffers start a full collection, which takes a quarter of the CPU time of a download
+ * from a storage engine. Only Node 24 gets it, because Node does not start with a flag that V8 has dropped.
+ */
+const fewerCollections = '--external-memory-accounted-in-global-limit';
+
 /** Lets later starts skip compilation. Node ignores it if the folder is not writable. */
 const compileCache = `${root}node_modules/.cache/copyset`;
 
@@ -77,6 +83,7 @@ export function runScript(script, args) {
     `--min-semi-space-size=${youngGenerationMiB}`,
     `--heap-growing-percent=${heapGrowthPercent}`,
   ];
+  if (node === packagedNode || process.versions.node.startsWith('24.')) flags.push(fewerCollections);
   const argv = [...flags, root + script, ...args];
   const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };
   if (process.execve) process.execve(node, [node, ...argv], env);
