@@ -4,6 +4,7 @@ import { type StartS3Api, startTestS3Api } from '../../../test/support/s3-api.ts
 import { clientConformance } from './conformance/clients.conformance.ts';
 import { lateReplyConformance } from './conformance/late-replies.conformance.ts';
 import { overloadConformance } from './conformance/overload.conformance.ts';
+import { pipeliningConformance } from './conformance/pipelining.conformance.ts';
 import { requestConformance } from './conformance/requests.conformance.ts';
 import type { HttpServerKind } from './http-server.ts';
 
@@ -17,7 +18,8 @@ export type HttpServerCapabilities = {
 export function httpServerConformance(httpServer: HttpServerKind, capabilities: HttpServerCapabilities): void {
   const start: StartS3Api = (options) => startTestS3Api({ ...options, httpServer });
   describe(`the ${httpServer} HTTP server`, () => {
-    requestConformance(start, capabilities);
+    requestConformance(start);
+    pipeliningConformance(start, capabilities);
     clientConformance(start);
     lateReplyConformance(start);
     overloadConformance(start);

@@ -117,6 +117,8 @@ class PortableConnection implements HttpConnection {
   readonly #transports: PortableTransport[] = [];
   #last: Promise<void> = Promise.resolve();
   #isMalformed = false;
+  /** After a response with `connection: close`, no request may run (RFC 9112, 9.6). */
+  #isOver = false;
 
   constructor(socket: Socket, isDraining: () => boolean) {
     this.#socket = socket;
@@ -138,7 +140,9 @@ class PortableConnection implements HttpConnection {
       return;
     }
     this.#transports.push(transport);
-    this.#last = this.#last.then(() => exchange.run()).then(() => this.#onReplied(transport));
+    this.#last = this.#last
+      .then(() => (this.#isOver ? undefined : exchange.run()))
+      .then(() => this.#onReplied(transport));
   }
 
   /**
@@ -147,6 +151,7 @@ class PortableConnection implements HttpConnection {
    */
   #onReplied(transport: PortableTransport): void {
     this.#transports.shift();
+    this.#isOver ||= transport.isLast;
     if (this.#isDraining() && !this.isBusy) void transport.closed.then(() => this.#socket.destroySoon());
   }
 
@@ -201,6 +206,8 @@ class PortableTransport implements Transport {
   readonly closed: Promise<void>;
   receivedBytes = 0;
   sentBytes = 0;
+  /** Whether the response closes the connection. */
+  isLast = false;
   readonly #options: PortableOptions;
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
@@ -286,6 +293,7 @@ class PortableTransport implements Transport {
   }
 
   begin({ status, headers }: ReplyHead): void {
+    this.isLast = headers.connection === 'close';
     this.#response.sendDate = false;
     this.#response.writeHead(status, headers);
   }

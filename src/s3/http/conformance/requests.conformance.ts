@@ -6,7 +6,6 @@ import { type Ask, errorCode, type StartS3Api, type TestS3Api, testKey } from '.
 import { systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
 import type { MemoryVolume } from '../../../volume/memory/memory-volume.ts';
-import type { HttpServerCapabilities } from '../http-server.conformance.ts';
 
 const mebibyte = 2 ** 20;
 
@@ -143,54 +142,6 @@ const authorization = (startTestS3Api: StartS3Api) =>
         connection.sendHead('GET', '/bucket/key', s3Api.sign({ method: 'GET', target: '/bucket/key' }).headers);
         expect((await connection.receive()).body.toString()).toBe(`round ${round}`);
       }
-    });
-  });
-
-const pipelinedRequests = (startTestS3Api: StartS3Api, capabilities: HttpServerCapabilities) =>
-  describe('pipelined requests', () => {
-    const headText = (s3Api: TestS3Api, ask: Ask) =>
-      [`${ask.method} ${ask.target} HTTP/1.1`, ...s3Api.sign(ask).headers.map(([n, v]) => `${n}: ${v}`), '', ''].join(
-        '\r\n',
-      );
-
-    test('run and are answered one after the other', async () => {
-      await using s3Api = await startTestS3Api();
-      const connection = await s3Api.connect();
-      const get: Ask = { method: 'GET', target: '/bucket/key' };
-      connection.send(`${headText(s3Api, putHello)}hello${headText(s3Api, get)}${headText(s3Api, get)}`);
-      expect((await connection.receive()).status).toBe(200);
-      expect((await connection.receive()).body.toString()).toBe('hello');
-      expect((await connection.receive()).body.toString()).toBe('hello');
-    });
-
-    test('may have large bodies that arrive partly while another request runs', async () => {
-      await using s3Api = await startTestS3Api();
-      const connection = await s3Api.connect();
-      const bodies = [30, 100, 200, 300, 3000].map((size, at) => seededRandom(at).bytes(size * 1024));
-      for (const [at, body] of bodies.entries()) {
-        const target = `/bucket/${at}`;
-        const { headers } = s3Api.sign({ ...putHello, target, body, payload: 'UNSIGNED-PAYLOAD' });
-        connection.sendHead('PUT', target, headers);
-        connection.send(body);
-      }
-      for (const _ of bodies) expect((await connection.receive()).status).toBe(200);
-      for (const [at, body] of bodies.entries()) {
-        expect((await s3Api.get(`/bucket/${at}`)).body.equals(body)).toBe(true);
-      }
-    });
-
-    test('use little memory, however many they are, and do not affect other clients', async () => {
-      await using s3Api = await startTestS3Api();
-      const all = await s3Api.site.context.memory.acquire(s3Api.site.context.memory.capacity);
-      const connection = await s3Api.connect();
-      const requests = 50;
-      connection.send(`${headText(s3Api, putHello)}hello`.repeat(requests));
-      if (capabilities.pipeline === 'cut') await connection.closed();
-      all.release();
-      if (capabilities.pipeline === 'held back') {
-        for (let at = 0; at < requests; at++) expect((await connection.receive()).status).toBe(200);
-      }
-      expect((await s3Api.get('/')).status).toBe(200);
     });
   });
 
@@ -379,9 +330,8 @@ const stopping = (startTestS3Api: StartS3Api) =>
     });
   });
 
-export function requestConformance(startTestS3Api: StartS3Api, capabilities: HttpServerCapabilities): void {
+export function requestConformance(startTestS3Api: StartS3Api): void {
   authorization(startTestS3Api);
-  pipelinedRequests(startTestS3Api, capabilities);
   invalidHttp(startTestS3Api);
   clientsThatStop(startTestS3Api);
   damagedBlocks(startTestS3Api);

@@ -369,7 +369,7 @@ class FastConnection implements HttpConnection {
     this.#held = [];
     this.#heldBytes = 0;
     for (const bytes of held) this.#take(bytes);
-    if (this.#hasEnded && this.#current === undefined) this.#endInput();
+    if (this.#hasEnded) this.#onEnd();
     this.#readOn();
   }
 
