@@ -31,7 +31,7 @@ export type Copied = { readonly etag: string; readonly resumedBytes: number };
 
 export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
   const { source, name, version } = copy;
-  const object = withOrigin(await source.describe(name, version), copy.origin);
+  const object = withOrigin(await source.describe(name, version), copy);
   const parts = (await source.partsOf(name, version)) ?? ownParts(version, context);
   if (parts !== undefined) return copyParts(copy, { object, parts }, context);
   const etag = await context.pieces.use(1, () => putWhole(copy, object, context));
@@ -182,6 +182,8 @@ export type ObjectPlan = {
   readonly same: readonly { readonly source: SourceVersion; readonly target: TargetVersion }[];
   /** Imported versions that the source no longer has. */
   readonly gone: readonly TargetVersion[];
+  /** Delete markers above the current version of the source. A client added them, or the source removed its own. */
+  readonly hiding: readonly TargetVersion[];
   /** A client wrote or deleted the object in the target. Copying `missing` would undo that. */
   readonly conflict?: 'written' | 'deleted';
 };
@@ -210,7 +212,15 @@ export function planObject(
   const kept = new Set(same.map((pair) => pair.target));
   const newest = target.at(-1);
   const missing = withoutRepeatedMarker(source.slice(copied), newest);
-  const base = { same, missing, gone: target.filter((each) => each.origin !== '' && !kept.has(each)) };
+  const above = target.slice(at + 1).filter(({ origin }) => origin === '');
+  const isHidden =
+    missing.length === 0 && source.at(-1)?.isDeleteMarker === false && above.every((each) => each.isDeleteMarker);
+  const base = {
+    same,
+    missing,
+    hiding: isHidden ? above : [],
+    gone: target.filter((each) => each.origin !== '' && !kept.has(each)),
+  };
   if (missing.length === 0 || newest === undefined || kept.has(newest) || newest.origin !== '') return base;
   if (!newest.isDeleteMarker) return { ...base, conflict: 'written' };
   const isLater = (missing.at(-1)?.modifiedAtMs ?? 0) > newest.modifiedAtMs;

@@ -5,6 +5,7 @@ import { printCount } from '../print.ts';
 const texts = {
   conflict: 'changed in the target by other programs, and kept there (--overwrite takes the version of the source)',
   overwritten: 'changed in the target by other programs, and replaced (--overwrite)',
+  hidden: 'deleted in the target, but present at the source (--overwrite restores them)',
   gone: 'deleted at the source, but still in the target (--delete deletes them there)',
   deleted: 'deleted at the source, and now in the target (--delete)',
   retagged: 'got the tags that they have at the source',

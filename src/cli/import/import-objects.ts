@@ -9,7 +9,7 @@ import { prefixBelow, printRemote, type RemoteLocation } from '../s3-location.ts
 import { endsAll } from '../transfer/run-transfers.ts';
 import type { TransferContext } from '../transfer/transfer.ts';
 import type { TransferProgress } from '../transfer/transfer-progress.ts';
-import { copyVersion, type ObjectPlan, planObject, type TargetVersion } from './copy-version.ts';
+import { copyVersion, type ObjectPlan, planObject, type TargetVersion, type VersionCopy } from './copy-version.ts';
 import type { Findings } from './findings.ts';
 import { objectsWithVersions } from './s3-objects.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
@@ -84,7 +84,7 @@ async function importObject(
   const path = { bucket: target.bucket, key: prefixBelow(target.key) + name };
   const object = { from: source.urlOf(name), to: printRemote(path) };
   try {
-    const held = await mapBounded(existing, parallelVersions, (version) => withOriginOf(job, path, version));
+    const held = await mapBounded(existing, parallelVersions, (version) => withOriginOf(job, { name, path }, version));
     const plan = planObject(versions, held, (version) => originOf(version, path));
     const replaces = plan.conflict !== undefined;
     if (replaces) findings.add(options.overwrite ? 'overwritten' : 'conflict', object.to);
@@ -95,6 +95,7 @@ async function importObject(
       progress.finish(object, outcome, options.dryRun ? 'to copy' : 'copied');
     }
     await updateTags(job, { name, path }, plan);
+    await restoreHidden(job, path, plan);
     await deleteGone(job, path, { versions, held, plan });
   } catch (thrown) {
     const error = toCopysetError(thrown);
@@ -110,10 +111,14 @@ function versionOption({ targetState }: ImportJob, { versionId }: SourceVersion)
   return targetState === 'with versions' ? { versionId } : {};
 }
 
-async function withOriginOf(job: ImportJob, path: S3Path, version: SourceVersion): Promise<TargetVersion> {
+async function withOriginOf(
+  job: ImportJob,
+  { name, path }: Pick<Missing, 'name' | 'path'>,
+  version: SourceVersion,
+): Promise<TargetVersion> {
   if (version.isDeleteMarker) return { ...version, origin: '' };
-  const { headers } = await job.transfer.client.head(path, versionOption(job, version));
-  return { ...version, origin: readOrigin(headers, path) };
+  const object = await job.transfer.client.head(path, versionOption(job, version));
+  return { ...version, origin: readOrigin(object, { source: job.source, name, target: path }) };
 }
 
 /** Tags can change without a new version. */
@@ -138,6 +143,17 @@ async function updateTags(
 
 function textOf(tags: S3Tags): string {
   return JSON.stringify(Object.entries(tags).map(String).toSorted());
+}
+
+async function restoreHidden(
+  { transfer, options, findings }: ImportJob,
+  path: S3Path,
+  { hiding }: ObjectPlan,
+): Promise<void> {
+  if (hiding.length === 0) return;
+  findings.add(options.overwrite ? 'overwritten' : 'hidden', printRemote(path));
+  if (!options.overwrite || options.dryRun) return;
+  for (const { versionId } of hiding) await transfer.client.delete(path, { versionId });
 }
 
 /** Handles objects and old versions that an import stored and the source no longer has. */
@@ -190,15 +206,11 @@ async function copyMissing(
 }
 
 /** After a lost response, the repeated request finds the object that the first one stored. */
-async function storedBefore(
-  error: unknown,
-  { target, origin }: { readonly target: S3Path; readonly origin: string },
-  { client }: TransferContext,
-) {
+async function storedBefore(error: unknown, copy: VersionCopy, { client }: TransferContext) {
   if (!isCopysetError(error, 'precondition_failed')) throw error;
-  const { etag, headers } = await client.head(target).catch(() => {
+  const object = await client.head(copy.target).catch(() => {
     throw error;
   });
-  if (readOrigin(headers, target) !== origin) throw error;
-  return { etag, resumedBytes: 0 };
+  if (readOrigin(object, copy) !== copy.origin) throw error;
+  return { etag: object.etag, resumedBytes: 0 };
 }

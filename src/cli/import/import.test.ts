@@ -143,6 +143,46 @@ test('what clients wrote in the target is kept and reported, unless --overwrite 
   await expectEqual();
 });
 
+test('an edit by a client that keeps the metadata is neither replaced nor deleted', async () => {
+  const keys = ['changed', 'gone', 'longer'];
+  for (const key of keys) await source.put(at(key), utf8('old'));
+  await importBucket();
+  const endpoint = endpointOf(apis[1] as TestS3Api);
+  const client = openS3Client({ endpoint, credentials: testKey, clock: systemClock, random: seededRandom(1) });
+  for (const key of keys) {
+    const { headers } = await target.head(at(key));
+    // `target` can write the field, as any client of another service can
+    await (key === 'longer'
+      ? target.put(at(key), utf8('longer'), { headers })
+      : client.put(at(key), utf8('new'), { headers }));
+  }
+  client.close();
+  await source.put(at('changed'), utf8('at the source'));
+  await source.delete(at('gone'));
+  const before = await contentOf(target, bucket);
+  expect(await importBucket('--delete')).toMatchObject({ code: 3, last: { copied: 0, conflict: 2, deleted: 0 } });
+  expect(await contentOf(target, bucket)).toEqual(before);
+});
+
+test('--delete keeps what was imported from another place', async () => {
+  await source.put(at('a'), utf8('a'));
+  await importBucket();
+  expect(await run(`s3://${bucket}/typo`, `s3://${bucket}`, '--delete')).toMatchObject({ last: { deleted: 0 } });
+  await expectEqual();
+});
+
+test('an object that was undeleted at the source is reported, and restored with --overwrite', async () => {
+  await source.putBucketSetting(bucket, 'versioning', versioning);
+  await source.put(at('a'), utf8('a'));
+  await source.delete(at('a'));
+  await importBucket();
+  const [page] = await Array.fromAsync(source.listVersions(bucket));
+  await source.delete(at('a'), { versionId: page?.objects[0]?.versionId as string });
+  expect(await importBucket()).toMatchObject({ last: { hidden: 1 } });
+  expect(await importBucket('--overwrite')).toMatchObject({ last: { overwritten: 1 } });
+  await expectEqual();
+});
+
 test('settings of the bucket are copied; those that the store does not have are named', async () => {
   const policy = (name: string) =>
     JSON.stringify({

@@ -41,7 +41,8 @@ export type ImportSource = {
 /**
  * Every imported object has the metadata field `copyset-source`: the modification time, version id and ETag that it
  * had at the source, and a digest of the place where the import stored it. So a repeated import recognizes its copies
- * without any other records, and does not mistake a copy that a client made elsewhere for its own.
+ * without any other records, and does not mistake a copy that a client made elsewhere for its own. Copyset removes
+ * the field from the uploads of other clients; at other services, only a new size reveals an edit that kept it.
  */
 const field = 'copyset-source';
 const maxMetadataBytes = 2048;
@@ -49,27 +50,39 @@ const maxMetadataBytes = 2048;
 /** An empty string for a client's object. */
 export type Origin = string;
 
-export function originOf(version: SourceVersion, target: S3Path): Origin {
-  const { modifiedAtMs, versionId, etag } = version;
-  const place = hex(sha256(utf8(`${target.bucket}/${target.key}`))).slice(0, 8);
-  return `modified=${new Date(modifiedAtMs).toISOString()} version=${versionId} etag=${etag} place=${place}`;
+/** Where an import reads an object, and where it stores it. */
+type Ends = { readonly source: ImportSource; readonly name: string; readonly target: S3Path };
+
+export function originOf({ modifiedAtMs, versionId, etag }: SourceVersion, target: S3Path): Origin {
+  return `modified=${new Date(modifiedAtMs).toISOString()} version=${versionId} etag=${etag} ${placeOf(target)}`;
 }
 
 /** Leaves the field out if S3's limit for metadata leaves no space. The object is then recognized by its ETag. */
-export function withOrigin({ headers = {}, tags = {} }: S3NewObject, origin: Origin): S3NewObject {
-  const metadata = { ...headers.metadata, [field]: origin };
+export function withOrigin(
+  { headers = {}, tags = {} }: S3NewObject,
+  copy: Ends & { readonly origin: Origin; readonly version: SourceVersion },
+): S3NewObject {
+  const metadata = { ...headers.metadata, [field]: `${copy.origin} check=${checkOf(copy, copy.version.bytes)}` };
   const bytes = Object.entries(metadata).reduce((sum, pair) => sum + utf8(pair.join('')).byteLength, 0);
   return { tags, headers: bytes > maxMetadataBytes ? headers : { ...headers, metadata } };
 }
 
-/** Empty if an import did not store the object at this place. */
-export function readOrigin({ metadata = {} }: S3ObjectHeaders, target: S3Path): Origin {
-  const origin = metadata[field] ?? '';
-  const place =
-    originOf({ ...noVersion }, target)
-      .split(' ')
-      .at(-1) ?? '';
-  return origin.endsWith(place) ? origin : '';
+/** Empty unless an import from this source stored the object at this place. Older imports wrote no `check`. */
+export function readOrigin(object: { readonly headers: S3ObjectHeaders; readonly bytes: number }, ends: Ends): Origin {
+  const [origin = '', check] = (object.headers.metadata?.[field] ?? '').split(' check=');
+  if (check !== undefined && check !== checkOf(ends, object.bytes)) return '';
+  return origin.endsWith(placeOf(ends.target)) ? origin : '';
 }
 
-const noVersion: SourceVersion = { versionId: '', isDeleteMarker: false, bytes: 0, etag: '', modifiedAtMs: 0 };
+function placeOf({ bucket, key }: S3Path): string {
+  return `place=${shortDigest(`${bucket}/${key}`)}`;
+}
+
+/** Covers the path at the source and the size. The addresses of servers are left out, because they can change. */
+function checkOf({ source, name }: Ends, bytes: number): string {
+  return shortDigest(`${source.urlOf(name).replace(/^hdfs:\/\/[^/]*/, '')} ${bytes}`);
+}
+
+function shortDigest(text: string): string {
+  return hex(sha256(utf8(text))).slice(0, 8);
+}

@@ -33,12 +33,20 @@ export function readObjectHeaders(headers: HeaderFields): ObjectHeaders {
   for (const name of headers.names) {
     const field = systemFields.get(name);
     if (field !== undefined) system[field] = systemHeader(headers, name);
-    else if (name.startsWith(metadataPrefix))
+    else if (name.startsWith(metadataPrefix) && !isInheritedOrigin(name, headers))
       metadata.push([name.slice(metadataPrefix.length), metadataText(headers, name)]);
   }
   const metadataBytes = metadata.reduce((sum, [name, text]) => sum + Buffer.byteLength(name + text), 0);
   if (metadataBytes > maxMetadataBytes) throw s3Error('MetadataTooLarge');
   return { ...system, metadata: Object.fromEntries(metadata) };
+}
+
+/**
+ * `copyset import` marks its copies, and may replace or delete them later. A client that edits such an object often
+ * sends the old metadata again, but its upload must not have the mark.
+ */
+function isInheritedOrigin(name: string, headers: HeaderFields): boolean {
+  return name === 'x-amz-meta-copyset-source' && !headers.all('user-agent').join().includes('copyset-import');
 }
 
 function systemHeader(headers: HeaderFields, name: string): string | undefined {
