@@ -29,7 +29,10 @@ export const errorCodes = {
   'disk.io': { kind: 'repair', hint: 'check the disk and its cable; its blocks are re-replicated to other volumes' },
   'disk.not_found': { kind: 'request', hint: 'the path does not exist' },
   'disk.exists': { kind: 'request', hint: 'the path already exists' },
-  'volume.gone': { kind: 'repair', hint: 'reconnect the disk, or wait until its blocks are re-replicated' },
+  'volume.gone': {
+    kind: 'repair',
+    hint: 'reconnect the disk or storage engine, or wait until its blocks are re-replicated',
+  },
   'volume.retired': {
     kind: 'repair',
     hint: 'a sync failed, so its data cannot be trusted; its blocks are re-replicated to other volumes',

@@ -4,6 +4,7 @@
  * all servers of a store read the same files.
  */
 import { readFile } from 'node:fs/promises';
+import { unescape as decodePercents } from 'node:querystring';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
@@ -14,6 +15,26 @@ import type { Located } from './volume-drivers.ts';
 
 const GiB = 2 ** 30;
 const defaultCapacityGiB = 2 ** 20;
+
+const knownOptions = ['endpoint', 'credentials', 'region', 'capacity', 'copies', 'ca'];
+
+/** Rejects mistakes in the URL of a new volume. Existing volumes must still open, so they are not checked. */
+export function checkS3Location(path: string): void {
+  if (/^s3:\/\/[^/?]*[:@]/.test(path)) {
+    throw new CopysetError(
+      'request.invalid',
+      'write only the bucket after s3://, and add ?endpoint=URL&credentials=FILE',
+    );
+  }
+  const { searchParams: given } = parse(path);
+  const unknown = [...given.keys()].find((name) => !knownOptions.includes(name));
+  if (unknown !== undefined) {
+    throw new CopysetError('request.invalid', `unknown option "${unknown}"; known are ${knownOptions.join(', ')}`);
+  }
+  const capacity = Number(given.get('capacity') ?? defaultCapacityGiB);
+  if (Number.isFinite(capacity) && capacity > 0) return;
+  throw new CopysetError('request.invalid', `${path}: capacity must be a number of GiB, such as capacity=500`);
+}
 
 /** The caller closes `place.client`. */
 export async function openS3Location(path: string): Promise<Located<VolumePlace>> {
@@ -34,7 +55,7 @@ export async function openS3Location(path: string): Promise<Located<VolumePlace>
     random: systemRandom,
   });
   return {
-    place: placeVolume(client, bucket, decodeURIComponent(prefix)),
+    place: placeVolume(client, bucket, decodePercents(prefix)),
     capacityBytes: (Number(capacity) || defaultCapacityGiB) * GiB,
   };
 }

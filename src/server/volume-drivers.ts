@@ -15,7 +15,7 @@ import { createS3Volume, openS3Volume, readS3Identity } from '../volume/s3/open-
 import type { Volume } from '../volume/volume.ts';
 import { openHdfsPlace } from './hdfs-location.ts';
 import { makeDirectory } from './make-directory.ts';
-import { openS3Location } from './s3-location.ts';
+import { checkS3Location, openS3Location } from './s3-location.ts';
 
 export type NewVolume = {
   readonly storeId: StoreId;
@@ -50,6 +50,7 @@ type EngineVolume<P extends Place> = Omit<ExistingVolume, 'leaseTtlMs'> &
 
 /** A driver for volumes in a storage engine. `locate` opens a client, which is closed after use or with the volume. */
 function inEngine<P extends Place>(engine: {
+  checkNew?(url: string): void;
   locate(url: string): Promise<Located<P>>;
   create(volume: NewVolume & { readonly place: P }): Promise<unknown>;
   identify(place: P): Promise<VolumeIdentity>;
@@ -64,7 +65,10 @@ function inEngine<P extends Place>(engine: {
     }
   };
   return {
-    create: (url, volume) => withPlace(url, (place) => engine.create({ ...volume, place })),
+    create: async (url, volume) => {
+      engine.checkNew?.(url);
+      await withPlace(url, (place) => engine.create({ ...volume, place }));
+    },
     identify: (url) => withPlace(url, (place) => engine.identify(place)),
     open: async (url, { leaseTtlMs, ...volume }) => {
       const located = await engine.locate(url);
@@ -90,7 +94,13 @@ const drivers: Readonly<Record<string, VolumeDriver>> = {
       openFileVolume({ disk: openNodeDisk(path), gather: gatherWhileBusy(systemClock), ...volume }),
     identify: (path) => readVolumeIdentity(openNodeDisk(path)),
   },
-  s3: inEngine({ locate: openS3Location, create: createS3Volume, identify: readS3Identity, open: openS3Volume }),
+  s3: inEngine({
+    checkNew: checkS3Location,
+    locate: openS3Location,
+    create: createS3Volume,
+    identify: readS3Identity,
+    open: openS3Volume,
+  }),
   hdfs: inEngine({ locate: openHdfsPlace, create: createHdfsVolume, identify: readHdfsIdentity, open: openHdfsVolume }),
 };
 

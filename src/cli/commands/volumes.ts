@@ -19,7 +19,7 @@ const volumeLs = defineCommand({
 
 const volumeAdd = defineCommand({
   name: 'volume add',
-  text: 'add an empty directory to the store as a new volume',
+  text: 'add a volume: an empty directory, or a place in an S3 service or in HDFS',
   arguments: [
     {
       name: 'path',

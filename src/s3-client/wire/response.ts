@@ -154,6 +154,7 @@ const byS3Code: Readonly<Record<string, Mapped>> = {
   InsufficientStorage: { code: 'disk.full' },
   QuotaExceeded: { code: 'disk.full' },
   XMinioStorageFull: { code: 'disk.full' },
+  XMinioAdminBucketQuotaExceeded: { code: 'disk.full' },
   SlowDown: { code: 'busy' },
   RequestLimitExceeded: { code: 'busy' },
   TooManyRequests: { code: 'busy' },

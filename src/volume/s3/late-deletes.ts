@@ -12,12 +12,10 @@ import type { Random } from '../../base/random.ts';
 import type { Owner } from './owner.ts';
 import { blockObject, deletesFolder, pathIn, type VolumePlace } from './place.ts';
 
-/** S3 rejects requests that were signed earlier than this. */
-const signatureLifetimeMs = 15 * 60_000;
+/** S3 accepts a signature for 15 minutes, also from a clock that is up to 15 minutes ahead. */
+const signatureLifetimeMs = 30 * 60_000;
 /** The DELETE of an older marker has expired, even after retries and with clocks that differ. */
 const markerLifetimeMs = 60 * 60_000;
-/** A slower DELETE was probably sent more than once, and only the last attempt was confirmed. */
-const slowMs = 2_000;
 
 type Parts = { readonly place: VolumePlace; readonly owner: Owner; readonly clock: Clock; readonly random: Random };
 
@@ -48,30 +46,33 @@ export class LateDeletes {
 
   /** Deletes the block. Its marker stays unless it is certain that no attempt is still on its way. */
   async delete(address: BlockAddress): Promise<void> {
-    const { place, owner, clock, random } = this.#parts;
+    const { place, owner, random } = this.#parts;
     const marker = pathIn(place, `${deletesFolder}${addressKey(address)}-${newId(random)}`);
     await place.client.put(marker, []).catch((error: unknown) => {
       if (!isCopysetError(error, 'disk.full')) throw error; // otherwise a full bucket could never be emptied
     });
-    const startedMs = clock.monotonicMs();
-    let isCertain = false;
+    let unconfirmed = 0;
+    const beforeSend = () => {
+      owner.assertFresh();
+      unconfirmed += 1;
+    };
     try {
-      await place.client.delete(pathIn(place, blockObject(address)), { beforeSend: () => owner.assertFresh() });
-      isCertain = clock.monotonicMs() - startedMs < slowMs;
+      await place.client.delete(pathIn(place, blockObject(address)), { beforeSend });
+      unconfirmed -= 1;
     } finally {
-      if (isCertain) await place.client.delete(marker).catch(throwIfBug);
+      if (unconfirmed === 0) await place.client.delete(marker).catch(throwIfBug);
       else this.#expect(addressKey(address));
     }
   }
 
-  /** Throws `busy` if a DELETE of this block may still arrive. The block is then stored on other volumes. */
+  /** Throws `busy` if a DELETE of this block may still arrive. An upload then needs enough other copies. */
   assertNone(address: BlockAddress): void {
     for (const [key, untilMs] of this.#expectedUntilMs) {
       if (untilMs > this.#parts.clock.monotonicMs()) break;
       this.#expectedUntilMs.delete(key);
     }
     if (this.#expectedUntilMs.has(addressKey(address))) {
-      throw new CopysetError('busy', 'a delete of the same block may still arrive; try again in 15 minutes');
+      throw new CopysetError('busy', 'a delete of the same block may still arrive; try again in 30 minutes');
     }
   }
 

@@ -256,15 +256,15 @@ test('no owner acknowledges a large block while a delete of it may still arrive'
   await expect(next.put(large)).rejects.toMatchObject({ code: 'busy' });
   expect(await next.put(otherLarge)).toBe('stored');
   await proxy.deliverLate();
-  clock.skip(15 * 60_000);
+  clock.skip(30 * 60_000);
   expect(await next.put(large)).toBe('stored');
 });
 
-test('a slow delete may have been sent twice; its marker is removed after an hour', async () => {
+test('the first attempt of a repeated delete may still arrive; its marker is removed after an hour', async () => {
   const clock = skipping(systemClock);
   const volume = await open(clock, longLease);
   await volume.put(large);
-  proxy.decide = (asked) => void (isLargeDelete(asked) && clock.skip(3_000));
+  proxy.next(1, 'late', isLargeDelete);
   expect(await volume.delete(large.address)).toBe(true);
   await expect(volume.put(large)).rejects.toMatchObject({ code: 'busy' });
   await volume.close();
