@@ -39,7 +39,7 @@ export type AppendLimits = ReserveLimits & {
   /** Maximum size of a segment, except if a single block is larger. */
   readonly segmentBytes: number;
   readonly maxGroupBytes: number;
-  /** After a crash, a start scans at most this much plus one group. */
+  /** The sidecar is written again after this much, so that a start after a crash scans little. */
   readonly checkpointBytes: number;
   readonly maxQueuedJobs: number;
   readonly maxQueuedBytes: number;
@@ -98,6 +98,8 @@ export class AppendLog {
   #nextSequence: number;
   #position: number;
   #turn: Promise<void> = Promise.resolve();
+  /** The sidecar that is being written while further groups are appended. */
+  #listing: Promise<void> | undefined;
   #scheduled = false;
   #closed = false;
 
@@ -173,7 +175,7 @@ export class AppendLog {
     await this.#inTurn(async () => {
       const active = this.#active;
       if (active === undefined) return;
-      await Promise.allSettled([this.#cutUnused(active)]); // what stays is scanned by the next start
+      await Promise.allSettled([this.#listing, this.#cutUnused(active)]); // what stays is scanned by the next start
       await this.#list(active);
       await active.file.close();
       this.#active = undefined;
@@ -248,8 +250,7 @@ export class AppendLog {
       for (const { done } of admitted.written) done.resolve();
       roomBytes = admitted.roomBytes;
       if (admitted.surplus.length > 0) this.#refuse(admitted.surplus, full(disk));
-      const active = this.#active;
-      if (active !== undefined && active.end - active.listedEnd >= limits.checkpointBytes) await this.#list(active);
+      this.#listIfDue();
     } catch (error) {
       this.#space.forget();
       if (isCopysetError(error, 'disk.full')) roomBytes = 0;
@@ -348,7 +349,7 @@ export class AppendLog {
 
   async #seal(active: ActiveSegment): Promise<void> {
     this.#active = undefined;
-    await Promise.allSettled([this.#cutUnused(active)]);
+    await Promise.allSettled([this.#listing, this.#cutUnused(active)]);
     await Promise.allSettled([active.file.close()]); // all of it is durable
     await this.#list(active);
     this.#parts.ledger.segmentSealed(active.segment);
@@ -361,19 +362,30 @@ export class AppendLog {
     active.preparedBytes = active.end;
   }
 
+  /** The next group does not wait for this, because the device would be idle meanwhile. */
+  #listIfDue(): void {
+    const active = this.#active;
+    if (active === undefined || active.end - active.listedEnd < this.#parts.limits.checkpointBytes) return;
+    this.#listing ??= this.#list(active).finally(() => {
+      this.#listing = undefined;
+    });
+  }
+
   /** Writes the sidecar of a segment. Without it a start only takes longer. */
   async #list(active: ActiveSegment): Promise<void> {
     const { disk, identity, ledger, guard } = this.#parts;
-    const { segment, end, records, listedEnd } = active;
+    const { segment, end, listedEnd } = active;
+    const records = active.records.bytes; // later groups add more
     if (end === listedEnd || guard.retired !== undefined) return;
     const [isOurs] = await Promise.allSettled([guard.leadsTo(segment, disk)]);
     if (isOurs.status === 'rejected' || !isOurs.value) return;
-    const sidecarBytes = await writeSidecar(disk, identity, { segment, segmentBytes: end, records: records.bytes });
+    const sidecarBytes = await writeSidecar(disk, identity, { segment, segmentBytes: end, records });
     ledger.sidecarWritten(segment, sidecarBytes);
     active.listedEnd = end;
   }
 
   async #lose(segment: number): Promise<void> {
+    await this.#listing;
     if (this.#parts.ledger.segment(segment) === undefined) return;
     this.#parts.ledger.segmentLost(segment);
     if (this.#active?.segment !== segment) return;

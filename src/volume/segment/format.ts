@@ -172,7 +172,7 @@ export class RecordList {
     this.#end = known.byteLength;
   }
 
-  /** A view that is valid until the next `add`. */
+  /** A view of the records so far. Later ones do not change it. */
   get bytes(): Buffer {
     return this.#bytes.subarray(0, this.#end);
   }
