@@ -1,9 +1,10 @@
 /** Calls the admin API of a running server. */
-import { type IncomingMessage, request } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { abortedError, type CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import { http } from '../base/node-http.ts';
 import { type AdminService, type OperationName, operations } from './contract.ts';
 import { socketAddress } from './socket-address.ts';
 import { fromWire, type Line, pathPrefix, socketName, type WireError } from './wire.ts';
@@ -65,7 +66,8 @@ type Sending = { readonly body: string; readonly signal: AbortSignal | undefined
 function send(socketPath: string, path: string, { body, signal }: Sending): Promise<IncomingMessage> {
   const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
   const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
-  request({ socketPath, path, method: 'POST', headers, agent: false, ...(signal && { signal }) }, resolve)
+  http
+    .request({ socketPath, path, method: 'POST', headers, agent: false, ...(signal && { signal }) }, resolve)
     .on('error', reject)
     .end(body);
   return promise;

@@ -1,7 +1,8 @@
 /** HTTP servers for operators, on a Unix socket or a TCP port. */
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, ListenOptions } from 'node:net';
 import { CopysetError } from '../base/errors.ts';
+import { http } from '../base/node-http.ts';
 
 export type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
 
@@ -10,7 +11,7 @@ const maxConnections = 256;
 const headTimeoutMs = 10_000;
 
 export async function listen(handler: Handler, where: ListenOptions): Promise<Server> {
-  const server = createServer(
+  const server = http.createServer(
     { headersTimeout: headTimeoutMs },
     (request, response) => void handler(request, response),
   );

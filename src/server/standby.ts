@@ -3,9 +3,10 @@
  * active process has just failed. So a request waits. If the active process renews its lease, the answer is a 503; if
  * this process takes over, the request is served. Clients and load balancers then notice only a delay.
  */
-import { createServer as createHttpServer, type RequestListener, type Server } from 'node:http';
+import type { RequestListener, Server } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import { createServer, type Socket } from 'node:net';
+import { http } from '../base/node-http.ts';
 import { contextOptions, freeAddress, handOver, type ListenOptions, listenOn } from '../s3/http/http-server.ts';
 import type { ServerOptions } from './running-server.ts';
 import { readCertificate } from './s3/certificate-files.ts';
@@ -41,7 +42,7 @@ export class Standby implements AsyncDisposable {
   static async start({ listen, tls }: Pick<ServerOptions, 'listen' | 'tls'>): Promise<Standby> {
     const refusing =
       tls === undefined
-        ? createHttpServer(refuse)
+        ? http.createServer(refuse)
         : createHttpsServer(contextOptions(await readCertificate(tls)), refuse);
     const standby = new Standby({ ...(await freeAddress(listen)), isShared: canShare }, refusing);
     await listenOn(standby.#listener, standby.address);

@@ -3,7 +3,7 @@
  * the next attempt goes elsewhere.
  */
 import { lookup } from 'node:dns/promises';
-import { Agent, type IncomingMessage, type RequestOptions, request as send } from 'node:http';
+import type { Agent, IncomingMessage, RequestOptions } from 'node:http';
 import { Agent as SecureAgent, request as sendSecurely } from 'node:https';
 import { pipeline, Readable } from 'node:stream';
 import { anySignal, type CallOptions, throwIfAborted } from '../base/async/abort.ts';
@@ -12,6 +12,7 @@ import { type Permit, Semaphore } from '../base/async/semaphore.ts';
 import { BodyReader, type BodyRequest } from '../base/body-reader.ts';
 import { concatBytes, totalBytes } from '../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
+import { http } from '../base/node-http.ts';
 import { isTransient, responseError, transportError } from './failure.ts';
 import { defaultWebHdfsLimits, type HdfsStreamBody, type WebHdfsLimits, type WebHdfsOptions } from './webhdfs.ts';
 
@@ -60,7 +61,7 @@ export class Requests {
     this.#bodies = new BodyReader(connectTimeoutMs); // then the request is repeated with the longer time limit
     const pool = { keepAlive: true, maxSockets: maxConnections };
     const { tls = false, trustedAuthorities: ca } = options;
-    this.#agent = tls ? new SecureAgent({ ...pool, ...(ca !== undefined && { ca }) }) : new Agent(pool);
+    this.#agent = tls ? new SecureAgent({ ...pool, ...(ca !== undefined && { ca }) }) : new http.Agent(pool);
     this.#connections = new Semaphore(`requests to HDFS at ${options.nameNodes.join()}`, maxConnections, maxWaiting);
   }
 
@@ -268,7 +269,7 @@ const noBody: HdfsStreamBody = { bytes: 0, open: async function* () {} };
 function exchange(url: URL, options: RequestOptions, sending: Sending): Promise<IncomingMessage> {
   const { body, connectTimeoutMs, stallTimeoutMs } = sending;
   const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
-  const request = url.protocol === 'https:' ? sendSecurely(url, options) : send(url, options);
+  const request = url.protocol === 'https:' ? sendSecurely(url, options) : http.request(url, options);
   request.on('response', resolve);
   request.on('error', reject); // after the response, its reader gets the error
   request.on('timeout', () => request.destroy(new CopysetError('timeout', `${url.origin} did not answer in time`)));

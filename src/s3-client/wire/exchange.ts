@@ -2,11 +2,12 @@
  * Sends a request and waits for the response headers. A large body is sent only after `100 Continue`, so that a
  * rejected request costs no transfer (RFC 9110, 10.1.1). Sending stops if the response arrives early.
  */
-import { type Agent, type ClientRequest, type IncomingMessage, request as plainRequest } from 'node:http';
+import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { abortedError, anySignal, type CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { http } from '../../base/node-http.ts';
 import type { HeaderPair } from '../../sigv4/sign.ts';
 import { S3Response, transportError } from './response.ts';
 
@@ -63,7 +64,7 @@ function start(outgoing: OutgoingRequest, { agent }: Transport): ClientRequest {
   const headers: Record<string, string> = Object.fromEntries(outgoing.headers);
   if (bytes > 0 || method === 'PUT' || method === 'POST') headers['content-length'] = String(bytes);
   if (bytes >= expectContinueFromBytes) headers.expect = '100-continue';
-  const open = isSecure ? secureRequest : plainRequest;
+  const open = isSecure ? secureRequest : http.request;
   const request = open({ host, port, method, path: target, headers, agent, setHost: false });
   request.on('error', () => undefined); // reported by the promise; later errors appear as an incomplete response
   return request;

@@ -1,7 +1,7 @@
 /**
  * Sends requests: addresses and signs them, limits the number of connections, retries, and converts error responses.
  */
-import { Agent, type AgentOptions } from 'node:http';
+import type { Agent, AgentOptions } from 'node:http';
 import { Agent as SecureAgent } from 'node:https';
 import { anySignal, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { retry } from '../../base/async/retry.ts';
@@ -9,6 +9,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { BodyReader, type BodyRequest } from '../../base/body-reader.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { http } from '../../base/node-http.ts';
 import type { Random } from '../../base/random.ts';
 import { uriEncode } from '../../sigv4/canonical.ts';
 import { type HeaderPair, presignTarget, type SignedHeaders, type Signer, signHeaders } from '../../sigv4/sign.ts';
@@ -204,7 +205,7 @@ function newAgent(
   { trustedAuthorities: ca, trustsAnyCertificate = false, clientCertificate }: Certificates,
 ): Agent {
   const options: AgentOptions = { keepAlive: true, maxSockets: maxConnections, timeout: stallTimeoutMs };
-  if (!isSecure) return new Agent(options);
+  if (!isSecure) return new http.Agent(options);
   const tls = { ...(ca !== undefined && { ca }), ...clientCertificate, rejectUnauthorized: !trustsAnyCertificate };
   return new SecureAgent({ ...options, ...tls });
 }

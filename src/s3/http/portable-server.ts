@@ -1,10 +1,11 @@
 /** The `portable` HTTP server, based on node:http: the server, its connections and their requests. */
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { createServer as createHttpsServer, Server as HttpsServer } from 'node:https';
 import type { Socket } from 'node:net';
 import { raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { http } from '../../base/node-http.ts';
 import type { PooledBuffer } from '../../object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
@@ -65,7 +66,7 @@ class PortableHttpServer {
     const { tls } = this.#options;
     const server =
       tls === undefined
-        ? createServer(settings)
+        ? http.createServer(settings)
         : createHttpsServer({ ...settings, ...tlsOptions(tls), handshakeTimeout: headTimeoutMs });
     server.maxConnections = maxConnections;
     server.maxHeadersCount = 0; // exchange.ts checks the number; node:http would silently drop headers

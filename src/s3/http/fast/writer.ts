@@ -1,12 +1,12 @@
 /** Writes responses to a raw socket, with as few system calls as possible. */
 import { readSync, writeSync } from 'node:fs';
-import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from '../../../base/assert.ts';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { type FileSpan, type Libc, linuxErrors } from '../../../base/libc.ts';
+import { http } from '../../../base/node-http.ts';
 import type { ReplyHead } from '../transport.ts';
 
 type Framing = {
@@ -21,7 +21,7 @@ const unsafe = /[^\t\x20-\x7e\x80-\xff]/;
 
 /** Formats the status line and headers. Rejects characters that could split a response into two. */
 export function formatReplyHead({ status, headers }: ReplyHead, framing: Framing): string {
-  let text = `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}\r\n`;
+  let text = `HTTP/1.1 ${status} ${http.STATUS_CODES[status] ?? ''}\r\n`;
   for (const name in headers) {
     const value = headers[name] as string;
     if (unsafe.test(value)) throw new CopysetError('bug', `the header ${name} contains an invalid character`);
