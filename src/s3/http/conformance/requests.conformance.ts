@@ -277,6 +277,11 @@ const damagedBlocks = (startTestS3Api: StartS3Api) =>
     });
   });
 
+/** Before that, the server may take the connection for an idle one. */
+async function transferStarted({ site }: TestS3Api): Promise<void> {
+  while (site.context.memory.inUse === 0) await systemClock.sleep(5);
+}
+
 const stopping = (startTestS3Api: StartS3Api) =>
   describe('stopping', () => {
     test('drain completes running requests and accepts no new ones', async () => {
@@ -284,6 +289,7 @@ const stopping = (startTestS3Api: StartS3Api) =>
       const busy = await sendHead(s3Api, putHello);
       busy.send('hel');
       const idle = await s3Api.connect();
+      await transferStarted(s3Api);
       await systemClock.sleep(50);
       const drained = s3Api.server.drain(5_000);
       await idle.closed();
@@ -301,6 +307,7 @@ const stopping = (startTestS3Api: StartS3Api) =>
       await s3Api.ask({ ...putHello, body });
       const busy = await sendHead(s3Api, { method: 'GET', target: '/bucket/key' });
       busy.sip();
+      await transferStarted(s3Api);
       await systemClock.sleep(50);
       const drained = s3Api.server.drain(50_000);
       busy.resume();
@@ -314,7 +321,7 @@ const stopping = (startTestS3Api: StartS3Api) =>
       const s3Api = await startTestS3Api();
       const busy = await sendHead(s3Api, putHello);
       busy.send('hel');
-      await systemClock.sleep(50);
+      await transferStarted(s3Api);
       await s3Api.server.drain(100);
       await busy.closed();
       expect(s3Api.records).toMatchObject([
