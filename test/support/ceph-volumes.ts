@@ -18,7 +18,8 @@ export type CephVolumes = {
 };
 
 /** Defines tests with a cluster of their own, or skips them and says why. */
-export function describeCephVolumes(suite: (volumes: CephVolumes) => void, missing = whyNoCeph()): void {
+export function describeCephVolumes(suite: (volumes: CephVolumes) => void): void {
+  const missing = whyNoCeph();
   if (missing !== undefined) test.skip(`Ceph: skipped: ${missing}`);
   describe.skipIf(missing !== undefined)('a volume in Ceph', () => {
     let ceph: RunningCeph;

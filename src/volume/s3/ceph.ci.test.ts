@@ -1,13 +1,24 @@
-/** An S3 volume in a real Ceph cluster with one monitor, one OSD and a gateway. ceph.long.test.ts tests more. */
+/** An S3 volume in a real Ceph cluster with one monitor, one OSD and a gateway. */
 import { expect, test } from 'vitest';
 import { describeCephVolumes } from '../../../test/support/ceph-volumes.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { sealBlock } from '../stored-form.ts';
+import { volumeConformance } from '../volume.conformance.ts';
 import { blockObject, pathIn } from './place.ts';
 
 describeCephVolumes(({ ceph, openNew }) => {
+  volumeConformance('the S3 volume over Ceph', async () => {
+    const { volume } = await openNew();
+    return {
+      volume,
+      timeStepMs: volume.target.timeStepMs,
+      setCapacity: (bytes: number) => volume.setCapacity(bytes),
+      dispose: () => volume.close(),
+    };
+  });
+
   test('supports conditional writes, although Ceph wants ETags without quotes', async () => {
     const { volume } = await openNew();
     expect(volume.target).toEqual({ conditionalPut: true, bareTags: true, timeStepMs: 1 });
