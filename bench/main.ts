@@ -19,6 +19,8 @@ import { tableWorkloads, type WorkloadName } from './table/workloads.ts';
 type Options = CommonOptions & { readonly rows: readonly TableRow[]; readonly baseline: string | undefined };
 
 const defaults = { repeats: 5, seconds: 3, quickSeconds: 0.3 };
+/** Single pairs differ by 15 %, and creating the stores takes longer than measuring. Writes fill the disk. */
+const pairsPerRepeat = { reading: 6, writing: 2 };
 
 function readOptions(args: readonly string[]): Options {
   const { values } = parseArgs({
@@ -74,6 +76,7 @@ async function compareVersions({ rows, quick, json, write, repeats, cellMs, dir,
     asked,
     repeats,
     cellMs,
+    turns: quick ? undefined : pairsPerRepeat,
     dir,
     baseline,
     fresh: true,

@@ -31,10 +31,11 @@ type Load = {
   readonly atOnce: number;
 };
 
+/** A round lasts several seconds, because shorter ones differ too much. */
 const loads: readonly Load[] = [
   { name: '4 KiB', bytes: 4 * KiB, objects: 400, warmUpObjects: 3000, atOnce: 8 },
-  { name: '1 MiB', bytes: MiB, objects: 40, warmUpObjects: 200, atOnce: 4 },
-  { name: '64 MiB', bytes: 64 * MiB, objects: 4, warmUpObjects: 2, atOnce: 2 },
+  { name: '1 MiB', bytes: MiB, objects: 150, warmUpObjects: 1000, atOnce: 4 },
+  { name: '64 MiB', bytes: 64 * MiB, objects: 8, warmUpObjects: 4, atOnce: 2 },
 ];
 
 /** The share of the objects in a quick run, which only shows that it works. */
@@ -107,7 +108,7 @@ const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
-    repeats: { type: 'string', default: '5' },
+    repeats: { type: 'string', default: '7' },
     only: { type: 'string', default: Object.keys(storageEngines).join() },
   },
 });
@@ -123,7 +124,8 @@ for (const name of values.only.split(',')) {
   cleanUp.defer(() => rm(folder, { recursive: true }));
   const running = await engine.start(folder);
   cleanUp.defer(() => running.stop());
-  for (const row of await compare(running, join(folder, 'store'), effort)) rows.push([name, ...row]);
+  const share = Math.min(effort.share, engine.maxShare ?? 1);
+  for (const row of await compare(running, join(folder, 'store'), { ...effort, share })) rows.push([name, ...row]);
 }
 const result = markdownTable(['engine', 'request', 'Copyset', 'direct', 'ratio (least .. most)'], rows);
 console.log(result);

@@ -26,6 +26,8 @@ export type RunningStorage = {
 };
 
 export type StorageEngine = {
+  /** The share of the objects that fits into the engine; all by default. */
+  readonly maxShare?: number;
   whyMissing(): string | undefined | Promise<string | undefined>;
   start(folder: string): Promise<RunningStorage>;
 };
@@ -35,7 +37,7 @@ const bucket = 'direct';
 export const storageEngines: Readonly<Record<string, StorageEngine>> = {
   disk: { whyMissing: () => undefined, start: startDisk },
   ceph: { whyMissing: whyNoCeph, start: () => startInCeph({ onDisk: true }) },
-  'ceph-in-memory': { whyMissing: whyNoCeph, start: () => startInCeph({ onDisk: false }) },
+  'ceph-in-memory': { maxShare: 1 / 4, whyMissing: whyNoCeph, start: () => startInCeph({ onDisk: false }) },
   hdfs: { whyMissing: whyNoHdfs, start: startInHdfs },
 };
 

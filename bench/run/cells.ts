@@ -23,7 +23,11 @@ export type Sample = WorkOutcome & {
   readonly repeat: number;
 };
 
-export type CellOptions = LoadOptions & { readonly cellMs: number };
+export type CellOptions = LoadOptions & {
+  readonly cellMs: number;
+  /** How often each contender is measured in one repeat; once by default. */
+  readonly turns?: { readonly reading: number; readonly writing: number } | undefined;
+};
 
 const execute = promisify(execFile);
 const warmUpShare = 0.5;
@@ -37,7 +41,8 @@ export async function runRepeat(
   const samples: Sample[] = [];
   for (const { workload, of } of asked) {
     const able = all.filter((participant) => of.includes(participant.name) && isAble(participant, workload));
-    for (const participant of turned(able, repeat)) {
+    const turns = options.turns?.[workload.kind.startsWith('get') ? 'reading' : 'writing'] ?? 1;
+    for (const participant of backAndForth(turned(able, repeat), turns)) {
       options.signal.throwIfAborted();
       const measured = await measure(participant, workload, options).catch((error: Error) => {
         if (participant.role === 'ours' || options.signal.aborted) throw error;
@@ -54,6 +59,11 @@ export async function runRepeat(
 function turned<T>(list: readonly T[], by: number): readonly T[] {
   const at = list.length === 0 ? 0 : by % list.length;
   return [...list.slice(at), ...list.slice(0, at)];
+}
+
+/** Reverses the order each time, so that a machine that gets slower affects all contenders alike. */
+function backAndForth<T>(list: readonly T[], times: number): readonly T[] {
+  return Array.from({ length: times }, (_, at) => (at % 2 === 0 ? list : list.toReversed())).flat();
 }
 
 async function measure(participant: Participant, workload: Workload, options: CellOptions): Promise<WorkOutcome> {

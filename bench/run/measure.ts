@@ -26,6 +26,7 @@ export type MeasureJob = {
   readonly streams?: Streams | undefined;
   readonly repeats: number;
   readonly cellMs: number;
+  readonly turns?: CellOptions['turns'];
   /** Creates new stores for every repeat, so that written data does not accumulate. */
   readonly fresh: boolean;
   readonly dir: string;
@@ -149,7 +150,7 @@ async function main(job: MeasureJob): Promise<void> {
   const planFolder = await mkdtemp(join(existsSync(memoryFolder) ? memoryFolder : tmpdir(), 'copyset-bench-'));
   const bench = new Bench(folder, job, {
     ...{ program: loadProgram(cacheFolder()), under: pinnedTo([loadCore]), planFolder, cellMs: job.cellMs },
-    ...{ signal: ending.signal, print: (line) => console.error(line) },
+    ...{ turns: job.turns, signal: ending.signal, print: (line) => console.error(line) },
   });
   try {
     console.log(JSON.stringify(await bench.run()));
