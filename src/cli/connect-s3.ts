@@ -120,9 +120,10 @@ function missingKeys(where: string): never {
   );
 }
 
-/** Like the client's `head`, with an error that helps if `path` is a prefix or the bucket does not exist. */
-
-/** `advice` says what to do if objects exist under the prefix. */
+/**
+ * Like the client's `head`, with an error that helps if `path` is a prefix or the bucket does not exist. `advice` says
+ * what to do if objects exist under the prefix.
+ */
 export async function headObject(client: S3Client, path: S3Path, advice = ''): Promise<S3ObjectInfo> {
   try {
     return await client.head(path);
@@ -130,7 +131,10 @@ export async function headObject(client: S3Client, path: S3Path, advice = ''): P
     if (!isCopysetError(error, 'not_found')) throw error;
     const found = await countBelow(client, path);
     const hint = found === '' ? '' : ` (${found} under this prefix${advice === '' ? '' : `; ${advice}`})`;
-    throw new CopysetError('not_found', `${printRemote(path)} does not exist${hint}`, { cause: error });
+    throw new CopysetError('not_found', `${printRemote(path)} does not exist${hint}`, {
+      cause: error,
+      details: error.details,
+    });
   }
 }
 

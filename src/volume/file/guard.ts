@@ -77,9 +77,12 @@ export class VolumeGuard {
   async #leaveMark(cause: unknown): Promise<void> {
     const mark = { format: 'copyset-retired', version: 1, atMs: this.#clock.wallMs(), reason: String(cause) };
     const file = await this.#disk.open(retiredPath, 'create');
-    await file.write([utf8(`${JSON.stringify(mark)}\n`)], 0);
-    await file.sync();
-    await file.close();
+    try {
+      await file.write([utf8(`${JSON.stringify(mark)}\n`)], 0);
+      await file.sync();
+    } finally {
+      await file.close();
+    }
     await this.#disk.syncDirectory('');
   }
 }

@@ -87,9 +87,12 @@ export async function writeSidecar(disk: Disk, identity: VolumeIdentity, sidecar
   const path = sidecarPath(sidecar.segment);
   try {
     const file = await disk.open(path, 'create');
-    await file.truncate(0);
-    await file.write([header, sidecar.records], 0);
-    await file.close();
+    try {
+      await file.truncate(0);
+      await file.write([header, sidecar.records], 0);
+    } finally {
+      await file.close();
+    }
     return sidecarBytesOf(sidecar);
   } catch {
     await Promise.allSettled([disk.remove(path)]);
