@@ -15,3 +15,6 @@ export function parseShare(text: string | undefined): number {
 export function shareOf(full: number, least = 1): number {
   return Math.max(least, Math.round(full * parseShare(process.env.COPYSET_LONG_SHARE)));
 }
+
+/** Tests that cannot run in part are skipped unless this is true. */
+export const isFullRun = shareOf(100) === 100;

@@ -3,9 +3,9 @@ import { expect, test } from 'vitest';
 import { failingServer, failures, readDuringChanges, scanOnce, twoEpochs } from '../../bench/cache/evidence.ts';
 import { whyNoMemcached } from '../../tools/engines/memcached.ts';
 import { whyNoRedis } from '../../tools/engines/redis.ts';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 
-const missing = shareOf(100) < 100 ? 'only in a full run' : (whyNoRedis() ?? whyNoMemcached());
+const missing = !isFullRun ? 'only in a full run' : (whyNoRedis() ?? whyNoMemcached());
 if (missing !== undefined) test.skip(`cache servers: skipped: ${missing}`);
 
 test.skipIf(missing !== undefined)('the second of two epochs comes from Redis', async () => {

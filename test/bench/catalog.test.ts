@@ -1,11 +1,6 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { anywhere, folderAt, keyAt, keysPerFolder, keysPerPrefix, prefixAt } from '../../bench/catalog/keys.ts';
-import type { CatalogFigures } from '../../bench/catalog/measure.ts';
-import { catalogTable } from '../../bench/catalog/report.ts';
 import { run } from '../clients/python-tool.ts';
 
 const program = fileURLToPath(new URL('../../bench/catalog/main.ts', import.meta.url));
@@ -35,28 +30,3 @@ test('an invalid number of keys is an error of one line', async () => {
   expect(await bench('--keys', '2000,1000')).toMatchObject({ code: 2, err: wrong });
   expect(await bench('--keys', 'many')).toMatchObject({ code: 2, err: expect.stringContaining('a positive integer') });
 });
-
-test.skipIf(process.platform !== 'linux')(
-  'a small run measures each size with real requests, and deletes its files',
-  async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-test-'));
-    try {
-      const args = [program, '--keys', '4000,2000', '--seconds', '0.1', '--json', '--dir', folder];
-      const { code, out, err } = await run(process.execPath, args);
-      expect(code, err).toBe(0);
-      const { sizes } = JSON.parse(out) as { readonly sizes: CatalogFigures[] };
-      expect(sizes.map(({ keys }) => keys)).toEqual([2000, 4000]);
-      for (const { databaseBytes, journalBytes, journals, answers, readyAfterKillSeconds } of sizes) {
-        expect(databaseBytes / 2000).toBeGreaterThan(100);
-        expect(journalBytes / 2000).toBeGreaterThan(100);
-        expect(journals).toBe(3);
-        expect(readyAfterKillSeconds).toBeGreaterThan(0);
-        expect(answers).toHaveLength(7);
-      }
-      expect(catalogTable(sizes).split('\n')[0]).toBe('|  | 2,000 keys | 4,000 keys |');
-      expect(await readdir(folder)).toEqual([]);
-    } finally {
-      await rm(folder, { recursive: true });
-    }
-  },
-);

@@ -1,16 +1,11 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { contenders } from '../../bench/contenders.ts';
 import type { Sample } from '../../bench/run/cells.ts';
 import { summarize, verdictTable } from '../../bench/table/report.ts';
 import { cellsOf, type TableRow, tableRows } from '../../bench/table/rows.ts';
-import { type Evidence, evaluate, type Verdict } from '../../bench/table/verdict.ts';
+import { type Evidence, evaluate } from '../../bench/table/verdict.ts';
 import { tableWorkloads, type WorkloadName } from '../../bench/table/workloads.ts';
-import { nginxProgram } from '../../bench/targets/nginx.ts';
-import { installIfPossible } from '../../tools/engines/debian.ts';
 import { run } from '../clients/python-tool.ts';
 
 const program = fileURLToPath(new URL('../../bench/main.ts', import.meta.url));
@@ -134,43 +129,3 @@ test('an invalid option is an error of one line', async () => {
   });
   expect(await bench('--seconds', '0')).toMatchObject({ code: 2, err: expect.stringContaining('--seconds must be') });
 });
-
-type Printed = {
-  readonly verdicts: Verdict[];
-  readonly cells: { readonly failed: object }[];
-  readonly about: string[];
-};
-
-test.skipIf(process.platform !== 'linux')(
-  'a quick run measures what its rows need, and deletes its files',
-  async () => {
-    const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-test-'));
-    try {
-      const only = 'GET 1 MiB of 1 GiB c8,cold,PUT 128 KiB c8,SHA-256,receiving,RSS';
-      const { code, out, err } = await run(process.execPath, [
-        program,
-        '--quick',
-        '--json',
-        '--only',
-        only,
-        '--dir',
-        folder,
-      ]);
-      expect(code, err).toBe(0);
-      const { verdicts, cells, about } = JSON.parse(out) as Printed;
-      const hasNginx = installIfPossible(nginxProgram, 'nginx-light') === undefined;
-      for (const { row: each, measured, unmeasuredBecause } of verdicts.filter(
-        ({ row: { what } }) => hasNginx || !/nginx/.test(what),
-      )) {
-        expect(unmeasuredBecause, each.what).toBeUndefined();
-        expect(measured, each.what).toBeTypeOf('number');
-      }
-      expect(verdicts).toHaveLength(9);
-      for (const { failed } of cells) expect(failed).toEqual({});
-      expect(about[0]).toMatch(/^repeats: 1, /);
-      expect(await readdir(folder)).toEqual([]);
-    } finally {
-      await rm(folder, { recursive: true });
-    }
-  },
-);

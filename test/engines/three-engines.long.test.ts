@@ -9,7 +9,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { type Quorum, type RunningCeph, startCeph, whyNoCeph } from '../../tools/engines/ceph.ts';
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../tools/engines/hdfs.ts';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { awsEnvironment, pythonTool } from '../clients/python-tool.ts';
 import { output } from '../clients/support/presence.ts';
 import { S3Client } from '../support/client.ts';
@@ -18,10 +18,9 @@ import { bytesOf } from '../support/load/content.ts';
 import { Load, type LoadReport } from '../support/load/load.ts';
 
 const aws = await pythonTool('awscli');
-const missing =
-  shareOf(100) < 100
-    ? 'only in a full run'
-    : (whyNoCeph() ?? (await whyNoHdfs()) ?? ('missing' in aws ? aws.missing : undefined));
+const missing = !isFullRun
+  ? 'only in a full run'
+  : (whyNoCeph() ?? (await whyNoHdfs()) ?? ('missing' in aws ? aws.missing : undefined));
 if (missing !== undefined) test.skip(`three engines: skipped: ${missing}`);
 
 const waiting = { timeout: 600_000, interval: 500 };

@@ -3,13 +3,13 @@
  * seed 7"` repeats one. If only a share of the long tests runs, failover.test.ts replaces this one.
  */
 import { afterAll, describe, expect, test } from 'vitest';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { etcdCluster, postgresPair } from './databases.ts';
 import { type Outcome, surviveFailures } from './failover.conformance.ts';
 
 const seeds = Array.from({ length: 20 }, (_, at) => at + 1);
 
-describe.skipIf(shareOf(100) < 100).each([
+describe.skipIf(!isFullRun).each([
   ['PostgreSQL', postgresPair],
   ['etcd', etcdCluster],
 ] as const)('%s', (name, start) => {

@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import { fillCatalog } from '../../bench/catalog/fill.ts';
 import { bucket } from '../../bench/load/endpoint.ts';
 import { startCopyset } from '../../bench/targets/copyset.ts';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { S3Client } from '../support/client.ts';
 import { CopysetProgram, copyset } from '../support/dev-process.ts';
 import { sleep } from './recorded-clients.ts';
@@ -14,7 +14,7 @@ import { sleep } from './recorded-clients.ts';
 const objects = 1_000_000;
 const copies = 1;
 
-test.skipIf(shareOf(100) < 100)('a million objects move to PostgreSQL, although the move is killed twice', async () => {
+test.skipIf(!isFullRun)('a million objects move to PostgreSQL, although the move is killed twice', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'copyset-migrate-'));
   const dir = ['--dir', directory];
   try {

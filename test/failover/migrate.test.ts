@@ -11,6 +11,7 @@ import { copyset, startDev } from '../support/dev-process.ts';
 
 const missing = whyNoPostgres();
 const key = ['--root-access-key-id', 'MIGRATION'];
+const dev = ['dev', '--listen', '127.0.0.1:0'];
 const secret = 'migration-secret';
 
 describe.skipIf(missing !== undefined)(`a catalog${missing === undefined ? '' : `, skipped: ${missing}`}`, () => {
@@ -63,13 +64,13 @@ describe.skipIf(missing !== undefined)(`a catalog${missing === undefined ? '' : 
     for (let repeated = 0; repeated < 2; repeated++)
       expect(await migrate(postgres.url)).toMatchObject({ code: 0, err: '' });
     expect(await copyset('catalog', 'verify', ...at('store'), ...inPostgres())).toMatchObject({ code: 0, err: '' });
-    expect((await copyset('dev', ...at('store'))).err).toContain('start it with --catalog');
+    expect((await copyset(...dev, ...at('store'))).err).toContain('start it with --catalog');
     expect(await write('store', 'b', ...inPostgres())).toEqual(['a', 'b']);
     expect((await copyset('catalog', 'verify', ...at('store'), ...inPostgres())).out).toContain('records differ');
     expect((await migrate('sqlite')).out).toContain('set --catalog');
     expect(await migrate('sqlite', ...inPostgres())).toMatchObject({ code: 0, err: '' });
     const root = [...key, '--root-secret-key-file', join(folder, 'secret')];
-    expect((await copyset('dev', ...at('store'), ...inPostgres(), ...root)).err).toContain('was moved to SQLite');
+    expect((await copyset(...dev, ...at('store'), ...inPostgres(), ...root)).err).toContain('was moved to SQLite');
     expect(await write('store', 'c')).toEqual(['a', 'b', 'c']);
     expect(await copyset('catalog', 'verify', ...at('store'))).toMatchObject({ code: 0 });
   });

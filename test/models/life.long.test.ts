@@ -1,11 +1,11 @@
 /** If only a share of the long tests runs, life.test.ts replaces this one. */
 import { test } from 'vitest';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { modelLife } from './life.conformance.ts';
 
 const name = 'a model repository of 3 GiB';
 
-if (shareOf(100) < 100) test.skip(name, () => undefined);
+if (!isFullRun) test.skip(name, () => undefined);
 else {
   modelLife(name, {
     size: { shards: 6, layersPerShard: 4, width: 4096, adapters: 60 },

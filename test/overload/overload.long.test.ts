@@ -1,9 +1,9 @@
 /** The full version. If only a share of the long tests runs, overload.test.ts replaces it. */
 import { describe } from 'vitest';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { overloadConformance } from './overload.conformance.ts';
 
-describe.skipIf(shareOf(100) < 100)('for longer, with thousands of connections', () =>
+describe.skipIf(!isFullRun)('for longer, with thousands of connections', () =>
   overloadConformance({
     loadMs: 15_000,
     idleConnections: 2_000,

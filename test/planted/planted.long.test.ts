@@ -1,14 +1,12 @@
 /** All planted faults. If only a share of the long tests runs, planted.test.ts replaces this one. */
 
 import { test } from 'vitest';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { describePlantedSimulation } from './in-simulation.ts';
 import { describePlantedUnits } from './in-units.ts';
 import { describePlantedSuites } from './seeded-suites.ts';
 
-const all = 100;
-
-if (shareOf(all) < all) test.skip('all planted faults are found', () => undefined);
+if (!isFullRun) test.skip('all planted faults are found', () => undefined);
 else {
   await describePlantedSimulation('test/planted/planted.long.test.ts');
   await describePlantedSuites('test/planted/planted.long.test.ts');

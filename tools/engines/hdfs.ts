@@ -263,9 +263,10 @@ class Hdfs implements RunningHdfs {
 
 type Variables = Readonly<Record<string, string>>;
 
-/** The first line makes the JVMs start fast. Without the last option every call of WebHDFS fails on Java 17. */
+/** The first two lines make the JVMs start fast. Without the last option every call of WebHDFS fails on Java 17. */
 const javaOptions = [
   ...['-Xmx256m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1', '-XX:-UsePerfData', '-Xshare:auto'],
+  ...['-XX:+UnlockDiagnosticVMOptions', '-XX:-BytecodeVerificationRemote'],
   '-Djava.net.preferIPv4Stack=true',
   '--add-opens=java.base/java.lang=ALL-UNNAMED',
 ];

@@ -17,6 +17,10 @@ export async function buildGo(go: string, source: string, folder: string): Promi
   const project = join(folder, 'go-project');
   await cp(module, project, { recursive: true });
   await writeFile(join(project, 'main.go'), source);
-  await output(go, ['build', '-C', project, '-o', 'program', '.'], process.env);
+  const unoptimized = ['-gcflags=all=-N -l -dwarf=false', '-ldflags=-s -w']; // saves a third of the time
+  await output(go, ['build', '-C', project, ...unoptimized, '-o', 'program', '.'], {
+    ...process.env,
+    CGO_ENABLED: '0',
+  });
   return join(project, 'program');
 }

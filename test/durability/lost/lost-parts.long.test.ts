@@ -1,7 +1,7 @@
 import { test } from 'vitest';
-import { shareOf } from '../../../tools/long-share.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { lostParts } from './lost-parts.conformance.ts';
 
 /** lost-parts.ci.test.ts replaces it if only a share of the long tests runs. */
-if (shareOf(100) < 100) test.skip('parts of a store are lost under a longer load', () => undefined);
+if (!isFullRun) test.skip('parts of a store are lost under a longer load', () => undefined);
 else lostParts('parts of a store are lost under a longer load', { rounds: 10, writes: 200 });

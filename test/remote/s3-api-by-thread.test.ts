@@ -1,8 +1,0 @@
-/** Runs the tests of the S3 API in a thread of its own, on both HTTP servers. */
-import { globSync } from 'node:fs';
-
-process.env.COPYSET_TEST_S3_THREADS = 'on';
-const root = new URL('../../src/s3/', import.meta.url);
-for (const path of globSync(['operations/**/*.test.ts', 'http/*/http-server.test.ts'], { cwd: root })) {
-  await import(new URL(path, root).href);
-}

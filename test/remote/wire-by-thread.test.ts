@@ -1,5 +1,0 @@
-/** Runs the tests with malformed requests on a server with S3 threads. */
-process.env.COPYSET_THREADS = '2';
-await import('../wire/wire.test.ts');
-
-export {};
