@@ -163,7 +163,9 @@ export class Requests {
     }
     const { origin, hostname, pathname, searchParams } = new URL(redirect.location);
     for (const name of Object.keys(request.query ?? {})) searchParams.delete(name);
-    return { origin, hostname, path: `${pathname}?${searchParams.toString()}` };
+    // The name node normalizes Unicode in the path, which can make it that of another file.
+    const path = pathname.replace(/\/webhdfs\/v1\/.*/, () => `/webhdfs/v1${encodePath(request.path)}`);
+    return { origin, hostname, path: `${path}?${searchParams.toString()}` };
   }
 
   /** If no data node is left, the next attempt may use all of them again. */

@@ -47,6 +47,15 @@ describe.skipIf(missing !== undefined)(
       expect(await client.summarize('/files')).toEqual({ bytes: 11, files: 2, directories: 1 });
     });
 
+    test('keeps apart names that differ only in their Unicode form', async () => {
+      const names = ['caf\u00e9', 'cafe\u0301'];
+      for (const [at, name] of names.entries()) {
+        await client.write(`/forms/${at}`, utf8(`file ${at}`));
+        await client.rename(`/forms/${at}`, `/forms/${name}`);
+      }
+      for (const [at, name] of names.entries()) expect(await read(`/forms/${name}`)).toEqual(utf8(`file ${at}`));
+    });
+
     test('makes the data nodes sync a file, although they are not configured to', async () => {
       await client.write('/synced', utf8('durable'));
       const url = `http://${hdfs.nameNodes[0]}/webhdfs/v1/synced?op=OPEN&user.name=ann`;

@@ -82,7 +82,7 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
         COPYSET_STATE_DIR: folder,
       });
     const url = (path: string) => `hdfs://${hdfs.nameNodes.join()}${path}?user=ann`;
-    const names = ['a/b', 'a-b', 'a.c', 'a/b-c/d', 'a/b-c.txt', 'empty', 'ü b%'];
+    const names = ['a/b', 'a-b', 'a.c', 'a/b-c/d', 'a/b-c.txt', 'empty', 'ü b%', 'Mu\u0308ller/a'];
     await mapBounded(names, atOnce, (name) => files.write(`/names/${name}`, utf8(name === 'empty' ? '' : name)));
     const imported = await run('import', url('/names'), 's3://names/from hdfs');
     expect(imported).toMatchObject({ err: '', code: 0, last: { copied: names.length, failed: 0 } });
@@ -98,6 +98,12 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     await files.write('/out/a.c', utf8('of another program'), { replace: true });
     const repeated = await run('export', 's3://names/from hdfs', url('/out'));
     expect(repeated).toMatchObject({ code: 3, last: { copied: 0, conflict: 1 } });
+
+    for (const key of ['.snapshot', 'k/.snapshot/x']) await client.put('names', `reserved/${key}`, utf8(key));
+    expect(await run('export', 's3://names/reserved', url('/reserved'))).toMatchObject({
+      code: 0,
+      last: { copied: 2 },
+    });
   });
 
   test('what a killed export leaves is not imported, and the next export deletes it', async () => {

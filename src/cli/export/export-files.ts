@@ -8,7 +8,7 @@ import { isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { Findings } from '../import/findings.ts';
 import { findChanges } from '../import/import-objects.ts';
 import type { ListingFile } from '../import/sorted-listing.ts';
-import type { ImportSource, SourceObject, SourceVersion } from '../import/source.ts';
+import { type ImportSource, isSourceChanged, type SourceObject, type SourceVersion } from '../import/source.ts';
 import { prefixBelow, type RemoteLocation } from '../s3-location.ts';
 import { endsAll } from '../transfer/run-transfers.ts';
 import type { TransferProgress } from '../transfer/transfer-progress.ts';
@@ -88,7 +88,7 @@ async function exportObject(job: ExportJob, { item, file, isRenamed }: Named<Cur
     const error = toCopysetError(thrown);
     if (endsAll(error)) throw error;
     if (isCopysetError(error, 'already_exists')) return findings.add('conflict', object.to);
-    if (isCopysetError(error, 'conflict', 'precondition_failed')) return; // `findChanges` reports it
+    if (isSourceChanged(error) || isCopysetError(error, 'precondition_failed')) return; // `findChanges` reports it
     progress.fail({ ...object, bytes: version.bytes }, error);
   }
 }

@@ -25,7 +25,7 @@ type ExportedObject = {
 };
 
 export type FileTarget = {
-  /** Characters that a name cannot have. */
+  /** Matches the names that a file or a directory cannot have. */
   readonly forbidden: RegExp;
   urlOf(file: string): string;
   find(file: string): Promise<FileState | undefined>;
@@ -80,7 +80,7 @@ async function verifyFile(path: string, { source, name, version }: ExportedObjec
 export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: TransferContext): FileTarget {
   const unfinished = new UnfinishedFiles(client);
   return {
-    forbidden: /[\0\\:]/,
+    forbidden: /[\0\\:]|^\.snapshot$/,
     urlOf,
     find: (file) => client.stat(pathOf(file)),
     write: async (file, object) => {
@@ -135,7 +135,7 @@ export type Named<T> = { readonly item: T; readonly file: string; readonly isRen
 
 /**
  * `items` must be sorted by name, as in a bucket: then an object `a` comes before `a/b`, for which it leaves no place.
- * `forbidden`: characters that names cannot have. `isDirectory`: an empty object whose key ends with a slash.
+ * `forbidden`: see `FileTarget`. `isDirectory`: an empty object whose key ends with a slash.
  */
 export async function* withFileNames<T extends { readonly name: string; readonly isDirectory: boolean }>(
   items: AsyncIterable<T>,
@@ -161,7 +161,7 @@ function isFileName(key: string, forbidden: RegExp): boolean {
 }
 
 function encodedName(name: string): string {
-  const encoded = encodeURIComponent(name).replace(/^\.+$/, (dots) => '%2E'.repeat(dots.length));
+  const encoded = encodeURIComponent(name).replace(/^\.+$|^\.(?=snapshot$)/, (dots) => '%2E'.repeat(dots.length));
   const pieces = encoded.match(new RegExp(`.{1,${pieceLength}}`, 'g')) ?? [''];
   return `${renamedDirectory}/${pieces.join('+/')}`;
 }

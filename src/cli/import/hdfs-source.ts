@@ -4,7 +4,7 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { openHdfsLocation, parseHdfsLocation } from '../../webhdfs/location.ts';
 import type { HdfsEntry, WebHdfs } from '../../webhdfs/webhdfs.ts';
 import { isUnfinished } from '../export/unfinished-files.ts';
-import type { ImportSource, SourceObject, SourceVersion } from './source.ts';
+import { type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from './source.ts';
 
 export function openHdfsSource({ client, pathOf, urlOf }: HdfsDirectory): ImportSource {
   return {
@@ -22,7 +22,7 @@ export function openHdfsSource({ client, pathOf, urlOf }: HdfsDirectory): Import
       }
       const now = await client.stat(pathOf(name));
       if (now !== undefined && versionOf(now).versionId === version.versionId) return;
-      throw new CopysetError('conflict', `${urlOf(name)} changed during the import`);
+      throw sourceChanged();
     },
   };
 }

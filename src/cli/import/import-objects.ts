@@ -13,7 +13,14 @@ import { copyVersion, type ObjectPlan, planObject, type TargetVersion, type Vers
 import type { Findings } from './findings.ts';
 import { objectsWithVersions } from './s3-objects.ts';
 import { joinByName, type ListingFile } from './sorted-listing.ts';
-import { type ImportSource, originOf, readOrigin, type SourceObject, type SourceVersion } from './source.ts';
+import {
+  type ImportSource,
+  isSourceChanged,
+  originOf,
+  readOrigin,
+  type SourceObject,
+  type SourceVersion,
+} from './source.ts';
 
 type ImportOptions = {
   /** Deletes imported objects that the source no longer has. */
@@ -101,7 +108,7 @@ async function importObject(
     const error = toCopysetError(thrown);
     if (endsAll(error)) throw error;
     if (isCopysetError(error, 'precondition_failed')) return findings.add('conflict', object.to);
-    if (isCopysetError(error, 'conflict')) return; // `findChanges` reports it
+    if (isSourceChanged(error)) return; // `findChanges` reports it
     progress.fail({ ...object, bytes: bytesOf(versions) }, error);
   }
 }

@@ -2,10 +2,11 @@
  * Lists the objects of a bucket with all versions, and reads them: the source of an import, and what its target has.
  */
 import { mapBounded } from '../../base/async/promises.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3ListedObject, S3Path } from '../../s3-client/client.ts';
 import { prefixBelow, printRemote, type RemoteLocation } from '../s3-location.ts';
 import type { ByteRange, ImportSource, SourceObject, SourceVersion } from './source.ts';
+import { sourceChanged } from './source.ts';
 
 export async function openS3Source(client: S3Client, { bucket, key }: RemoteLocation): Promise<ImportSource> {
   const prefix = prefixBelow(key);
@@ -22,24 +23,23 @@ export async function openS3Source(client: S3Client, { bucket, key }: RemoteLoca
       const [{ headers }, tags] = await Promise.all([
         client.head(pathOf(name), options),
         client.getTags(pathOf(name), options),
-      ]).catch(sourceChanged);
+      ]).catch(rethrow);
       return { headers, tags };
     },
-    tagsOf: (name, version) => client.getTags(pathOf(name), optionOf(version)).catch(sourceChanged),
-    partsOf: (name, version) =>
-      partsOf(client, pathOf(name), { version, option: optionOf(version) }).catch(sourceChanged),
+    tagsOf: (name, version) => client.getTags(pathOf(name), optionOf(version)).catch(rethrow),
+    partsOf: (name, version) => partsOf(client, pathOf(name), { version, option: optionOf(version) }).catch(rethrow),
     read: async function* (name, version, range) {
       if (version.bytes === 0) return;
       const options = { ...optionOf(version), ifMatch: version.etag, range };
-      yield* (await client.get(pathOf(name), options).catch(sourceChanged)).chunks;
+      yield* (await client.get(pathOf(name), options).catch(rethrow)).chunks;
     },
   };
 }
 
-/** The object was overwritten or deleted after it was listed. */
-function sourceChanged(error: unknown): never {
+/** The object may have been overwritten or deleted after it was listed. */
+function rethrow(error: unknown): never {
   if (!isCopysetError(error, 'not_found', 'precondition_failed')) throw error;
-  throw new CopysetError('conflict', 'changed at the source during the import', { cause: error });
+  throw sourceChanged(error);
 }
 
 export async function versioningOf(client: S3Client, bucket: string): Promise<'never' | 'Enabled' | 'Suspended'> {

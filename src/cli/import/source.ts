@@ -1,9 +1,10 @@
 /**
  * What an import reads from: a bucket of any S3 service, or a directory in HDFS. If an object was changed or deleted
- * after it was listed, reading it fails with `conflict`.
+ * after it was listed, reading it fails with `sourceChanged`.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import type { S3NewObject, S3ObjectHeaders, S3Path, S3Tags } from '../../s3-client/client.ts';
 
@@ -85,4 +86,13 @@ function checkOf({ source, name }: Ends, bytes: number): string {
 
 function shortDigest(text: string): string {
   return hex(sha256(utf8(text))).slice(0, 8);
+}
+
+export function sourceChanged(cause?: unknown): CopysetError {
+  return new CopysetError('conflict', 'the source changed while it was copied', { cause, details: { what: 'source' } });
+}
+
+/** The report names such objects as changed. Other conflicts are failures. */
+export function isSourceChanged(error: unknown): boolean {
+  return isCopysetError(error, 'conflict') && error.details.what === 'source';
 }

@@ -45,7 +45,10 @@ export async function createHdfsVolume(create: CreateHdfsVolume, options: CallOp
 }
 
 async function assertEmpty(place: HdfsPlace, options: CallOptions): Promise<void> {
-  if ((await place.client.stat(place.root, options)) === undefined) return;
+  const found = await place.client.stat(place.root, options);
+  if (found === undefined) return;
+  if (!found.isDirectory)
+    throw new CopysetError('request.invalid', `${place.root} is a file; choose an empty directory`);
   for await (const [first] of place.client.list(place.root, options)) {
     if (first !== undefined) throw notEmpty(place, first.name);
   }
