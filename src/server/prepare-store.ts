@@ -9,7 +9,7 @@ import { type StoreEntry, storeCodec, storeKey } from '../catalog/records/store-
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord, scanRecords } from '../catalog/stored.ts';
 import type { VolumeSpec } from '../config/initial-volumes.ts';
-import { absoluteLocation } from '../config/volume-location.ts';
+import { absoluteLocation, isUrl, shareEngine } from '../config/volume-location.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import type { DomainPath } from '../layout/layout.ts';
 import { changeVolumes } from '../replica/change-volumes.ts';
@@ -20,7 +20,7 @@ import type { KnownVolume } from './store-file.ts';
 
 /** Settings of a new store. They cannot be changed later. */
 export type StoreSettings = {
-  /** M; by default 3, or the number of volumes if that is smaller. */
+  /** M; by default 3, or the number of disks and storage engines if that is smaller. */
   readonly copies: number | undefined;
   /** The hash function for block names; by default BLAKE3. */
   readonly nameHash: NameHash | undefined;
@@ -60,9 +60,9 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
       'catalog.damaged',
       'the catalog is empty but should not be; reconnect the volumes with its journals',
     );
-  const placeOf = (path: string) => places.find((place) => absoluteLocation(place.path) === path);
-  const volumes = directory.known.map((known) => entryOf(known, clock, placeOf(known.path)));
-  const storedCopies = copies ?? Math.min(defaultCopies, directory.known.length);
+  const volumes = firstEntries(directory.known, places, clock);
+  const independent = new Set(volumes.map(({ id, path, domain }) => (isUrl(path) ? domain.join('/') : id)));
+  const storedCopies = copies ?? Math.min(defaultCopies, independent.size);
   refuseUnbalanced(storedCopies, volumes);
   // One commit does not hold all volumes of a large store. A start that is interrupted here begins again.
   for (let at = 0; at < volumes.length; at += volumesPerCommit)
@@ -77,6 +77,17 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
   await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(entry) }] });
   await directory.markInitialised();
   return entry;
+}
+
+/** Volumes in one storage engine share a failure domain, unless the configuration gives them one. */
+function firstEntries(known: readonly KnownVolume[], places: readonly VolumeSpec[], clock: Clock): VolumeEntry[] {
+  const entries: VolumeEntry[] = [];
+  for (const volume of known) {
+    const place = places.find(({ path }) => absoluteLocation(path) === volume.path);
+    const neighbor = entries.find(({ path }) => shareEngine(path, volume.path));
+    entries.push(entryOf(volume, clock, { ...place, domain: place?.domain ?? neighbor?.domain.join('/') }));
+  }
+  return entries;
 }
 
 function putVolume(entry: VolumeEntry): Put {

@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { S3Client } from '../support/client.ts';
-import { startDev } from '../support/dev-process.ts';
+import { copyset, startDev } from '../support/dev-process.ts';
 import { volumesIn } from '../support/remote-volumes.ts';
+import { StoredObjects } from './stored-objects.ts';
+import { withFolder } from './with-folder.ts';
 
 const waiting = { timeout: 60_000, interval: 200 };
 
@@ -41,3 +43,31 @@ test('volumes in one storage engine are one failure domain, and are used again a
     await rm(folder, { recursive: true });
   }
 });
+
+test('a store with one disk and one engine keeps two copies, warns about its journal, and survives the disk', () =>
+  withFolder(async (folder) => {
+    await using engine = await startDev(join(folder, 'engine'), '--volumes', '1');
+    const urlOf = await volumesIn(engine.ready, folder);
+    const [store, disk] = [join(folder, 'store'), join(folder, 'disk')];
+    await using first = await startDev(store, '--volumes', [disk, urlOf('v1'), urlOf('v2')].join());
+    const { volumes, problems } = await first.status();
+    expect(new Set(volumes.map(({ domain }) => String(domain))).size).toBe(2);
+    expect(problems).toEqual([expect.stringContaining('The catalog has only one journal')]);
+    const objects = new StoredObjects();
+    await objects.write(first, 20);
+    await first.end();
+
+    await rm(disk, { recursive: true });
+    const accept = ['catalog', 'accept-loss', '--yes', '--dir', store];
+    expect((await copyset(...accept)).err).toContain('No disk is left for a new journal');
+    expect(await copyset(...accept, disk)).toMatchObject({ code: 0 });
+    await using second = await startDev(store);
+    await objects.verify(second);
+    const lost = volumes.find(({ path }) => path === disk)?.id ?? '';
+    expect(await copyset('volume', 'replace', lost, disk, '--dir', store)).toMatchObject({ code: 0, err: '' });
+    await objects.write(second, 5);
+    expect((await second.status()).problems).toEqual(problems);
+    await second.end();
+    await using third = await startDev(store);
+    await objects.verify(third);
+  }));

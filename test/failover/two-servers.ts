@@ -150,8 +150,10 @@ async function startServer(directory: string, { name, database, volumes }: Serve
   const [port, metricsPort] = await freePorts(2);
   const own = join(directory, name);
   await mkdir(own);
+  const config = `${own}.yaml`; // each volume stands for an engine of its own
+  await writeFile(config, JSON.stringify({ volumes: volumes.map((path, at) => ({ path, domain: `engine${at}` })) }));
   const args = ['serve', '--json', '--dir', own, '--listen', `127.0.0.1:${port}`];
-  args.push('--metrics-listen', `127.0.0.1:${metricsPort}`, '--volumes', volumes.join(), '--log-level', 'warn');
+  args.push('--metrics-listen', `127.0.0.1:${metricsPort}`, '--config', config, '--log-level', 'warn');
   args.push('--catalog', database.url(relays.map((relay) => relay.port)));
   args.push('--root-access-key-id', key.accessKeyId, '--root-secret-key-file', join(directory, 'secret'));
   const [endpoint, metrics] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${metricsPort}`];

@@ -42,10 +42,12 @@ const interrupted = Promise.race(['SIGINT', 'SIGTERM', 'SIGHUP'].map((signal) =>
 const running: RunningEngine[] = [];
 try {
   for (const engine of chosen) running.push(await engine.start());
-  if (needsDisk(running)) running.unshift(await startDisk());
+  const hasDisk = needsDisk(running);
+  if (hasDisk) running.unshift(await startDisk());
   console.log(`# Configuration of Copyset:\n${configurationOf(running)}`);
   console.log('Save it as copyset.yaml, and run in another terminal: node bin/copyset.mjs serve --config copyset.yaml');
   console.log('The access key for clients is then in root-key.json in the data directory.');
+  if (hasDisk) console.log('One disk is enough for a trial; `status` will say that real data needs three.');
   console.log('The engines run until you press Ctrl-C. Then their data is deleted.');
   const keepAlive = setInterval(() => undefined, 60_000);
   await interrupted;

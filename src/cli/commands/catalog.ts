@@ -49,9 +49,9 @@ const catalogMigrate = defineCommand({
 const catalogAcceptLoss = defineCommand({
   name: 'catalog accept-loss',
   text: 'show what is lost with too many journals, and continue without them with --yes',
-  arguments: [],
+  arguments: [{ name: 'path', text: 'an empty directory on a new disk, if no disk is left', optional: true }],
   options: ['dir', 'yes', 'json'],
-  run: async ({ options }, { output }) => {
+  run: async ({ args: [newDisk], options }, { output }) => {
     const { acceptJournalLoss, findJournalLoss } = await import('../../server/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);
     const loss = await findJournalLoss(directory);
@@ -59,7 +59,7 @@ const catalogAcceptLoss = defineCommand({
       output.value({ accepted: false, loss: null }, () => 'The store can start with its journals. Nothing is lost.\n');
       return exitCodes.ok;
     }
-    if (options.yes) await acceptJournalLoss(directory, loss);
+    if (options.yes) await acceptJournalLoss(directory, loss, newDisk);
     output.value({ accepted: options.yes, loss }, () => `${describeLoss(loss)}\n${nextStep(options.yes)}`);
     return options.yes ? exitCodes.ok : exitCodes.notMet;
   },

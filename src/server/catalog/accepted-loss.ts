@@ -3,12 +3,14 @@
  * is left. The decision is a file in the data directory. The server uses it once, when it cannot start otherwise, and
  * only if it finds no more losses than the operator was shown.
  */
+import { resolve } from 'node:path';
 import { compareBytes, fromUtf8, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import { systemRandom } from '../../base/random.ts';
 import { allVersions, versionCodec } from '../../catalog/records/version.ts';
+import { isUrl } from '../../config/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
 import { openNodeDisk } from '../../disk/node/node-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -16,7 +18,8 @@ import type { Remaining } from '../../kv/journal/core/recovery.ts';
 import { examineJournals } from '../../kv/journal/inspect.ts';
 import { inspectCatalogFile } from '../../kv/sqlite/catalog-file.ts';
 import { silentLog } from '../../observe/log.ts';
-import { readStoreDirectory } from '../store-directory.ts';
+import { readStoreDirectory, type StoreDirectory } from '../store-directory.ts';
+import type { KnownVolume } from '../store-file.ts';
 import { databasePath } from './database.ts';
 import { journalPlace } from './journal-places.ts';
 
@@ -42,8 +45,7 @@ export type JournalLoss = {
 
 /** Undefined if the store can start without a loss. Changes nothing, and works while a server waits for journals. */
 export async function findJournalLoss(path: string): Promise<JournalLoss | undefined> {
-  const home = openNodeDisk(path);
-  const store = await readStoreDirectory({ home, path, clock: systemClock, random: systemRandom, log: silentLog });
+  const store = await readStore(path);
   if (!store.initialised) throw new CopysetError('not_found', `${path} does not contain a store`);
   if (store.catalog !== undefined)
     throw new CopysetError('precondition_failed', `the catalog is at ${store.catalog} and has no journals`);
@@ -75,14 +77,49 @@ export async function findJournalLoss(path: string): Promise<JournalLoss | undef
   };
 }
 
+function readStore(path: string): Promise<StoreDirectory> {
+  return readStoreDirectory({
+    home: openNodeDisk(path),
+    path,
+    clock: systemClock,
+    random: systemRandom,
+    log: silentLog,
+  });
+}
+
 function isVersion(key: Uint8Array): boolean {
   return compareBytes(key, allVersions.from) >= 0 && compareBytes(key, allVersions.to) < 0;
 }
 
-/** The next start, or a server that is waiting now, continues with what is left. */
-export async function acceptJournalLoss(path: string, { kept, lost }: JournalLoss): Promise<void> {
-  const acceptance: Acceptance = { revision: kept.revision, lost: lost.map(({ volume }) => volume) };
+/**
+ * The next start, or a server that is waiting now, continues with what is left. If the store has no disk left for a new
+ * journal, `newDisk` must name an empty directory, which becomes a volume, and the server must be stopped.
+ */
+export async function acceptJournalLoss(path: string, { kept, lost }: JournalLoss, newDisk?: string): Promise<void> {
+  const withoutJournal = [...lost.map(({ volume }) => volume), ...(await ensureDisk(path, newDisk))];
+  const acceptance: Acceptance = { revision: kept.revision, lost: withoutJournal };
   await replaceFile(openNodeDisk(path), fileName, utf8(`${JSON.stringify(acceptance)}\n`));
+}
+
+/** Returns the id of the new volume, if one was needed. */
+async function ensureDisk(path: string, newDisk: string | undefined): Promise<VolumeId[]> {
+  const store = await readStore(path);
+  const isThere = async ({ id, path: disk }: KnownVolume) => (await store.identifyVolume(disk))?.id === id;
+  const found = await Promise.allSettled(store.local.map(isThere));
+  if (found.some((each) => each.status === 'fulfilled' && each.value)) return [];
+  if (newDisk === undefined || isUrl(newDisk)) {
+    throw new CopysetError(
+      'precondition_failed',
+      'No disk is left for a new journal. Stop the server, and name a directory on a new disk: ' +
+        'copyset catalog accept-loss --yes PATH',
+    );
+  }
+  const lock = await openNodeDisk(path).lock('lock');
+  try {
+    return [(await store.claim(resolve(newDisk))).id];
+  } finally {
+    await lock.release();
+  }
 }
 
 export async function isLossAccepted(home: Disk): Promise<boolean> {

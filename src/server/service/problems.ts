@@ -40,6 +40,7 @@ export function storeProblems({
     ...(garbageObstacle === undefined ? [] : [`Deleted data still occupies space. ${garbageObstacle}`]),
     ...restored.map((id) => `Volume ${id} was restored from an old copy. Searching for its missing blocks.`),
     ...[spaceProblem(catalog.space)].filter((problem) => problem !== undefined),
+    ...singleJournal(volumes, catalog),
     ...catalog.journals
       .filter(({ state }) => state !== 'ok')
       .map(({ volume, state, reason }) => `The journal on volume ${volume} is ${state}${reason ? `: ${reason}` : '.'}`),
@@ -71,6 +72,15 @@ function lostVolume({ id, path, reason }: VolumeStatus): string {
     : `Put in a new disk and run \`copyset volume replace ${id}\`.`;
   const otherwise = `To do without it, run \`copyset volume forget ${id}\`.`;
   return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
+}
+
+/** The copies in storage engines make the store look safer than it is. */
+function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogStatus): string[] {
+  if (journals.length !== 1 || !volumes.some(({ path }) => isUrl(path))) return [];
+  return [
+    'The catalog has only one journal, because storage engines cannot hold one. Without the catalog, the data in ' +
+      'them cannot be read. Add two disks with `copyset volume add PATH`, or run `copyset catalog migrate`.',
+  ];
 }
 
 /** Explains why repairs are not possible. */
