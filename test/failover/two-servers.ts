@@ -128,7 +128,7 @@ export class TwoServers {
       if (ready !== undefined) return ready;
       await systemClock.sleep(100);
     }
-    throw new Error('no server is active');
+    throw new Error(`no server is active:\n${this.servers.map(({ log }) => log).join('\n')}`);
   }
 
   clientOf(server: Server): S3Client {
@@ -151,7 +151,8 @@ async function startServer(directory: string, { name, database, volumes }: Serve
   const own = join(directory, name);
   await mkdir(own);
   const config = `${own}.yaml`; // each volume stands for an engine of its own
-  await writeFile(config, JSON.stringify({ volumes: volumes.map((path, at) => ({ path, domain: `engine${at}` })) }));
+  const places = volumes.map((path, at) => ({ path, domain: `site/zone/rack/engine${at}/volume` }));
+  await writeFile(config, JSON.stringify({ volumes: places }));
   const args = ['serve', '--json', '--dir', own, '--listen', `127.0.0.1:${port}`];
   args.push('--metrics-listen', `127.0.0.1:${metricsPort}`, '--config', config, '--log-level', 'warn');
   args.push('--catalog', database.url(relays.map((relay) => relay.port)));

@@ -167,7 +167,10 @@ class Hdfs implements RunningHdfs {
       for (const entry of await readdir(folder, { recursive: true, withFileTypes: true })) {
         if (!/^blk_\d+$/.test(entry.name)) continue;
         const path = join(entry.parentPath, entry.name);
-        const bytes = await readFile(path);
+        const bytes = await readFile(path).catch((error: NodeJS.ErrnoException) => {
+          if (error.code === 'ENOENT') return Buffer.alloc(0); // DataNodes delete blocks in the background
+          throw error;
+        });
         const at = bytes.indexOf(part);
         if (at === -1) continue;
         bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
