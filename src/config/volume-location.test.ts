@@ -16,6 +16,7 @@ test('volumes share an engine if they have a server in common', () => {
   expect(shareEngine('hdfs://nn1:9870/v1', 'hdfs://nn2:9870/v1')).toBe(false);
   expect(shareEngine('s3://a/v1?endpoint=http://ceph:7480', 's3://b/v2?copies=3&endpoint=http://ceph:7480')).toBe(true);
   expect(shareEngine('s3://a/v1?endpoint=http://ceph1:7480', 's3://a/v1?endpoint=http://ceph2:7480')).toBe(false);
+  expect(shareEngine('s3://a/v1?endpoint=http://ceph', 's3://a/v2?endpoint=http://Ceph:80/')).toBe(true);
   expect(shareEngine('s3://a/v1', 's3://b/v1')).toBe(true);
   expect(shareEngine('/disks/a', '/disks/b')).toBe(false);
 });

@@ -14,8 +14,9 @@ export function absoluteLocation(location: string, base = '.'): string {
 /** The servers of a storage engine, such as its NameNodes or its S3 endpoint. Empty for a directory. */
 function serversOf(location: string): readonly string[] {
   const [, scheme, hosts = ''] = /^([a-z0-9]+):\/\/([^/?]*)/.exec(location) ?? [];
-  if (scheme === 's3') return [new URLSearchParams(location.split('?')[1]).get('endpoint') ?? 'aws'];
-  return scheme === undefined ? [] : hosts.split(',');
+  if (scheme !== 's3') return scheme === undefined ? [] : hosts.toLowerCase().split(',');
+  const endpoint = new URLSearchParams(location.split('?')[1]).get('endpoint') ?? 'aws';
+  return [URL.parse(endpoint)?.host ?? endpoint];
 }
 
 /** Both lie in the same storage engine, so they fail together. */

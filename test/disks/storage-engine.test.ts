@@ -60,7 +60,9 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     await rm(disk, { recursive: true });
     const accept = ['catalog', 'accept-loss', '--yes', '--dir', store];
     expect((await copyset(...accept)).err).toContain('No disk is left for a new journal');
+    expect((await copyset(...accept, join(folder, 'no/such/disk'))).err).toContain('does not exist');
     expect(await copyset(...accept, disk)).toMatchObject({ code: 0 });
+    expect((await copyset(...accept, join(folder, 'other'))).err).toContain('still has a disk');
     await using second = await startDev(store);
     await objects.verify(second);
     const lost = volumes.find(({ path }) => path === disk)?.id ?? '';
@@ -70,4 +72,15 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     await second.end();
     await using third = await startDev(store);
     await objects.verify(third);
+  }));
+
+test('a store says so if two of its copies are in one storage engine', () =>
+  withFolder(async (folder) => {
+    await using engine = await startDev(join(folder, 'engine'), '--volumes', '1');
+    const urlOf = await volumesIn(engine.ready, folder);
+    const volumes = [join(folder, 'disk'), urlOf('v1'), urlOf('v2')].join();
+    await using store = await startDev(join(folder, 'store'), '--volumes', volumes, '--replicas', '3');
+    await new StoredObjects().write(store, 1);
+    const { problems } = await store.status();
+    expect(problems).toContainEqual(expect.stringContaining('3 copies need 3 failure domains, but there are 2'));
   }));

@@ -60,15 +60,24 @@ const catalogAcceptLoss = defineCommand({
       return exitCodes.ok;
     }
     if (options.yes) await acceptJournalLoss(directory, loss, newDisk);
-    output.value({ accepted: options.yes, loss }, () => `${describeLoss(loss)}\n${nextStep(options.yes)}`);
+    output.value(
+      { accepted: options.yes, loss },
+      () => `${describeLoss(loss)}\n${nextStep(loss, options.yes, newDisk)}`,
+    );
     return options.yes ? exitCodes.ok : exitCodes.notMet;
   },
 });
 
-function nextStep(isAccepted: boolean): string {
-  return isAccepted
-    ? 'Accepted. A server that is waiting for its journals continues now. Otherwise start or restart the server.\n'
-    : 'Nothing was changed. First try to bring back one of these disks. Add --yes to continue without them.\n';
+function nextStep({ disksLeft, lost }: JournalLoss, isAccepted: boolean, newDisk = ''): string {
+  const hasDisk = disksLeft.length > 0;
+  if (!isAccepted) {
+    const how = hasDisk ? 'Add --yes' : 'Stop the server, and add --yes and an empty directory on a new disk';
+    return `Nothing was changed. First try to bring back one of these disks. ${how} to continue without them.\n`;
+  }
+  if (hasDisk)
+    return 'Accepted. A server that is waiting for its journals continues now. Otherwise start or restart it.\n';
+  const replace = `copyset volume replace ${lost[0]?.volume} ${resolve(newDisk)}`;
+  return `Accepted. Start the server, and then run \`${replace}\`. Writes can fail until then.\n`;
 }
 
 function describeLoss({ reason, lost, kept, unusableRevision }: JournalLoss): string {

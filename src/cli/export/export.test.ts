@@ -74,7 +74,7 @@ test('files that others wrote or changed are kept and reported, unless --overwri
 test('a failed export leaves no partial files', async () => {
   const directory = join(folder, 'failed');
   await mkdir(join(directory, 'a', 'below'), { recursive: true }); // a file cannot replace it
-  expect(await exportTo(directory, '--overwrite')).toMatchObject({ code: 3, last: { failed: 1 } });
+  expect(await exportTo(directory, '--overwrite')).toMatchObject({ code: 3, last: { failed: 1, overwritten: 0 } });
   expect((await readdir(directory)).filter((name) => name.endsWith('.part'))).toEqual([]);
 });
 

@@ -41,6 +41,8 @@ export function localTarget(directory: string, context: TransferContext): FileTa
   const pathOf = (file: string) => join(directory, file);
   const find = async (path: string): Promise<FileState | undefined> => {
     const found = await stat(path).catch(() => lstat(path).catch(() => undefined)); // a link can lead nowhere
+    if (found?.isDirectory())
+      throw new CopysetError('request.invalid', `cannot write ${path}: it is a directory; remove it and try again`);
     return found && { bytes: found.size, modifiedAtMs: Math.round(found.mtimeMs) };
   };
   return {

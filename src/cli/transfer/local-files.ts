@@ -75,7 +75,9 @@ export async function makeParents(directory: string, path: string): Promise<void
     const [root, real] = await Promise.all([realpath(directory), realpath(parent)]);
     if (real === root || real.startsWith(root.endsWith(sep) ? root : root + sep)) return;
   } catch (cause) {
-    throw new CopysetError('request.invalid', `cannot create ${parent}: ${(cause as Error).message}`, { cause });
+    const { code, message } = cause as NodeJS.ErrnoException;
+    const reason = code === 'EEXIST' || code === 'ENOTDIR' ? 'a file is in the way; remove it and try again' : message;
+    throw new CopysetError('request.invalid', `cannot create ${parent}: ${reason}`, { cause });
   }
   throw new CopysetError(
     'request.invalid',

@@ -19,7 +19,7 @@ import { examineJournals } from '../../kv/journal/inspect.ts';
 import { inspectCatalogFile } from '../../kv/sqlite/catalog-file.ts';
 import { silentLog } from '../../observe/log.ts';
 import { readStoreDirectory, type StoreDirectory } from '../store-directory.ts';
-import type { KnownVolume } from '../store-file.ts';
+import { refuseMissingDisk } from '../volumes.ts';
 import { databasePath } from './database.ts';
 import { journalPlace } from './journal-places.ts';
 
@@ -41,6 +41,8 @@ export type JournalLoss = {
   };
   /** A damaged journal has commits up to this revision, but they cannot be used. */
   readonly unusableRevision: number | undefined;
+  /** Paths of the volumes that can hold a new journal. */
+  readonly disksLeft: readonly string[];
 };
 
 /** Undefined if the store can start without a loss. Changes nothing, and works while a server waits for journals. */
@@ -74,6 +76,7 @@ export async function findJournalLoss(path: string): Promise<JournalLoss | undef
       newestObject: newest === undefined ? undefined : new Date(versionCodec.decode(newest).modifiedAtMs).toISOString(),
     },
     unusableRevision: unusable,
+    disksLeft: await findDisks(store),
   };
 }
 
@@ -95,27 +98,38 @@ function isVersion(key: Uint8Array): boolean {
  * The next start, or a server that is waiting now, continues with what is left. If the store has no disk left for a new
  * journal, `newDisk` must name an empty directory, which becomes a volume, and the server must be stopped.
  */
-export async function acceptJournalLoss(path: string, { kept, lost }: JournalLoss, newDisk?: string): Promise<void> {
-  const withoutJournal = [...lost.map(({ volume }) => volume), ...(await ensureDisk(path, newDisk))];
-  const acceptance: Acceptance = { revision: kept.revision, lost: withoutJournal };
+export async function acceptJournalLoss(path: string, loss: JournalLoss, newDisk?: string): Promise<void> {
+  const added = await ensureDisk(path, loss.disksLeft, newDisk);
+  const lost = [...loss.lost.map(({ volume }) => volume), ...added];
+  const acceptance: Acceptance = { revision: loss.kept.revision, lost };
   await replaceFile(openNodeDisk(path), fileName, utf8(`${JSON.stringify(acceptance)}\n`));
 }
 
+async function findDisks(store: StoreDirectory): Promise<string[]> {
+  const found = await Promise.all(store.local.map(({ path }) => store.identifyVolume(path).catch(() => undefined)));
+  return store.local.filter(({ id }, at) => found[at]?.id === id).map(({ path }) => path);
+}
+
 /** Returns the id of the new volume, if one was needed. */
-async function ensureDisk(path: string, newDisk: string | undefined): Promise<VolumeId[]> {
-  const store = await readStore(path);
-  const isThere = async ({ id, path: disk }: KnownVolume) => (await store.identifyVolume(disk))?.id === id;
-  const found = await Promise.allSettled(store.local.map(isThere));
-  if (found.some((each) => each.status === 'fulfilled' && each.value)) return [];
+async function ensureDisk(home: string, disksLeft: readonly string[], newDisk?: string): Promise<VolumeId[]> {
+  if (disksLeft.length > 0) {
+    if (newDisk === undefined || disksLeft.includes(resolve(newDisk))) return [];
+    throw new CopysetError(
+      'precondition_failed',
+      `The store still has a disk for a new journal: ${disksLeft.join(', ')}. Run the command without a path.`,
+    );
+  }
   if (newDisk === undefined || isUrl(newDisk)) {
     throw new CopysetError(
       'precondition_failed',
-      'No disk is left for a new journal. Stop the server, and name a directory on a new disk: ' +
-        'copyset catalog accept-loss --yes PATH',
+      'No disk is left for a new journal, and a storage engine cannot hold one. Stop the server, and name a ' +
+        'directory on a new disk: copyset catalog accept-loss --yes PATH',
     );
   }
-  const lock = await openNodeDisk(path).lock('lock');
+  await refuseMissingDisk(resolve(newDisk), { home, others: [], clock: systemClock });
+  const lock = await openNodeDisk(home).lock('lock');
   try {
+    const store = await readStore(home);
     return [(await store.claim(resolve(newDisk))).id];
   } finally {
     await lock.release();

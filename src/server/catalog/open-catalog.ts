@@ -177,17 +177,19 @@ function waitForJournals({
   signal,
 }: OpenCatalogOptions): (refusal: CopysetError) => Promise<void> {
   const command = `copyset catalog accept-loss --dir ${directory.path}`;
-  let said = '';
+  let said: string | undefined;
   return async (refusal) => {
-    if (refusal.message !== said) {
+    const isAccepted = await isLossAccepted(openNodeDisk(directory.path));
+    const isExpected = isAccepted && said === undefined; // the next attempt finds the new folders
+    if (!isExpected && refusal.message !== said) {
       log.error(
         'Startup blocked. It continues when the missing journals are available. ' +
           `If their disks are lost for good, run \`${command}\`.`,
         { error: refusal },
       );
     }
-    said = refusal.message;
-    if (await isLossAccepted(openNodeDisk(directory.path))) await createFirstFolders(directory.local, clock);
+    said = isExpected ? '' : refusal.message;
+    if (isAccepted) await createFirstFolders(directory.local, clock);
     await clock.sleep(retryMs, { signal });
   };
 }

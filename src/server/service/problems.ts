@@ -4,7 +4,6 @@ import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
 import { kindOf } from '../../catalog/records/volume-entry.ts';
 import { isUrl } from '../../config/volume-location.ts';
 import { printRule } from '../../layout/layout.ts';
-import { isShort } from '../background/repair.ts';
 import { spaceProblem } from '../catalog/shared-catalog.ts';
 import type { Site } from '../site.ts';
 
@@ -83,12 +82,13 @@ function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogSt
   ];
 }
 
-/** Explains why repairs are not possible. */
+/** Copies are missing and cannot be repaired, or they share a failure domain. */
 function shortClasses(site: Site): string[] {
   const { copies } = site.context.bucketDefaults;
   const layout = site.layouts.known(copies);
-  if (layout === undefined || !isShort(layout)) return [];
-  const domains = layout.copysets[0]?.length ?? 0;
+  if (layout === undefined) return [];
+  const domains = new Set(layout.copysets[0]?.map((id) => site.members.domainOf(id))).size;
+  if (domains >= copies) return [];
   return [
     `${copies} copies need ${copies} failure domains, but there are ${domains}. ` +
       `Add ${copies - domains} more with \`copyset volume add PATH\`.`,

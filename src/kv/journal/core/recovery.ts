@@ -226,7 +226,8 @@ function decideCreation(reports: readonly JournalReport[], inner: InnerState): D
   const damaged = reports.filter(({ state }) => state === 'damaged').map(({ id }) => id);
   if (damaged.length > 0) return refuse('journal.damaged', 'no journal can be read', damaged);
   const missing = reports.filter(({ state }) => state === 'missing').map(({ id }) => id);
-  if (missing.length > 0) return refuse('journal.missing', 'the first start needs every journal', missing);
+  const withoutJournal = inner.revision === 0 ? 'the first start needs every journal' : 'no journal is available';
+  if (missing.length > 0) return refuse('journal.missing', withoutJournal, missing);
   if (inner.revision === 0) return { kind: 'create' };
   const all = reports.map(({ id }) => id);
   return refuse('journal.missing', `the catalog is at revision ${inner.revision}, but the journals are empty`, all);
