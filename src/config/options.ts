@@ -122,7 +122,7 @@ export const options = {
   ),
   replicas: optional(
     integer(1, 5),
-    'copies of every block (M), set at the first start; by default 3, or fewer with fewer disks and storage engines',
+    'copies of every block (M), set at the first start; by default one per disk or storage engine, up to 3',
   ),
   nameHash: optional(
     oneOf('blake3', 'sha256'),
