@@ -61,11 +61,12 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     const accept = ['catalog', 'accept-loss', '--yes', '--dir', store];
     expect((await copyset(...accept)).err).toContain('No disk is left for a new journal');
     expect((await copyset(...accept, join(folder, 'no/such/disk'))).err).toContain('does not exist');
-    expect(await copyset(...accept, disk)).toMatchObject({ code: 0 });
+    const lost = volumes.find(({ path }) => path === disk)?.id ?? '';
+    const next = expect.stringContaining(`copyset volume replace ${lost} ${disk}`);
+    expect(await copyset(...accept, disk)).toMatchObject({ code: 0, out: next });
     expect((await copyset(...accept, join(folder, 'other'))).err).toContain('still has a disk');
     await using second = await startDev(store);
     await objects.verify(second);
-    const lost = volumes.find(({ path }) => path === disk)?.id ?? '';
     expect(await copyset('volume', 'replace', lost, disk, '--dir', store)).toMatchObject({ code: 0, err: '' });
     await objects.write(second, 5);
     expect((await second.status()).problems).toEqual(problems);

@@ -99,6 +99,10 @@ describe.skipIf(missing !== undefined)(`HDFS${missing === undefined ? '' : `, sk
     const repeated = await run('export', 's3://names/from hdfs', url('/out'));
     expect(repeated).toMatchObject({ code: 3, last: { copied: 0, conflict: 1 } });
 
+    await files.makeDirectory('/blocked/a.c');
+    const blocked = await run('export', 's3://names/from hdfs', url('/blocked'));
+    expect(blocked).toMatchObject({ code: 3, last: { conflict: 0, failed: 1 } });
+
     for (const key of ['.snapshot', 'k/.snapshot/x']) await client.put('names', `reserved/${key}`, utf8(key));
     expect(await run('export', 's3://names/reserved', url('/reserved'))).toMatchObject({
       code: 0,

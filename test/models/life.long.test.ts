@@ -5,7 +5,7 @@ import { modelLife } from './life.conformance.ts';
 
 const name = 'a model repository of 3 GiB';
 
-if (!isFullRun) test.skip(name, () => undefined);
+if (!isFullRun) test.skip(`${name}: skipped: only in a full run`);
 else {
   modelLife(name, {
     size: { shards: 6, layersPerShard: 4, width: 4096, adapters: 60 },

@@ -6,7 +6,7 @@ import { describePlantedSimulation } from './in-simulation.ts';
 import { describePlantedUnits } from './in-units.ts';
 import { describePlantedSuites } from './seeded-suites.ts';
 
-if (!isFullRun) test.skip('all planted faults are found', () => undefined);
+if (!isFullRun) test.skip('all planted faults are found: skipped: only in a full run');
 else {
   await describePlantedSimulation('test/planted/planted.long.test.ts');
   await describePlantedSuites('test/planted/planted.long.test.ts');

@@ -60,10 +60,8 @@ const catalogAcceptLoss = defineCommand({
       return exitCodes.ok;
     }
     if (options.yes) await acceptJournalLoss(directory, loss, newDisk);
-    output.value(
-      { accepted: options.yes, loss },
-      () => `${describeLoss(loss)}\n${nextStep(loss, options.yes, newDisk)}`,
-    );
+    const next = nextStep(loss, options.yes, newDisk);
+    output.value({ accepted: options.yes, loss, next }, () => `${describeLoss(loss)}\n${next}\n`);
     return options.yes ? exitCodes.ok : exitCodes.notMet;
   },
 });
@@ -72,12 +70,12 @@ function nextStep({ disksLeft, lost }: JournalLoss, isAccepted: boolean, newDisk
   const hasDisk = disksLeft.length > 0;
   if (!isAccepted) {
     const how = hasDisk ? 'Add --yes' : 'Stop the server, and add --yes and an empty directory on a new disk';
-    return `Nothing was changed. First try to bring back one of these disks. ${how} to continue without them.\n`;
+    return `Nothing was changed. First try to bring back one of these disks. ${how} to continue without them.`;
   }
   if (hasDisk)
-    return 'Accepted. A server that is waiting for its journals continues now. Otherwise start or restart it.\n';
+    return 'Accepted. A server that is waiting for its journals continues now. Otherwise start or restart it.';
   const replace = `copyset volume replace ${lost[0]?.volume} ${resolve(newDisk)}`;
-  return `Accepted. Start the server, and then run \`${replace}\`. Writes can fail until then.\n`;
+  return `Accepted. Start the server, and then run \`${replace}\`. Writes can fail until then.`;
 }
 
 function describeLoss({ reason, lost, kept, unusableRevision }: JournalLoss): string {

@@ -28,6 +28,7 @@ export type FileTarget = {
   /** Matches the names that a file or a directory cannot have. */
   readonly forbidden: RegExp;
   urlOf(file: string): string;
+  /** Fails with `request.invalid` if a directory has this name. */
   find(file: string): Promise<FileState | undefined>;
   /**
    * Stores the verified content with the modification time of the object. `state` is that of the file when it was
@@ -41,8 +42,7 @@ export function localTarget(directory: string, context: TransferContext): FileTa
   const pathOf = (file: string) => join(directory, file);
   const find = async (path: string): Promise<FileState | undefined> => {
     const found = await stat(path).catch(() => lstat(path).catch(() => undefined)); // a link can lead nowhere
-    if (found?.isDirectory())
-      throw new CopysetError('request.invalid', `cannot write ${path}: it is a directory; remove it and try again`);
+    if (found?.isDirectory()) throw directoryInTheWay(path);
     return found && { bytes: found.size, modifiedAtMs: Math.round(found.mtimeMs) };
   };
   return {
@@ -67,6 +67,10 @@ export function localTarget(directory: string, context: TransferContext): FileTa
   };
 }
 
+function directoryInTheWay(url: string): CopysetError {
+  return new CopysetError('request.invalid', `cannot write ${url}: it is a directory; remove it and try again`);
+}
+
 function expectUnchanged(url: string, before: FileState | undefined, now: FileState | undefined): void {
   if (before?.bytes === now?.bytes && before?.modifiedAtMs === now?.modifiedAtMs) return;
   throw new CopysetError('already_exists', `another program changed ${url} during the export`);
@@ -84,7 +88,11 @@ export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: Tr
   return {
     forbidden: /[\0\\:]|^\.snapshot$/,
     urlOf,
-    find: (file) => client.stat(pathOf(file)),
+    find: async (file) => {
+      const found = await client.stat(pathOf(file));
+      if (found?.isDirectory) throw directoryInTheWay(urlOf(file));
+      return found;
+    },
     write: async (file, object) => {
       using _ = await context.pieces.acquire();
       const path = pathOf(file);

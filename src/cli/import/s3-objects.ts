@@ -5,8 +5,7 @@ import { mapBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3ListedObject, S3Path } from '../../s3-client/client.ts';
 import { prefixBelow, printRemote, type RemoteLocation } from '../s3-location.ts';
-import type { ByteRange, ImportSource, SourceObject, SourceVersion } from './source.ts';
-import { sourceChanged } from './source.ts';
+import { type ByteRange, type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from './source.ts';
 
 export async function openS3Source(client: S3Client, { bucket, key }: RemoteLocation): Promise<ImportSource> {
   const prefix = prefixBelow(key);

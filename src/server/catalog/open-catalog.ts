@@ -177,18 +177,20 @@ function waitForJournals({
   signal,
 }: OpenCatalogOptions): (refusal: CopysetError) => Promise<void> {
   const command = `copyset catalog accept-loss --dir ${directory.path}`;
-  let said: string | undefined;
+  let isFirst = true;
+  let logged: string | undefined;
   return async (refusal) => {
     const isAccepted = await isLossAccepted(openNodeDisk(directory.path));
-    const isExpected = isAccepted && said === undefined; // the next attempt finds the new folders
-    if (!isExpected && refusal.message !== said) {
+    const isExpected = isAccepted && isFirst; // the next attempt finds the new folders
+    isFirst = false;
+    if (!isExpected && refusal.message !== logged) {
+      logged = refusal.message;
       log.error(
         'Startup blocked. It continues when the missing journals are available. ' +
           `If their disks are lost for good, run \`${command}\`.`,
         { error: refusal },
       );
     }
-    said = isExpected ? '' : refusal.message;
     if (isAccepted) await createFirstFolders(directory.local, clock);
     await clock.sleep(retryMs, { signal });
   };
