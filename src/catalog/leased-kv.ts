@@ -48,10 +48,6 @@ export class LeasedKv implements Kv {
     return this.#whileHeld(await this.#inner.changes(after, limit, options));
   }
 
-  changed(after: number, options?: CallOptions): Promise<void> {
-    return this.#inner.changed(after, options);
-  }
-
   trim(upTo: number, options?: CallOptions): Promise<void> {
     return this.#inner.trim(upTo, options);
   }

@@ -42,7 +42,7 @@ export function kvConformance(name: string, open: () => Promise<Kv>, capabilitie
     commits(withKv, capabilities);
     limits(withKv);
     concurrency(withKv);
-    logConformance(withKv, open);
+    logConformance(withKv);
     endings(withKv, open, capabilities);
     modelConformance(open, capabilities);
   });
@@ -330,7 +330,6 @@ function endings(withKv: WithKv, open: () => Promise<Kv>, { reopen, dense }: KvC
     ['range', (kv, signal) => kv.range({ from: utf8('a'), limit: 1 }, { signal })],
     ['commit', (kv, signal) => kv.commit({ put: [put('a', '1')] }, { signal })],
     ['changes', (kv, signal) => kv.changes(0, 1, { signal })],
-    ['changed', (kv, signal) => kv.changed(0, { signal })],
     ['trim', (kv, signal) => kv.trim(0, { signal })],
     ['status', (kv, signal) => kv.status({ signal })],
   ];

@@ -120,14 +120,6 @@ export type KvStatus = {
   readonly incarnation: string;
 };
 
-/** How full a database with a limited size is. */
-export type SpaceUsage = {
-  readonly usedBytes: number;
-  /** With free pages, which defragmentation returns. The quota applies to this size. */
-  readonly fileBytes: number;
-  readonly quotaBytes: number;
-};
-
 export type Kv = {
   readonly limits: KvLimits;
   get(key: Uint8Array, options?: CallOptions): Promise<Entry | undefined>;
@@ -135,11 +127,6 @@ export type Kv = {
   commit(commit: Commit, options?: CallOptions): Promise<CommitResult>;
   /** Commits after `after`, oldest first, at most `limit`; empty when there is none yet. */
   changes(after: Revision, limit: number, options?: CallOptions): Promise<readonly Change[]>;
-  /**
-   * Resolves when a commit after `after` exists, or earlier: call `changes` to find out. For readers that follow the
-   * change log, such as replication to another site: without it they would have to poll. Nothing calls it yet.
-   */
-  changed(after: Revision, options?: CallOptions): Promise<void>;
   /** Deletes the change log up to and including `upTo`. Entries are not affected. */
   trim(upTo: Revision, options?: CallOptions): Promise<void>;
   status(options?: CallOptions): Promise<KvStatus>;
@@ -155,7 +142,6 @@ export function withCommit(kv: Kv, commit: Kv['commit']): Kv {
     range: kv.range.bind(kv),
     commit,
     changes: kv.changes.bind(kv),
-    changed: kv.changed.bind(kv),
     trim: kv.trim.bind(kv),
     status: kv.status.bind(kv),
     close: kv.close.bind(kv),

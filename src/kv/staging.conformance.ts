@@ -37,15 +37,9 @@ function batches(withKv: WithKv): void {
     withKv(async (kv) => {
       await kv.commit({ put: [put('a', 'old')] });
       const before = await picture(kv);
-      let announced = false;
-      const announcement = kv.changed(1).then(() => {
-        announced = true;
-      });
       const batch = await kv.stage([{ put: [put('a', 'new')] }, { put: [put('b', '1')], delete: [utf8('a')] }]);
       expect(await picture(kv)).toEqual(before);
-      expect(announced).toBe(false);
       await batch.accept();
-      await announcement;
       expect((await picture(kv)).entries).toEqual([{ ...put('b', '1'), revision: 3 }]);
       expect(await kv.changes(1, 10)).toEqual(batch.changes);
     }),
@@ -174,7 +168,6 @@ function replays(withKv: WithKv, open: () => Promise<StagingKv>): void {
       await copy.apply(log);
       const { entries, changes } = await picture(kv);
       expect(await picture(copy)).toMatchObject({ entries, changes, status: { revision: 4, trimmedTo: 0 } });
-      await copy.changed(3);
       await copy.close();
     }),
   );

@@ -29,7 +29,6 @@ function distant(kv: Kv) {
     range: (...args) => travel(() => kv.range(...args)),
     commit: (...args) => travel(() => kv.commit(...args)),
     changes: (...args) => travel(() => kv.changes(...args)),
-    changed: (...args) => kv.changed(...args),
     trim: (...args) => travel(() => kv.trim(...args)),
     status: (...args) => travel(() => kv.status(...args)),
     close: () => kv.close(),

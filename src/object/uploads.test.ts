@@ -171,7 +171,6 @@ async function siteWhere(meanwhile: (site: MemorySite) => Promise<unknown>): Pro
       return inner.commit(commit, options);
     },
     changes: (...args) => inner.changes(...args),
-    changed: (...args) => inner.changed(...args),
     trim: (...args) => inner.trim(...args),
     status: (...args) => inner.status(...args),
     close: () => inner.close(),

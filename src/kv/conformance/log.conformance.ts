@@ -1,16 +1,10 @@
-/** Tests of the change log: order, content, trimming and waiting for changes. */
+/** Tests of the change log: order, content and trimming. */
 import { expect, test } from 'vitest';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
-import type { Change, Kv, Revision } from '../kv.ts';
+import type { Change, Revision } from '../kv.ts';
 import { everything, put, putOne, refused, revisionOf, type WithKv } from './support.conformance.ts';
 
-export function logConformance(withKv: WithKv, open: () => Promise<Kv>): void {
-  log(withKv);
-  waiting(withKv, open);
-}
-
-function log(withKv: WithKv): void {
+export function logConformance(withKv: WithKv): void {
   test(
     'changes come in commit order, complete and in pages',
     withKv(async (kv) => {
@@ -52,36 +46,6 @@ function log(withKv: WithKv): void {
       expect(await putOne(kv, 'd')).toBeGreaterThan(c);
     }),
   );
-}
-
-function waiting(withKv: WithKv, open: () => Promise<Kv>): void {
-  test(
-    'changed resolves for an existing commit and for the next one',
-    withKv(async (kv) => {
-      const first = await putOne(kv, 'a');
-      await kv.changed(first - 1);
-      const order: string[] = [];
-      const waited = [kv.changed(first), kv.changed(first)].map((wait) => wait.then(() => order.push('changed')));
-      await kv.commit({ delete: [utf8('absent')] });
-      order.push('commit');
-      await putOne(kv, 'b');
-      await Promise.all(waited);
-      expect(order).toContain('commit');
-      expect((await kv.changes(first, 10)).length).toBeGreaterThan(0);
-    }),
-  );
-
-  test('changed rejects when it is aborted and when the store closes', async () => {
-    const kv = await open();
-    const { revision } = await kv.status();
-    const abort = new AbortController();
-    const given = kv.changed(revision, { signal: abort.signal });
-    const closed = refused(kv.changed(revision + 1), 'closed');
-    abort.abort(new CopysetError('timeout', 'enough'));
-    await refused(given, 'timeout');
-    await kv.close();
-    await closed;
-  });
 }
 
 /** The order of puts and deletes within one commit does not matter. */

@@ -93,37 +93,28 @@ export class EtcdClient {
     return this.#call(KV.method.compact, request, options);
   }
 
-  /** Yields the responses of one watch until the consumer stops. Throws when the member loses its leader. */
-  async *watch(
+  /** Yields the responses of one watch on past events. Limited by the timeout of a call. */
+  async *history(
     request: MessageInitShape<typeof WatchCreateRequestSchema>,
     options: CallOptions = {},
   ): AsyncGenerator<WatchResponse> {
-    throwIfAborted(options.signal);
+    using expiry = deadline(this.options.clock, this.options.callTimeoutMs, "etcd's history", options);
+    throwIfAborted(expiry.signal);
     const member = this.#current;
-    const stream = this.#openWatch(member, await this.#metadata(options));
+    const stream = this.#openWatch(member, await this.#metadata(expiry));
     const cancel = () => stream.cancel();
-    options.signal?.addEventListener('abort', cancel, { once: true });
+    expiry.signal.addEventListener('abort', cancel, { once: true });
     try {
       stream.write(create(WatchRequestSchema, { requestUnion: { case: 'createRequest', value: request } }));
       for await (const response of stream) yield response as WatchResponse;
       throw new CopysetError('kv.unreachable', `etcd at ${this.#endpoint(member)} ended a watch`);
     } catch (error) {
       this.#token = undefined; // etcd does not say whether it ended the watch because the token has expired
-      throw this.#failure(error, member, options.signal);
+      throw this.#failure(error, member, expiry.signal);
     } finally {
-      options.signal?.removeEventListener('abort', cancel);
+      expiry.signal.removeEventListener('abort', cancel);
       cancel();
     }
-  }
-
-  /** Yields past events. Limited by the timeout of a call. */
-  async *history(
-    request: MessageInitShape<typeof WatchCreateRequestSchema>,
-    options: CallOptions = {},
-  ): AsyncGenerator<WatchResponse> {
-    const { clock, callTimeoutMs } = this.options;
-    using expiry = deadline(clock, callTimeoutMs, "etcd's history", options);
-    yield* this.watch(request, expiry);
   }
 
   close(): void {

@@ -125,13 +125,11 @@ describe.skipIf(missing !== undefined)('etcd', () => {
     await kv.close();
   });
 
-  test('a restart of etcd loses no data and ends waiting calls of `changed`', async () => {
+  test('a restart of etcd loses no data', async () => {
     const kv = await open();
     const { incarnation } = await kv.status();
     const before = revisionOf(await kv.commit({ put: [put('a', '1')] }));
-    const waiting = refused(kv.changed(before), 'kv.unreachable');
     await etcd.restart();
-    await waiting;
     await eventually(() => kv.status());
     expect(await kv.status()).toEqual({ revision: before, trimmedTo: 0, incarnation });
     expect(await kv.get(utf8('a'))).toMatchObject({ revision: before });

@@ -8,12 +8,11 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import { type Clock, systemClock } from '../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import { ChangeWaiters } from '../change-waiters.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import { GroupedReads } from '../grouped-reads.ts';
 import {
@@ -27,7 +26,6 @@ import {
   type RangeQuery,
   type RangeResult,
   type Revision,
-  type SpaceUsage,
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim, isAcceptedWhenFull } from '../limits.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
@@ -35,7 +33,7 @@ import { commitError, EtcdClient, type EtcdTls, type EtcdUser } from './client.t
 import type { KeyValue } from './generated/kv_pb.js';
 import type { RangeRequestSchema, RangeResponse } from './generated/rpc_pb.js';
 import { checkNotCancelled, collectChanges } from './history.ts';
-import { readSpace } from './space.ts';
+import { readSpace, type SpaceUsage } from './space.ts';
 import {
   groupResults,
   groupTransaction,
@@ -107,7 +105,6 @@ export class EtcdKv implements Kv {
   readonly #client: EtcdClient;
   readonly #space: KeySpace;
   readonly #inFlight = new InFlight();
-  readonly #ended = new AbortController();
   readonly #reads = new GroupedReads(maxReadsPerCall, (requests: readonly RangeRequest[]) => this.#readAll(requests));
   readonly #commits = new CommitQueue({
     limits: queueLimits,
@@ -115,8 +112,6 @@ export class EtcdKv implements Kv {
     newBatch: newGroup,
     gather: () => nextTurn(),
   });
-  readonly #waiters = new ChangeWaiters(0);
-  #watching: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
 
   constructor({ endpoints, prefix, tls, user, ...timing }: EtcdKvOptions) {
@@ -169,13 +164,6 @@ export class EtcdKv implements Kv {
     });
   }
 
-  changed(after: Revision, options: CallOptions = {}): Promise<void> {
-    return this.#admit(options, async () => {
-      this.#watching ??= this.#watch();
-      await this.#waiters.wait(after, { signal: anySignal(options.signal, this.#ended.signal) });
-    });
-  }
-
   /** Compacts the history of the whole cluster, for all its users: nothing else frees space. */
   trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     return this.#admit(options, async () => {
@@ -206,16 +194,14 @@ export class EtcdKv implements Kv {
   }
 
   async #finish(): Promise<void> {
-    this.#ended.abort(new CopysetError('closed', 'the store was closed'));
     await this.#inFlight.settled();
     await this.#commits.idle();
-    await this.#watching;
     this.#client.close();
   }
 
   async #admit<T>({ signal }: CallOptions, work: () => Promise<T>): Promise<T> {
     throwIfAborted(signal);
-    throwIfAborted(this.#ended.signal);
+    if (this.#closing !== undefined) throw new CopysetError('closed', 'the store was closed');
     return raceAbort(this.#inFlight.track(work()), signal);
   }
 
@@ -248,24 +234,6 @@ export class EtcdKv implements Kv {
     } catch (error) {
       throw commitError(error);
     }
-  }
-
-  /** One watch serves all callers of `changed`. When it ends they get the error, and the next caller opens another. */
-  async #watch(): Promise<void> {
-    const call = { signal: this.#ended.signal };
-    try {
-      const { newest } = await this.#marks(call);
-      this.#waiters.announce(newest);
-      const request = { key: this.#space.head, startRevision: BigInt(newest + 1) };
-      for await (const response of this.#client.watch(request, call)) {
-        checkNotCancelled(response);
-        const last = response.events.at(-1)?.kv;
-        if (last !== undefined) this.#waiters.announce(Number(last.modRevision));
-      }
-    } catch (error) {
-      this.#waiters.close(toCopysetError(error));
-    }
-    this.#watching = undefined;
   }
 
   async #marks(options: CallOptions): Promise<Marks> {

@@ -7,8 +7,15 @@ import { get as getHttps } from 'node:https';
 import { text } from 'node:stream/consumers';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import type { SpaceUsage } from '../kv.ts';
 import type { EtcdTls } from './client.ts';
+
+/** How full a member is. */
+export type SpaceUsage = {
+  readonly usedBytes: number;
+  /** With free pages, which defragmentation returns. The quota applies to this size. */
+  readonly fileBytes: number;
+  readonly quotaBytes: number;
+};
 
 const timeoutMs = 5_000;
 

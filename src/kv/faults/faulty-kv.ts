@@ -31,7 +31,6 @@ export function withKvFaults(kv: Kv, faults: KvFaults): Kv {
     range: (query, options) => call('range', () => kv.range(query), options),
     commit: (asked, options) => commit('commit', () => kv.commit(asked), options),
     changes: (after, limit, options) => call('changes', () => kv.changes(after, limit), options),
-    changed: (after, options) => call('changed', () => kv.changed(after, options), options),
     trim: (upTo, options) => call('trim', () => kv.trim(upTo), options),
     status: (options) => call('status', () => kv.status(), options),
     close: () => kv.close(),

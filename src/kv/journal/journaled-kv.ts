@@ -137,10 +137,6 @@ export class JournaledKv implements Kv {
     return this.#open().changes(after, limit, options);
   }
 
-  async changed(after: Revision, options?: CallOptions): Promise<void> {
-    return this.#open().changed(after, options);
-  }
-
   async trim(upTo: Revision, options?: CallOptions): Promise<void> {
     return this.#open().trim(upTo, options);
   }

@@ -7,7 +7,6 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
-import { ChangeWaiters } from '../change-waiters.ts';
 import { boundsOf, Draft, mapKey } from '../draft.ts';
 import { evaluate, replay } from '../evaluate.ts';
 import {
@@ -41,14 +40,12 @@ export class MemoryKv implements StagingKv {
   readonly limits: KvLimits;
   readonly isFull = false;
   readonly #file: MemoryKvFile;
-  readonly #waiters: ChangeWaiters;
   readonly #writer = new Semaphore('writes to the store', 1, maxWaitingWriters);
   #closing: Promise<void> | undefined;
 
   constructor({ random, file = new MemoryKvFile(newId(random)), limits = commonLimits }: MemoryKvOptions) {
     this.limits = limits;
     this.#file = file;
-    this.#waiters = new ChangeWaiters(file.status.revision);
     file.openBy(this);
   }
 
@@ -79,11 +76,6 @@ export class MemoryKv implements StagingKv {
     checkChanges(after, limit);
     checkNotTrimmed(after, this.#file.status);
     return this.#file.changes(after, limit);
-  }
-
-  async changed(after: Revision, options: CallOptions = {}): Promise<void> {
-    this.#admit(options);
-    await this.#waiters.wait(after, options);
   }
 
   async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
@@ -145,18 +137,15 @@ export class MemoryKv implements StagingKv {
     }
     this.#refuseSuperseded();
     this.#file.restore(entries, snapshot.status);
-    this.#waiters.announce(snapshot.status.revision);
   }
 
   async #finish(): Promise<void> {
     using _ = await this.#writer.acquire(); // waits for running writes
-    this.#waiters.close(new CopysetError('closed', 'the store was closed'));
   }
 
   #accept(entries: OrderedMap<Entry>, changes: readonly Change[]): void {
     this.#refuseSuperseded();
     this.#file.accept(entries, changes);
-    this.#waiters.announce(this.#file.state.revision);
   }
 
   #admit({ signal }: CallOptions): void {

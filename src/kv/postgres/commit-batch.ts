@@ -9,7 +9,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { encodeChanges } from '../change-codec.ts';
 import { Draft, mapKey } from '../draft.ts';
 import { type Evaluation, evaluate } from '../evaluate.ts';
-import type { Change, Commit, Entry } from '../kv.ts';
+import type { Change, Commit, CommitResult, Entry } from '../kv.ts';
 import { insert, type OrderedMap } from '../ordered-map.ts';
 import { postgresError, type Session, type Statement, type Tables } from './session.ts';
 
@@ -18,12 +18,16 @@ type Range = { readonly from: Uint8Array; readonly to: Uint8Array };
 /**
  * Runs the commits one after the other, atomically. If this rejects, `kv.unknown_outcome` means it may have happened.
  */
-export async function commitBatch(session: Session, tables: Tables, commits: readonly Commit[]): Promise<Evaluation> {
+export async function commitBatch(
+  session: Session,
+  tables: Tables,
+  commits: readonly Commit[],
+): Promise<readonly CommitResult[]> {
   try {
     const evaluation = await evaluateLocked(session, tables, commits);
     if (evaluation.changes.length === 0) await session.write([{ text: 'ROLLBACK' }]);
     else await finish(session, tables, evaluation.changes);
-    return evaluation;
+    return evaluation.results;
   } catch (error) {
     if (!session.isLost) await session.write([{ text: 'ROLLBACK' }]).catch(() => session.close());
     throw postgresError(error, session.server);

@@ -6,13 +6,11 @@
  * for some time (it holds a lease): a primary that was cut off answers reads until somebody stops it.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { asBuffer } from '../../base/bytes.ts';
-import { type Clock, systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { decodeChanges } from '../change-codec.ts';
-import { ChangeWaiters } from '../change-waiters.ts';
 import { CommitQueue } from '../commit-queue.ts';
 import { mapKey } from '../draft.ts';
 import { GroupedReads } from '../grouped-reads.ts';
@@ -39,12 +37,9 @@ export type PostgresKvOptions = {
   /** Of the tables. Default: `copyset`. */
   readonly schema?: string;
   readonly callTimeoutMs?: number;
-  readonly clock?: Clock;
 };
 
 const defaultCallTimeoutMs = 5_000;
-/** `changed` notices commits of other processes after this time. */
-const pollMs = 1_000;
 const maxKeysPerStatement = 500;
 const queueLimits = {
   maxQueuedCommits: 10_000,
@@ -72,9 +67,6 @@ export class PostgresKv implements Kv {
   readonly limits = commonLimits;
   readonly #options: SessionOptions;
   readonly #tables: Tables;
-  readonly #clock: Clock;
-  readonly #waiters = new ChangeWaiters(0);
-  readonly #ended = new AbortController();
   readonly #inFlight = new InFlight();
   readonly #gets = new GroupedReads(maxKeysPerStatement, (keys: readonly Uint8Array[]) => this.#readKeys(keys));
   readonly #commits = new CommitQueue({
@@ -85,15 +77,9 @@ export class PostgresKv implements Kv {
   #session: Promise<Session> | undefined;
   #closing: Promise<void> | undefined;
 
-  constructor({
-    url,
-    schema = 'copyset',
-    callTimeoutMs = defaultCallTimeoutMs,
-    clock = systemClock,
-  }: PostgresKvOptions) {
+  constructor({ url, schema = 'copyset', callTimeoutMs = defaultCallTimeoutMs }: PostgresKvOptions) {
     this.#tables = tablesIn(schema);
     this.#options = { url, callTimeoutMs, tables: this.#tables };
-    this.#clock = clock;
   }
 
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
@@ -144,18 +130,6 @@ export class PostgresKv implements Kv {
     });
   }
 
-  changed(after: Revision, options: CallOptions = {}): Promise<void> {
-    return this.#admit(options, async () => {
-      const done = new AbortController();
-      const signal = anySignal(options.signal, this.#ended.signal, done.signal);
-      try {
-        await Promise.race([this.#waiters.wait(after, { signal }), this.#poll(after, signal)]);
-      } finally {
-        done.abort();
-      }
-    });
-  }
-
   trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     return this.#admit(options, async () => {
       const { revision, trimmedTo } = await this.#status();
@@ -177,7 +151,6 @@ export class PostgresKv implements Kv {
   }
 
   async #finish(): Promise<void> {
-    this.#ended.abort(new CopysetError('closed', 'the catalog was closed'));
     await this.#inFlight.settled();
     await this.#commits.idle();
     const session = await this.#session?.catch(() => undefined);
@@ -186,15 +159,12 @@ export class PostgresKv implements Kv {
 
   async #admit<T>({ signal }: CallOptions, work: () => Promise<T>): Promise<T> {
     throwIfAborted(signal);
-    throwIfAborted(this.#ended.signal);
+    if (this.#closing !== undefined) throw new CopysetError('closed', 'the catalog was closed');
     return raceAbort(this.#inFlight.track(work()), signal);
   }
 
   async #commitAll(commits: readonly Commit[]): Promise<readonly CommitResult[]> {
-    const { results, changes } = await commitBatch(await this.#connected(), this.#tables, commits);
-    const newest = changes.at(-1)?.revision;
-    if (newest !== undefined) this.#waiters.announce(newest);
-    return results;
+    return commitBatch(await this.#connected(), this.#tables, commits);
   }
 
   async #readKeys(keys: readonly Uint8Array[]): Promise<readonly (Entry | undefined)[]> {
@@ -215,11 +185,6 @@ export class PostgresKv implements Kv {
     });
     const { incarnation } = await this.#connected();
     return { revision: Number(row?.head), trimmedTo: Number(row?.trimmed_to), incarnation };
-  }
-
-  /** Resolves when another process committed after `after`. */
-  async #poll(after: Revision, signal: AbortSignal): Promise<void> {
-    while ((await this.#status()).revision <= after) await this.#clock.sleep(pollMs, { signal });
   }
 
   async #read<Row extends object>(statement: Parameters<Session['read']>[0]): Promise<readonly Row[]> {

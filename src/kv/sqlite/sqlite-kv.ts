@@ -9,7 +9,6 @@ import { type Permit, Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
-import { ChangeWaiters } from '../change-waiters.ts';
 import { CommitQueue, type CommitQueueLimits } from '../commit-queue.ts';
 import { type Evaluation, evaluate, replay } from '../evaluate.ts';
 import {
@@ -103,7 +102,6 @@ export class SqliteKv implements StagingKv {
   readonly #cache = new ReadCache(cacheLimits);
   readonly #snapshots: Snapshots;
   readonly #failed = Promise.withResolvers<CopysetError>();
-  readonly #waiters = new ChangeWaiters(0);
   readonly #turn = new Semaphore('writes to the catalog', 1, maxWaitingWriters);
   readonly #queue = new CommitQueue({
     limits: queueLimits,
@@ -129,7 +127,6 @@ export class SqliteKv implements StagingKv {
     if (readMeta(database).restoring) this.#transactions.run((writer) => writer.dropPartialRestore());
     const { incarnation, trimmedTo } = readMeta(database);
     this.#status = { incarnation, trimmedTo, revision: newestRevision(database) };
-    this.#waiters.announce(this.#status.revision);
   }
 
   get isFull(): boolean {
@@ -177,11 +174,6 @@ export class SqliteKv implements StagingKv {
     return this.#transactions.read(() => this.#reader.changes(after, limit));
   }
 
-  async changed(after: Revision, options: CallOptions = {}): Promise<void> {
-    this.#admit(options);
-    await this.#waiters.wait(after, options);
-  }
-
   async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
     this.#admit(options);
     checkTrim(upTo, this.#status.revision);
@@ -223,7 +215,7 @@ export class SqliteKv implements StagingKv {
     const fresh = checkReplay(changes, this.#status.revision);
     this.#cache.forget(fresh);
     this.#transactions.run((writer) => redo(writer, fresh), bytesOf(fresh));
-    this.#announce(fresh);
+    this.#advance(fresh);
   }
 
   async snapshot(options: CallOptions = {}): Promise<KvSnapshot> {
@@ -245,7 +237,6 @@ export class SqliteKv implements StagingKv {
     } finally {
       this.#restoring = false;
     }
-    this.#waiters.announce(this.#status.revision);
   }
 
   async #fill({ status, batches }: KvSnapshot, { signal }: CallOptions): Promise<void> {
@@ -294,7 +285,7 @@ export class SqliteKv implements StagingKv {
         using _ = permit;
         this.#cache.forget(changes);
         this.#transactions.commit(bytesOf(changes), (writer) => redo(writer, changes));
-        this.#announce(changes);
+        this.#advance(changes);
       },
       discard: async () => {
         using _ = permit;
@@ -322,23 +313,20 @@ export class SqliteKv implements StagingKv {
     return this.#transactions.run(work);
   }
 
-  #announce(changes: readonly Change[]): void {
+  #advance(changes: readonly Change[]): void {
     const newest = changes.at(-1);
     if (newest === undefined) return;
     this.#status = { ...this.#status, revision: newest.revision };
-    this.#waiters.announce(newest.revision);
   }
 
   #onFailure(failure: CopysetError): void {
     this.#refusal ??= failure;
     this.#failed.resolve(failure);
-    this.#waiters.close(failure);
   }
 
   async #finish(): Promise<void> {
     await this.#queue.idle();
     using _ = await this.#turn.acquire();
-    this.#waiters.close(new CopysetError('closed', 'the store was closed'));
     this.#snapshots.close();
     this.#reader.close();
     this.#transactions.close();

@@ -4,7 +4,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
-import type { Kv, SpaceUsage } from '../../kv/kv.ts';
+import type { SpaceUsage } from '../../kv/etcd/space.ts';
+import type { Kv } from '../../kv/kv.ts';
 
 /**
  * When the leader dies, calls that it should have answered hang. Half of the lease (shared-catalog.ts) leaves time to
