@@ -47,6 +47,8 @@ export type DeleteTokens = ReadonlyMap<Volume, DeleteToken>;
 /** `isOutdated`: a commit with the last guard failed, so the layout is read again. */
 export type GuardOptions = CallOptions & { readonly isOutdated?: boolean };
 
+export type ConfirmOptions = CallOptions & { readonly classId: number; readonly quorum: number; readonly alsoOn?: Copyset };
+
 export type BlockStore = {
   seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;
   write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
@@ -71,10 +73,7 @@ export type BlockStore = {
    * Like `write`, but for a block whose bytes the caller does not have: copies from existing replicas until W members
    * of the current copyset have it.
    */
-  confirm(
-    block: BlockRef,
-    options: CallOptions & { readonly classId: number; readonly quorum: number; readonly alsoOn?: Copyset },
-  ): Promise<WrittenBlock>;
+  confirm(block: BlockRef, options: ConfirmOptions): Promise<WrittenBlock>;
   /** The expectation that a commit needs if it depends on the current placement. */
   guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
   /** Whether the block's copyset is still the one that it was written to. */

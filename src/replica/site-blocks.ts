@@ -11,7 +11,7 @@ import type { DeleteToken } from '../volume/delete-fence.ts';
 import type { SharedFileRange } from '../volume/page-cache.ts';
 import { type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions, Volume } from '../volume/volume.ts';
-import type { BlockLocation, BlockStore, DeleteTokens, GuardOptions, WrittenBlock } from './block-store.ts';
+import type { BlockLocation, BlockStore, ConfirmOptions, DeleteTokens, GuardOptions, WrittenBlock } from './block-store.ts';
 import { readCopyNow, shareCopy } from './cached-copies.ts';
 import type { Layouts } from './layouts.ts';
 import { withVolumeTimeout } from './members.ts';
@@ -25,8 +25,6 @@ export type SiteBlocksOptions = {
   /** The hash that names new blocks. */
   readonly hash: NameHash;
 };
-
-type ConfirmOptions = CallOptions & { readonly classId: number; readonly quorum: number; readonly alsoOn?: Copyset };
 
 export class SiteBlocks implements BlockStore {
   readonly #layouts: Layouts;

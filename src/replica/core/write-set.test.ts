@@ -26,12 +26,12 @@ function failed(volume: VolumeId): WriteEvent {
   return { kind: 'failed', volume, error: new CopysetError('disk.io', 'broken') };
 }
 
-test('a write is durable with W copies and complete with all; missing targets are known until then', () => {
+test('a write is durable with W copies; the missing targets are known', () => {
   expect(decideWrite(after([stored(a)]))).toBe('pending');
   const durable = after([stored(a), stored(b)]);
   expect([decideWrite(durable), missingTargets(durable)]).toEqual(['durable', [c]]);
   const late = onWriteEvent(onWriteEvent(durable, failed(c)), stored(c));
-  expect([decideWrite(late), missingTargets(late)]).toEqual(['complete', []]);
+  expect([decideWrite(late), missingTargets(late)]).toEqual(['durable', []]);
 });
 
 test('two copies in one failure domain count once', () => {
@@ -62,7 +62,7 @@ test('for any order of events: durable exactly with W domains, failed exactly if
         const domains = (open: boolean) =>
           new Set(given.filter((each, at) => (at <= index ? each.ok : open)).map(({ domain }) => domain)).size;
         const decision = decideWrite(set);
-        expect(decision === 'durable' || decision === 'complete').toBe(domains(false) >= quorum);
+        expect(decision === 'durable').toBe(domains(false) >= quorum);
         expect(decision === 'failed').toBe(domains(true) < quorum);
       }
     }),

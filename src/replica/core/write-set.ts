@@ -22,8 +22,8 @@ export type WriteSet = {
   readonly failures: ReadonlyMap<VolumeId, CopysetError>;
 };
 
-/** `complete`: all targets have it. `durable`: enough have it. `failed`: enough can no longer be reached. */
-export type WriteDecision = 'pending' | 'durable' | 'complete' | 'failed';
+/** `durable`: enough targets have it. `failed`: enough can no longer be reached. */
+export type WriteDecision = 'pending' | 'durable' | 'failed';
 
 export function startWriteSet(rule: WriteRule): WriteSet {
   const domains = new Map(rule.targets.map((volume) => [volume, rule.domainOf(volume)]));
@@ -37,8 +37,7 @@ export function onWriteEvent(set: WriteSet, event: WriteEvent): WriteSet {
 
 export function decideWrite(set: WriteSet): WriteDecision {
   const { rule, durable, failures } = set;
-  if (durable.size >= rule.quorum && countDomains(set, durable) >= rule.quorum)
-    return durable.size === rule.targets.length ? 'complete' : 'durable';
+  if (durable.size >= rule.quorum && countDomains(set, durable) >= rule.quorum) return 'durable';
   const reachable = rule.targets.filter((volume) => !failures.has(volume));
   return countDomains(set, reachable) >= rule.quorum ? 'pending' : 'failed';
 }

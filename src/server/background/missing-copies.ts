@@ -17,6 +17,7 @@ import type { Change, Revision } from '../../kv/kv.ts';
 import { type ClassLayout, copysetOf, holdersOf } from '../../layout/layout.ts';
 import { contentsOf } from '../../object/collect/mark.ts';
 import { walkContent } from '../../object/content/manifest.ts';
+import type { Volume } from '../../volume/volume.ts';
 import type { Site } from '../site.ts';
 
 const changesPerPage = 500;
@@ -96,10 +97,13 @@ async function isAnywhere(
   const holders = holdersOf(layout, address.name);
   for (const id of [...holders, ...members.others(holders)]) {
     const volume = members.volume(id);
-    if (volume?.pageCache?.placeOf(address) !== undefined || (await volume?.stat(address, options)) !== undefined)
-      return true;
+    if (volume !== undefined && (await hasCopy(volume, address, options))) return true;
   }
   return false;
+}
+
+async function hasCopy(volume: Volume, address: BlockAddress, options: CallOptions): Promise<boolean> {
+  return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
 }
 
 function movesPartitions({ puts }: Change): boolean {
@@ -146,8 +150,7 @@ async function volumesWithout(
   const isThere = await Promise.all(
     copyset.map(async (id) => {
       const volume = members.volume(id);
-      if (volume === undefined) return undefined;
-      return volume.pageCache?.placeOf(address) !== undefined || (await volume.stat(address, options)) !== undefined;
+      return volume && hasCopy(volume, address, options);
     }),
   );
   const isNowhere = isThere.every((there) => there === false);
