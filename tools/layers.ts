@@ -30,8 +30,7 @@ export const modules = {
   },
   cache: {
     imports: ['observe'],
-    purpose:
-      'the cache in memory, cache tiers (drivers: redis, memcached), and the replicated cache for applications',
+    purpose: 'the cache in memory, cache tiers (drivers: redis, memcached), and the replicated cache for applications',
   },
   object: {
     imports: ['observe', 'kv', 'catalog', 'layout', 'cache', 'replica'],

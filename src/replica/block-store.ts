@@ -47,7 +47,11 @@ export type DeleteTokens = ReadonlyMap<Volume, DeleteToken>;
 /** `isOutdated`: a commit with the last guard failed, so the layout is read again. */
 export type GuardOptions = CallOptions & { readonly isOutdated?: boolean };
 
-export type ConfirmOptions = CallOptions & { readonly classId: number; readonly quorum: number; readonly alsoOn?: Copyset };
+export type ConfirmOptions = CallOptions & {
+  readonly classId: number;
+  readonly quorum: number;
+  readonly alsoOn?: Copyset;
+};
 
 export type BlockStore = {
   seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;

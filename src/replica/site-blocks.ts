@@ -11,7 +11,14 @@ import type { DeleteToken } from '../volume/delete-fence.ts';
 import type { SharedFileRange } from '../volume/page-cache.ts';
 import { type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
 import type { PutOptions, Volume } from '../volume/volume.ts';
-import type { BlockLocation, BlockStore, ConfirmOptions, DeleteTokens, GuardOptions, WrittenBlock } from './block-store.ts';
+import type {
+  BlockLocation,
+  BlockStore,
+  ConfirmOptions,
+  DeleteTokens,
+  GuardOptions,
+  WrittenBlock,
+} from './block-store.ts';
 import { readCopyNow, shareCopy } from './cached-copies.ts';
 import type { Layouts } from './layouts.ts';
 import { withVolumeTimeout } from './members.ts';
