@@ -68,21 +68,18 @@ const verify = defineCommand({
   text: 'check the formulas of the model against test vectors of an independent program',
   arguments: [],
   options: ['vectors', 'json'],
-  run: async ({ options }, { terminal }) => {
+  run: async ({ options }, { output }) => {
     const { failureOf, readVectors } = await import('./model/formulas.ts');
     const path = options.vectors ?? new URL('model/vectors.json', import.meta.url);
     const vectors = readVectors(JSON.parse(await readText(path)));
-    const failed = vectors.flatMap((vector) => {
+    const failures = vectors.flatMap((vector) => {
       const reason = failureOf(vector);
       return reason === undefined ? [] : [{ id: vector.id, fn: vector.fn, reason }];
     });
-    const passed = vectors.length - failed.length;
-    if (options.json) terminal.out(`${JSON.stringify({ passed, failed })}\n`);
-    else {
-      for (const { id, reason } of failed) terminal.out(`${id}: ${reason}\n`);
-      terminal.out(`${passed} of ${vectors.length} vectors pass\n`);
-    }
-    return failed.length === 0 ? exitCodes.ok : exitCodes.failed;
+    const [passed, failed] = [vectors.length - failures.length, failures.length];
+    const lines = failures.map(({ id, reason }) => `${id}: ${reason}\n`).join('');
+    output.value({ passed, failed, failures }, () => `${lines}${passed} passed, ${failed} failed\n`);
+    return failed === 0 ? exitCodes.ok : exitCodes.failed;
   },
 });
 
