@@ -76,7 +76,8 @@ const verify = defineCommand({
       const reason = failureOf(vector);
       return reason === undefined ? [] : [{ id: vector.id, fn: vector.fn, reason }];
     });
-    const [passed, failed] = [vectors.length - failures.length, failures.length];
+    const failed = failures.length;
+    const passed = vectors.length - failed;
     const lines = failures.map(({ id, reason }) => `${id}: ${reason}\n`).join('');
     output.value({ passed, failed, failures }, () => `${lines}${passed} passed, ${failed} failed\n`);
     return failed === 0 ? exitCodes.ok : exitCodes.failed;

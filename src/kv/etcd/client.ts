@@ -93,7 +93,7 @@ export class EtcdClient {
     return this.#call(KV.method.compact, request, options);
   }
 
-  /** Yields the responses of one watch on past events. Limited by the timeout of a call. */
+  /** Yields past events from one watch. The call timeout limits the whole watch. */
   async *history(
     request: MessageInitShape<typeof WatchCreateRequestSchema>,
     options: CallOptions = {},

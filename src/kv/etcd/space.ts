@@ -9,7 +9,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import type { EtcdTls } from './client.ts';
 
-/** How full a member is. */
+/** How full an etcd member is. */
 export type SpaceUsage = {
   readonly usedBytes: number;
   /** With free pages, which defragmentation returns. The quota applies to this size. */

@@ -22,7 +22,7 @@ export type WriteSet = {
   readonly failures: ReadonlyMap<VolumeId, CopysetError>;
 };
 
-/** `durable`: enough targets have it. `failed`: enough can no longer be reached. */
+/** `durable`: a write quorum has the block. `failed`: too few targets are left for a quorum. */
 export type WriteDecision = 'pending' | 'durable' | 'failed';
 
 export function startWriteSet(rule: WriteRule): WriteSet {
