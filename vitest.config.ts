@@ -9,7 +9,10 @@ const onlyInCi = [
   'test/{clock,disks,durability,faults,models,overload,planted,predict,remote,simulation,wire}/**/*.test.ts',
 ];
 
-const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000 } as const;
+/** The default of one second is too short on a busy machine. */
+const expect = { poll: { timeout: 20_000 } };
+
+const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000, expect } as const;
 
 /**
  * `unit`: fast tests that share one process. `process`: tests that start processes, each file in its own process. `ci`:
@@ -27,6 +30,7 @@ export default defineConfig({
           pool: 'threads',
           isolate: false,
           testTimeout: 60_000,
+          expect,
         },
       },
       {
@@ -46,6 +50,7 @@ export default defineConfig({
           fileParallelism: false,
           testTimeout: 3_600_000,
           hookTimeout: 600_000,
+          expect,
         },
       },
     ],

@@ -88,8 +88,6 @@ test('the log says if a root key that was not announced shuts out the other keys
   await writeFile(secret, 'another-secret-0123456789', { mode: 0o600 });
   const options = ['--root-access-key-id', 'ANOTHERROOT', '--root-secret-key-file', secret];
   await using second = await startDev(store, '--log-level', 'warn', ...options);
-  expect([first.err, second.err]).toEqual([
-    expect.not.stringContaining('root key'),
-    expect.stringContaining('previous root key'),
-  ]);
+  expect(first.err).not.toContain('root key');
+  await expect.poll(() => second.err).toContain('previous root key');
 });

@@ -31,8 +31,8 @@ test('a volume restored from a copy of last week is completed before another vol
   await second.end();
   await restoreVolume('v1');
   await using third = await start();
-  expect(third.err).toContain('Volume was restored from an old copy');
-  expect(third.err).toContain('Journal was restored from an old copy');
+  await expect.poll(() => third.err).toContain('Volume was restored from an old copy');
+  await expect.poll(() => third.err).toContain('Journal was restored from an old copy');
   await survivesLossOf('v2', third);
 });
 

@@ -31,7 +31,7 @@ test('a scrub repairs corrupt journals, and the next start needs only a majority
     await objects.put(20, 1_000);
     while ((await copyset('catalog', 'verify', '--dir', folder)).code !== 0) await systemClock.sleep(200);
     expect((await objects.dev.status()).problems).toEqual([]);
-    expect(objects.dev.err).toContain('Journal is damaged');
+    await expect.poll(() => objects.dev.err).toContain('Journal is damaged');
 
     await objects.dev.end('SIGKILL');
     await rename(journals[0]?.path ?? '', `${journals[0]?.path}-away`);

@@ -67,7 +67,7 @@ describe.skipIf(whyNoInjection !== undefined)(`failing system calls (${whyNoInje
     await objects.waitForStatus(({ state }) => state === 'serving');
     await objects.putWithin(20_000, 1000);
     await objects.verify();
-    expect(objects.dev.err).toContain('Restarting the store');
+    await expect.poll(() => objects.dev.err).toContain('Restarting the store');
     expect(await readdir(join(folder, 'catalog'))).toContain('catalog.sqlite.damaged');
   });
 
@@ -77,7 +77,7 @@ describe.skipIf(whyNoInjection !== undefined)(`failing system calls (${whyNoInje
     await objects.verify();
     await objects.verify();
     expect(fault.injected).toBeGreaterThan(0);
-    expect(objects.dev.err).toContain('Repair scheduled');
+    await expect.poll(() => objects.dev.err).toContain('Repair scheduled');
     await objects.waitForRepairs();
   });
 });

@@ -33,7 +33,7 @@ describe('the database of the catalog', () => {
     await objects.putWithin(20_000, 1000);
     await objects.put(20, 1000);
     await objects.verify();
-    expect(objects.dev.err).toContain('Restarting the store');
+    await expect.poll(() => objects.dev.err).toContain('Restarting the store');
   });
 
   test('corrupt after its first page: the next start rebuilds it', async () => {

@@ -102,6 +102,7 @@ export class DevProcess {
     return this.#program.out;
   }
 
+  /** The log so far. A line may arrive after the reply that it explains, so wait for it with `expect.poll`. */
   get err(): string {
     return this.#program.err;
   }

@@ -88,7 +88,7 @@ describe('a store with a newer format', () => {
       ['GET', 'DELETE'].map((method) => client.ask({ method, target: '/bucket/key-0' })),
     );
     expect(answers.map(({ status }) => status)).toEqual([500, 500]);
-    expect(dev.err).toContain('format.unknown_version');
+    await expect.poll(() => dev.err).toContain('format.unknown_version');
     expect(await dev.end()).toBe(0);
     await unchanged();
   });
