@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../test/support/memory-site.ts';
 import { copysetNow, damage, goodCopies, putBlock, volumeOf } from '../../test/support/site-blocks.ts';
 import type { BlockAddress } from '../base/block-address.ts';
@@ -32,7 +33,7 @@ describe('a repair', () => {
   });
 
   test('replaces missing and damaged copies from the last good one', async () => {
-    await volumeOf(site, copyset[0]).delete(block);
+    await deleteBlock(volumeOf(site, copyset[0]), block);
     damage(site, copyset[1], block);
     const { written, unrepaired } = await repair();
     expect([written.toSorted(), unrepaired]).toEqual([[copyset[0], copyset[1]].toSorted(), []]);
@@ -45,7 +46,7 @@ describe('a repair', () => {
     await repairBlock(site.repair, block, { verify: true });
     const bytes = await site.context.blocks.read({ name: block.name, classId: block.classId });
     await stray.put(site.context.blocks.seal([bytes], block.classId));
-    for (const member of copyset) await volumeOf(site, member).delete(block);
+    for (const member of copyset) await deleteBlock(volumeOf(site, member), block);
     expect((await repair()).unrepaired).toEqual([]);
     expect(await goodCopies(site, block)).toContain(id);
   });
@@ -60,7 +61,7 @@ describe('a repair', () => {
     for (const key of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h']) {
       const address = await putBlock(counted, 'models', key);
       const [lacking] = await copysetNow(counted, address);
-      await counted.members.volume(lacking as VolumeId)?.delete(address);
+      await deleteBlock(volumeOf(counted, lacking as VolumeId), address);
       const before = reads();
       await repairBlock(counted.repair, address, { verify: false });
       expect(reads() - before).toBe(1);
@@ -75,17 +76,17 @@ describe('a repair', () => {
 
   test('without verification only adds copies that the volumes do not list', async () => {
     damage(site, copyset[0], block);
-    await volumeOf(site, copyset[1]).delete(block);
+    await deleteBlock(volumeOf(site, copyset[1]), block);
     expect((await repair({ verify: false })).written).toEqual([copyset[1]]);
     expect((await goodCopies(site, block)).toSorted()).toEqual([copyset[1], copyset[2]].toSorted());
   });
 
   test('queues copies that cannot be checked or written now, and repairs the others', async () => {
     volumeOf(site, copyset[0]).fail(gone);
-    await volumeOf(site, copyset[1]).delete(block);
+    await deleteBlock(volumeOf(site, copyset[1]), block);
     expect(await repair()).toMatchObject({ written: [copyset[1]], unrepaired: [copyset[0]] });
     volumeOf(site, copyset[0]).fail(undefined);
-    await volumeOf(site, copyset[1]).delete(block);
+    await deleteBlock(volumeOf(site, copyset[1]), block);
     volumeOf(site, copyset[1]).setCapacity(0);
     expect(await repair()).toMatchObject({ written: [], unrepaired: [copyset[1]] });
   });

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../test/support/memory-site.ts';
 import { SimTime } from '../../test/support/sim-clock.ts';
 import { copysetNow, damage, goodCopies, putBlock, volumeOf } from '../../test/support/site-blocks.ts';
@@ -83,7 +84,7 @@ describe('a comparison with the layout', () => {
     inTime(
       (async () => {
         const [id] = copyset as [VolumeId];
-        await volumeOf(site, id).delete(block);
+        await deleteBlock(volumeOf(site, id), block);
         expect(await compareWithLayout(site.repair)).toEqual([{ ...block, volumes: [id] }]);
       })(),
     ));

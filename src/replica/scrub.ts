@@ -124,12 +124,15 @@ async function removeExtras(
   try {
     const volumes = extra.map((id) => members.volume(id)).filter((volume) => volume !== undefined);
     const tokens = await Promise.all(
-      volumes.map((each) => withVolumeTimeout(clock, options, (call) => each.deleteToken(call))),
+      volumes.map(async (volume) => {
+        const token = await withVolumeTimeout(clock, options, (call) => volume.deleteToken(call));
+        return { volume, token };
+      }),
     );
     const { unrepaired } = await repairBlock(context, item.address, { ...options, verify: true });
     if (unrepaired.length > 0) return;
-    for (const [at, volume] of volumes.entries())
-      await withVolumeTimeout(clock, options, (call) => volume.delete(item.address, { ...call, token: tokens[at] }));
+    for (const { volume, token } of tokens)
+      await withVolumeTimeout(clock, options, (call) => volume.delete(item.address, { ...call, token }));
   } catch (error) {
     if (!cannotRepairNow(error) && !isCopysetError(error, 'volume.gone', 'disk.io')) throw error; // next scrub
   }

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../test/support/bodies.ts';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { newFileVolume, readExtent } from '../../test/support/file-volumes.ts';
 import { type MemorySite, startMemorySite } from '../../test/support/memory-site.ts';
 import { listBlocks } from '../../test/support/site-blocks.ts';
@@ -146,7 +147,7 @@ describe.runIf(libc !== undefined)('a copy is shared', () => {
     await read();
     const [piece] = (await piecesOf()) as [FileRange];
     const address = await blockOf();
-    await volume().delete(address);
+    await deleteBlock(volume(), address);
     expect([volume().pageCache?.placeOf(address), volume().pageCache?.share(address, { from: 0, to: 1 })]).toEqual([
       undefined,
       undefined,

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { startMemorySite } from '../../test/support/memory-site.ts';
 import { copysetNow, putBlock } from '../../test/support/site-blocks.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -17,8 +18,8 @@ test('reads the last copy from any volume, even a retired one', async () => {
   const bytes = await readWholeBlock(volumeOf(copyset[0] as VolumeId), address);
   await volumeOf(outside).put(sealNamed(address.name, [bytes], address.classId));
   await setVolumeState(site.kv, outside, { state: 'retired', reason: 'a test' });
-  for (const id of copyset) await volumeOf(id).delete(address);
+  for (const id of copyset) await deleteBlock(volumeOf(id), address);
   expect(await site.context.blocks.read(address)).toEqual(bytes);
-  await volumeOf(outside).delete(address);
+  await deleteBlock(volumeOf(outside), address);
   await expect(site.context.blocks.read(address)).rejects.toMatchObject({ code: 'block.unavailable' });
 });

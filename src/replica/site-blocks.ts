@@ -139,19 +139,18 @@ export class SiteBlocks implements BlockStore {
 
   async purge(block: BlockLocation, tokens: DeleteTokens, options: CallOptions = {}): Promise<boolean> {
     const { clock } = this.#write;
-    await eachAnswer([...tokens.keys()], options, (volume) => {
-      const token = tokens.get(volume);
-      return withVolumeTimeout(clock, options, (call) => volume.delete(addressOf(block), { ...call, token }));
-    });
+    await eachAnswer([...tokens], options, ([volume, token]) =>
+      withVolumeTimeout(clock, options, (call) => volume.delete(addressOf(block), { ...call, token })),
+    );
     return true;
   }
 }
 
 /** Skips volumes that fail; the next collection finds their copies again. */
-async function eachAnswer(
-  volumes: readonly Volume[],
+async function eachAnswer<T>(
+  volumes: readonly T[],
   { signal }: CallOptions,
-  work: (volume: Volume) => Promise<unknown>,
+  work: (volume: T) => Promise<unknown>,
 ): Promise<void> {
   await Promise.allSettled(volumes.map(work));
   throwIfAborted(signal);

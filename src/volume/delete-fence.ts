@@ -23,8 +23,7 @@ export class DeleteFence {
   }
 
   /** Call this in the same turn of the event loop in which the delete takes effect or gets its place in the queue. */
-  allowsDelete(address: BlockAddress, token: DeleteToken | undefined): boolean {
-    if (token === undefined) return true;
+  allowsDelete(address: BlockAddress, token: DeleteToken): boolean {
     return token.issuer === this && (this.#lastPut[slotOf(address)] as number) <= token.puts;
   }
 }

@@ -4,9 +4,11 @@
  * src/volume/volume.bench.ts [file|memory] [directory]`, or `... s3 DIRECTORY ENDPOINT BUCKET` with AWS_ACCESS_KEY_ID
  * and AWS_SECRET_ACCESS_KEY. It prints medians of ratios; 1 means no overhead.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { systemClock } from '../base/clock.ts';
 import { newId, type StoreId, type VolumeId } from '../base/ids.ts';
 import { seededRandom, systemRandom } from '../base/random.ts';
@@ -86,7 +88,7 @@ async function plainFile(directory: string, blocks: readonly SealedBlock[], { bl
 async function throughVolume(volume: Volume, blocks: readonly SealedBlock[], { atOnce }: Load) {
   const putMs = await timeMs(() => forAll(blocks, atOnce, (block) => volume.put(block)));
   const readMs = await timeMs(() => forAll(blocks, atOnce, ({ address }) => volume.read(address)));
-  await forAll(blocks, atOnce, ({ address }) => volume.delete(address));
+  await forAll(blocks, atOnce, ({ address }) => deleteBlock(volume, address));
   return { putMs, readMs };
 }
 

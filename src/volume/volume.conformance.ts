@@ -1,5 +1,7 @@
 /** Tests the promises of volume.ts for every driver and wrapper. */
+
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../test/support/delete-block.ts';
 import { addressKey, type BlockAddress, compareAddresses } from '../base/block-address.ts';
 import { nameOfDigest, partitionOf } from '../base/block-name.ts';
 import { equalBytes } from '../base/bytes.ts';
@@ -91,7 +93,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       const whole = await volume.read(block.address);
       if (readNow(1000)) expect(equalBytes(into, whole.subarray(1000, 51_000))).toBe(true);
       expect(readNow(whole.byteLength - 49_999)).toBe(false); // it ends before
-      await volume.delete(block.address);
+      await deleteBlock(volume, block.address);
       expect(readNow(0)).toBe(false);
       await volume.close();
       expect(readNow(0)).toBe(false);
@@ -109,7 +111,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       await volume.put(blockOf(2));
       await expect(volume.read(address)).rejects.toMatchObject({ code: 'block.missing' });
       expect(await volume.stat(address)).toBeUndefined();
-      expect(await volume.delete(address)).toBe(false);
+      expect(await deleteBlock(volume, address)).toBe(false);
     });
 
     test('separates classes and fragments of the same block', async () => {
@@ -122,7 +124,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       for (const address of others) expect(await volume.stat(address)).toBeUndefined();
       for (const address of others) await volume.put(sealAt(address, block.payload));
       expect(await listAll()).toEqual([others[0], block.address, others[1]]);
-      expect(await volume.delete(block.address)).toBe(true);
+      expect(await deleteBlock(volume, block.address)).toBe(true);
       expect(await listAll()).toEqual(others);
     });
 
@@ -145,15 +147,15 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
     test('deletes a block once, and accepts it again afterwards', async () => {
       const block = blockOf(1);
       await volume.put(block);
-      expect(await volume.delete(block.address)).toBe(true);
-      expect(await volume.delete(block.address)).toBe(false);
+      expect(await deleteBlock(volume, block.address)).toBe(true);
+      expect(await deleteBlock(volume, block.address)).toBe(false);
       await expect(volume.read(block.address)).rejects.toMatchObject({ code: 'block.missing' });
       expect(await listAll()).toEqual([]);
       expect(await volume.put(block)).toBe('stored');
       await expectWhole(block);
     });
 
-    test('a delete with a token keeps a block that was written after the token was issued', async () => {
+    test('a delete keeps a block that was written after its token was issued', async () => {
       const block = blockOf(1);
       const { address } = block;
       await volume.put(block);
@@ -167,7 +169,7 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       await expectWhole(block);
     });
 
-    test('a concurrent delete with a token and put keep the block, in any order', async () => {
+    test('a concurrent delete and put keep the block, in any order', async () => {
       const block = blockOf(1);
       await volume.put(block);
       const token = await volume.deleteToken();
@@ -178,20 +180,12 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       await expectWhole(block);
     });
 
-    test('concurrent calls for one address run in order', async () => {
-      const block = blockOf(1);
-      const { address } = block;
-      const results = await Promise.all([
-        volume.put(block),
-        volume.delete(address),
-        volume.put(block),
-        volume.delete(address),
-        volume.put(block),
-      ]);
-      expect(results).toEqual(['stored', true, 'stored', true, 'stored']);
-      expect(await Promise.all([volume.delete(address), volume.put(block)])).toEqual([true, 'stored']);
-      await expectWhole(block);
-      expect(await Promise.all([volume.put(block), volume.delete(address)])).toEqual(['present', true]);
+    test('only one of two concurrent deletes finds the block', async () => {
+      const { address } = blockOf(1);
+      await volume.put(blockOf(1));
+      const token = await volume.deleteToken();
+      const results = await Promise.all([volume.delete(address, { token }), volume.delete(address, { token })]);
+      expect(results).toEqual([true, false]);
       expect(await volume.stat(address)).toBeUndefined();
     });
 
@@ -251,20 +245,23 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       });
     });
 
-    test('behaves like a map for any concurrent calls', async () => {
+    test('behaves like a map in which a put wins over concurrent deletes', async () => {
       const random = seededRandom(7);
       const blocks = Array.from({ length: 12 }, (_, number) => blockOf(number, 1 + 4000 * (number % 3)));
       const model = new Map<string, SealedBlock>();
       for (let round = 0; round < 60; round++) {
+        const token = await volume.deleteToken();
+        const written = new Set<string>();
         const work = Array.from({ length: 1 + random.integer(8) }, () => {
           const block = pick(random, blocks);
           const key = addressKey(block.address);
           if (random.integer(3) > 0) {
             model.set(key, block);
+            written.add(key);
             return volume.put(block, { replace: random.integer(3) === 0 });
           }
-          model.delete(key);
-          return volume.delete(block.address);
+          if (!written.has(key)) model.delete(key);
+          return volume.delete(block.address, { token });
         });
         await Promise.all(work);
         expect((await listAll()).map(addressKey)).toEqual([...model.keys()].sort());
@@ -286,17 +283,18 @@ export function volumeConformance(name: string, open: () => Promise<OpenedVolume
       await expectWhole(kept);
       setCapacity(2 ** 30);
       expect(await volume.put(blockOf(2, 10_000))).toBe('stored');
-      expect(await volume.delete(kept.address)).toBe(true);
+      expect(await deleteBlock(volume, kept.address)).toBe(true);
     });
 
     test('an aborted call rejects immediately', async () => {
       const block = blockOf(1);
+      const token = await volume.deleteToken();
       const options = { signal: AbortSignal.abort() };
       const calls = [
         volume.put(block, options),
         volume.read(block.address, undefined, options),
         volume.stat(block.address, options),
-        volume.delete(block.address, options),
+        volume.delete(block.address, { ...options, token }),
         volume.list({ limit: 1 }, options),
         volume.usage(options),
         volume.check(options),

@@ -10,8 +10,9 @@
  * - Atomicity: after a crash a block is complete or missing. Later damage is found by verifying the block.
  * - `put` with `replace` writes the block even if the address exists, to repair a damaged copy.
  * - `delete` is idempotent. After a crash a deleted block may exist again, as garbage.
- * - Fencing: a delete with a token does nothing if any `put` of the block began after the token was issued. So a
- *   garbage collector that was paused, or a delete that was stuck, cannot remove a block that is in use again.
+ * - Fencing: a delete does nothing if any `put` of the block began after its token was issued. So a garbage collector
+ *   that was paused, or a delete that was stuck, cannot remove a block that is in use again. A put of another block or
+ *   one that is still running may have the same effect, which leaves garbage for the next collection.
  * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
  *   that are put or deleted meanwhile may or may not be included.
  * - Ownership: the pieces of a block must not change until `put` settles, and never after an abort, because the write
@@ -60,8 +61,7 @@ export type ListQuery = {
 
 export type PutOptions = CallOptions & { readonly replace?: boolean };
 
-/** Without a token the delete is unconditional, for volumes with a single user, such as in tests. */
-export type DeleteOptions = CallOptions & { readonly token?: DeleteToken | undefined };
+export type DeleteOptions = CallOptions & { readonly token: DeleteToken };
 
 export type Volume = {
   readonly id: VolumeId;
@@ -83,8 +83,8 @@ export type Volume = {
   stat(address: BlockAddress, options?: CallOptions): Promise<BlockStat | undefined>;
   /** Take the token before you check that the block may be deleted. */
   deleteToken(options?: CallOptions): Promise<DeleteToken>;
-  /** Returns whether the block existed. */
-  delete(address: BlockAddress, options?: DeleteOptions): Promise<boolean>;
+  /** Returns whether the block was deleted. */
+  delete(address: BlockAddress, options: DeleteOptions): Promise<boolean>;
   list(query: ListQuery, options?: CallOptions): Promise<readonly BlockStat[]>;
   usage(options?: CallOptions): Promise<VolumeUsage>;
   /** Checks that the volume is still usable; rejects with `volume.gone` or `volume.retired`. Fast. */

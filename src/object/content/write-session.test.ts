@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../../test/support/memory-site.ts';
 import { copysetNow, listBlocks, noHeaders, putBlock, volumeOf } from '../../../test/support/site-blocks.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -46,7 +47,7 @@ describe('a session', () => {
     await trashBlocks(site.kv, [block], 1);
     await begin().write([bytes]);
     expect(await trash()).toEqual([]);
-    for (const { volume } of site.members.all()) await volume?.delete({ ...block, fragment: 0 });
+    for (const { volume } of site.members.all()) if (volume) await deleteBlock(volume, { ...block, fragment: 0 });
     await trashBlocks(site.kv, [block], 1);
     const { missing } = await begin().write([bytes]);
     expect(missing()).toEqual([]);
@@ -78,7 +79,7 @@ describe('its commit', () => {
   test('queues a repair for every missing copy', async () => {
     const first = begin();
     const { copyset } = await first.write([bytes]);
-    for (const id of copyset) await volumeOf(site, id).delete(await theBlock());
+    for (const id of copyset) await deleteBlock(volumeOf(site, id), await theBlock());
     const [late] = copyset as [VolumeId];
     volumeOf(site, late).fail(gone);
     const session = begin();

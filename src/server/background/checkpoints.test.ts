@@ -1,5 +1,6 @@
 import { beforeEach, expect, test, vi } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../../test/support/memory-site.ts';
 import { countQueuedRepairs, scanRepairQueue } from '../../catalog/repair-queue.ts';
 import { silentLog } from '../../observe/log.ts';
@@ -57,7 +58,7 @@ test('a missing copy that was written after the last checkpoint is found without
   await startCheckpoints().record();
   await write('one');
   const [{ address }] = (await volume.list({ limit: 1 })) as [BlockStat];
-  await volume.delete(address);
+  await deleteBlock(volume, address);
   const lists = watchLists();
   await restart();
   for (const list of lists) expect(list).not.toHaveBeenCalled();
@@ -68,7 +69,7 @@ test('a missing copy that was written after the last checkpoint is found without
 test('a block that no volume has is reported, as after all its volumes were restored from old copies', async () => {
   await write('one');
   const [{ address }] = (await (volumes[0] as MemoryVolume).list({ limit: 1 })) as [BlockStat];
-  for (const volume of volumes) await volume.delete(address);
+  for (const volume of volumes) await deleteBlock(volume, address);
   const checkpoints = startCheckpoints();
   await checkpoints.compareAll();
   await checkpoints.round(signal);
@@ -80,7 +81,7 @@ test('the same holds if the block was written after the last checkpoint', async 
   await startCheckpoints().record();
   await write('one');
   const [{ address }] = (await (volumes[0] as MemoryVolume).list({ limit: 1 })) as [BlockStat];
-  for (const volume of volumes) await volume.delete(address);
+  for (const volume of volumes) await deleteBlock(volume, address);
   await restart();
   expect(await countQueuedRepairs(site.kv)).toBe(1);
 });

@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../../test/support/memory-site.ts';
 import { copysetNow, putBlock, volumeOf } from '../../../test/support/site-blocks.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
@@ -27,7 +28,7 @@ beforeEach(async () => {
   endUpload = upload.end;
   for (const block of [used, unused]) {
     const [id] = (await copysetNow(site, block)) as [VolumeId];
-    await volumeOf(site, id).delete(block);
+    await deleteBlock(volumeOf(site, id), block);
   }
 });
 

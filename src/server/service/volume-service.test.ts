@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startMemorySite } from '../../../test/support/memory-site.ts';
 import { systemClock } from '../../base/clock.ts';
 import { enqueueRepairs } from '../../catalog/repair-queue.ts';
@@ -15,7 +16,7 @@ test('a drain ends although a block has no readable copy on any volume', async (
   const volumes = memory.members.all().flatMap(({ volume }) => volume ?? []);
   const listed = await Promise.all(volumes.map((volume) => volume.list({ limit: 1 })));
   const [{ address }] = listed.flat() as [BlockStat];
-  for (const volume of volumes) await volume.delete(address);
+  for (const volume of volumes) await deleteBlock(volume, address);
   await enqueueRepairs(memory.kv, [{ ...address, volumes: [] }], 0);
 
   const site = { ...memory, layouts: memory.repair.layouts, objects: memory.context };

@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { type Fault, FaultSchedule } from '../../base/fault-schedule.ts';
 import type { VolumeId } from '../../base/ids.ts';
+import type { DeleteToken } from '../delete-fence.ts';
 import { MemoryVolume } from '../memory/memory-volume.ts';
 import { readWholeBlock } from '../read-block.ts';
 import { sealBlock } from '../stored-form.ts';
@@ -25,10 +26,12 @@ describe('the fault injection wrapper', () => {
   let memory: MemoryVolume;
   let schedule: FaultSchedule;
   let volume: Volume;
+  let token: DeleteToken;
 
   beforeEach(async () => {
     memory = newMemory();
     await memory.put(block);
+    token = await memory.deleteToken();
     schedule = new FaultSchedule({ seed: 1, maxDelayMs: 3 });
     volume = withVolumeFaults(memory, { schedule, clock: systemClock });
   });
@@ -37,7 +40,7 @@ describe('the fault injection wrapper', () => {
     ['put', () => volume.put(other)],
     ['read', () => volume.read(block.address)],
     ['stat', () => volume.stat(block.address)],
-    ['delete', () => volume.delete(block.address)],
+    ['delete', () => volume.delete(block.address, { token })],
     ['list', () => volume.list({ limit: 9 })],
     ['usage', () => volume.usage()],
     ['check', () => volume.check()],
@@ -66,7 +69,9 @@ describe('the fault injection wrapper', () => {
 
   test('a delete can succeed and lose its response', async () => {
     schedule.force('delete', 'unknown');
-    await expect(volume.delete(block.address)).rejects.toMatchObject({ code: 'disk.io' });
+    await expect(volume.delete(block.address, { token })).rejects.toMatchObject({
+      code: 'disk.io',
+    });
     expect(await memory.usage()).toMatchObject({ blocks: 0 });
   });
 

@@ -41,7 +41,7 @@ export function withVolumeFaults(volume: Volume, faults: Faults): Volume {
     stat: (address, options) => call('stat', () => volume.stat(address), options),
     deleteToken: (options) => call('deleteToken', () => volume.deleteToken(), options),
     delete: (address, options) =>
-      draw(deleting)('delete', () => volume.delete(address, { token: options?.token }), options),
+      draw(deleting)('delete', () => volume.delete(address, { token: options.token }), options),
     list: (query, options) => call('list', () => volume.list(query), options),
     usage: (options) => call('usage', () => volume.usage(), options),
     check: (options) => call('check', () => volume.check(), options),

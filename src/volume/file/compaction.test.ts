@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
@@ -34,7 +35,7 @@ async function opened(count: number) {
 }
 
 async function deleteAll(volume: FileVolume, blocks: readonly SealedBlock[]): Promise<void> {
-  await Promise.all(blocks.map(({ address }) => volume.delete(address)));
+  await Promise.all(blocks.map(({ address }) => deleteBlock(volume, address)));
 }
 
 describe('compaction', () => {
@@ -206,7 +207,7 @@ describe('compaction', () => {
     await deleteAll(volume, blocks.slice(0, 7));
     trial.schedule.force('read', 'error', 2);
     trial.schedule.force('read', 'error', 3);
-    await volume.delete((blocks[7] as SealedBlock).address);
+    await deleteBlock(volume, (blocks[7] as SealedBlock).address);
     await volume.compact();
     expect(trial.schedule.calls.get('open')).toBeGreaterThan(open);
     expect(trial.problems.map(({ code }) => code)).toContain('disk.io');
@@ -274,7 +275,7 @@ describe('compaction with direct I/O', () => {
 
   test('uses less than twice the size of live data although each delete was a separate group', async () => {
     const { volume, blocks } = await openedDirect(1000);
-    for (const [at, { address }] of blocks.entries()) if (at % 10 !== 3) await volume.delete(address);
+    for (const [at, { address }] of blocks.entries()) if (at % 10 !== 3) await deleteBlock(volume, address);
     await volume.compact();
     const { usedBytes, liveBytes } = await volume.usage();
     expect(usedBytes).toBeLessThan(2 * liveBytes);

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
@@ -20,11 +21,10 @@ async function opened(limits = {}, memory = new MemoryDisk()) {
 /** Those that were stored. */
 async function putAll(volume: FileVolume, blocks: readonly SealedBlock[]): Promise<SealedBlock[]> {
   const stored: SealedBlock[] = [];
-  for (const group of Object.values(Object.groupBy(blocks.keys(), (at) => Math.floor(at / 100)))) {
-    const results = await Promise.allSettled((group ?? []).map((at) => volume.put(blocks[at] as SealedBlock)));
-    stored.push(
-      ...(group ?? []).filter((_, at) => results[at]?.status === 'fulfilled').map((at) => blocks[at] as SealedBlock),
-    );
+  for (let from = 0; from < blocks.length; from += 100) {
+    const group = blocks.slice(from, from + 100);
+    const results = await Promise.allSettled(group.map((block) => volume.put(block)));
+    stored.push(...group.filter((_, at) => results[at]?.status === 'fulfilled'));
   }
   return stored;
 }
@@ -59,7 +59,7 @@ describe('a volume whose path leads to another directory', () => {
     await expect(volume.check()).rejects.toMatchObject(gone);
     await expect(volume.put(two)).rejects.toMatchObject(gone);
     await expect(volume.put(one)).rejects.toMatchObject(gone);
-    await expect(volume.delete(one.address)).rejects.toMatchObject(gone);
+    await expect(volume.delete(one.address, { token: await volume.deleteToken() })).rejects.toMatchObject(gone);
     await expect(volume.stat(one.address)).rejects.toMatchObject(gone);
     await expect(volume.stat(two.address)).rejects.toMatchObject(gone);
     await expect(volume.list({ limit: 1 })).rejects.toMatchObject(gone);
@@ -173,8 +173,8 @@ describe('a failed sync', () => {
     trial.schedule.force('sync', 'error');
     await expect(volume.put(two)).rejects.toMatchObject(retired);
     const [writes, files] = [trial.schedule.calls.get('write'), await trial.files()];
-    expect(await volume.delete(one.address)).toBe(true);
-    expect(await volume.delete(one.address)).toBe(false);
+    expect(await deleteBlock(volume, one.address)).toBe(true);
+    expect(await deleteBlock(volume, one.address)).toBe(false);
     await expect(volume.put(one)).rejects.toMatchObject(retired);
     await volume.compact();
     await volume.close();
@@ -234,7 +234,9 @@ describe.each([false, true])('a group that fails (direct: %s)', (direct) => {
   test('does not delete blocks later', async () => {
     const { trial, volume } = await opened({}, disk());
     trial.schedule.force('stat', 'error');
-    await expect(volume.delete(one.address)).rejects.toMatchObject({ code: 'disk.io' });
+    await expect(volume.delete(one.address, { token: await volume.deleteToken() })).rejects.toMatchObject({
+      code: 'disk.io',
+    });
     expect(await volume.put(one)).toBe('present');
     trial.boot(trial.memory.powerCut(seededRandom(1)));
     expect(await readable(await trial.open(), [one])).toEqual([0]);
@@ -286,14 +288,14 @@ describe('a full disk', { timeout: 30_000 }, () => {
     expect(stored.length).toBeLessThan(blocks.length);
     expect(await volume.usage()).toMatchObject({ blocks: stored.length });
     expect((await trial.memory.space()).freeBytes).toBeGreaterThan(capacityBytes / 32);
-    const deleted = await Promise.all(stored.slice(0, 500).map(({ address }) => volume.delete(address)));
+    const deleted = await Promise.all(stored.slice(0, 500).map(({ address }) => deleteBlock(volume, address)));
     expect(deleted.every(Boolean)).toBe(true);
   });
 
   test('accepts puts again when enough was deleted, even if it is little of each segment', async () => {
     const { volume, stored } = await filled();
     const [kept, deleted] = [stored.filter((_, at) => at % 5 !== 0), stored.filter((_, at) => at % 5 === 0)];
-    await Promise.all(deleted.map(({ address }) => volume.delete(address)));
+    await Promise.all(deleted.map(({ address }) => deleteBlock(volume, address)));
     await volume.compact();
     const fresh = Array.from({ length: 70 }, (_, at) => blockOf(10_000 + at));
     for (const block of fresh) expect(await volume.put(block)).toBe('stored');
@@ -302,7 +304,7 @@ describe('a full disk', { timeout: 30_000 }, () => {
 
   test('starts compaction after rejecting puts', async () => {
     const { trial, volume, stored } = await filled();
-    await Promise.all(stored.slice(0, 200).map(({ address }) => volume.delete(address)));
+    await Promise.all(stored.slice(0, 200).map(({ address }) => deleteBlock(volume, address)));
     await moments(50_000);
     expect((await volume.usage()).freeBytes).toBeGreaterThan(150_000);
     expect(trial.problems).toEqual([]);
@@ -316,7 +318,7 @@ describe('a device that hangs', () => {
     const abort = new AbortController();
     const put = volume.put(two, { signal: abort.signal });
     const joined = volume.put(two, { signal: abort.signal });
-    const deleted = volume.delete(two.address, { signal: abort.signal });
+    const deleted = volume.delete(two.address, { token: await volume.deleteToken(), signal: abort.signal });
     const behind = volume.put(three);
     expect(await readable(volume, [one])).toEqual([0]);
     abort.abort();

@@ -132,7 +132,7 @@ export class FileVolume implements Volume, PageCache {
   }
 
   /** On a retired volume nothing is written: the block is only removed from memory until the next start. */
-  async delete(address: BlockAddress, options: DeleteOptions = {}): Promise<boolean> {
+  async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     this.#admit(options);
     const { log, ledger, guard } = this.#parts;
     const pending = log.pendingOf(address);

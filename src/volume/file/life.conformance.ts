@@ -3,7 +3,9 @@
  * crashes; after the restart, every acknowledged write must be complete. Everything depends on the seed. To repeat a
  * run: `node src/volume/file/life.conformance.ts SEED`.
  */
+
 import { expect } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { addressKey } from '../../base/block-address.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -76,7 +78,7 @@ class Fate {
   async delete(volume: FileVolume): Promise<void> {
     const call = ++this.#last;
     if (this.certain === 'present') this.certain = undefined;
-    await volume.delete(this.block.address);
+    await deleteBlock(volume, this.block.address);
     await volume.check(); // a retired volume forgets without writing
     if (call === this.#last) this.certain = 'absent';
   }

@@ -4,6 +4,7 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { shareOf } from '../../../tools/long-share.ts';
 import { systemClock } from '../../base/clock.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -81,7 +82,7 @@ async function deleteAllBut(volume: FileVolume, kept: (number: number) => boolea
   const worker = async () => {
     while (next < count) {
       const number = next++;
-      if (!kept(number)) expect(await volume.delete(blockOf(number).address)).toBe(true);
+      if (!kept(number)) expect(await deleteBlock(volume, blockOf(number).address)).toBe(true);
     }
   };
   await Promise.all(Array.from({ length: 512 }, worker));

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MemoryDisk } from '../../disk/memory/memory-disk.ts';
 import { type SealedBlock, storedBytesOf } from '../stored-form.ts';
@@ -28,7 +29,7 @@ async function putInOrder(volume: FileVolume, blocks: readonly SealedBlock[]): P
 }
 
 async function deleteAll(volume: FileVolume, blocks: readonly SealedBlock[]): Promise<void> {
-  await Promise.all(blocks.map(({ address }) => volume.delete(address)));
+  await Promise.all(blocks.map(({ address }) => deleteBlock(volume, address)));
 }
 
 async function opened({ direct = true, capacityBytes = roomyBytes } = {}) {

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { type MemorySite, startMemorySite } from '../../../test/support/memory-site.ts';
 import { noHeaders } from '../../../test/support/site-blocks.ts';
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../../tools/engines/hdfs.ts';
@@ -61,7 +62,7 @@ describe.skipIf(missing !== undefined)(
       const root = await create();
       const volume = await open(root);
       for (let number = 0; number < 5; number++) await volume.put(blockOf(number));
-      await volume.delete(blockOf(0).address);
+      await deleteBlock(volume, blockOf(0).address);
       const before = await volume.list({ limit: 10 });
       const { client } = placeAt(root);
       await client.write(`${root}/uploads/00000063-1.tmp`, new Uint8Array(10));
@@ -82,7 +83,7 @@ describe.skipIf(missing !== undefined)(
       const { client } = placeAt(root);
       await vi.waitFor(async () => expect((await client.summarize(root)).files).toBeLessThan(60), 60_000);
       for (const block of blocks) await expectWhole(volume, block);
-      await Promise.all(blocks.slice(1).map(({ address }) => volume.delete(address)));
+      await Promise.all(blocks.slice(1).map(({ address }) => deleteBlock(volume, address)));
       await volume.close();
       const again = await open(root);
       expect((await again.list({ limit: 200 })).map(({ address }) => address)).toEqual([blockOf(0).address]);
@@ -115,7 +116,7 @@ describe.skipIf(missing !== undefined)(
       await expect(fill()).rejects.toMatchObject({ code: 'disk.full' });
       expect(stored.length).toBeGreaterThan(4);
       expect((await volume.usage()).freeBytes).toBeLessThan(2 ** 21);
-      for (const { address } of stored) expect(await volume.delete(address)).toBe(true);
+      for (const { address } of stored) expect(await deleteBlock(volume, address)).toBe(true);
       await vi.waitFor(() => volume.put(blockOf(1, 2 ** 20)), 30_000);
       await vi.waitFor(async () => expect((await volume.usage()).freeBytes).toBeGreaterThan(2 ** 21), 30_000);
       await setQuota(2 ** 50);
@@ -143,7 +144,9 @@ describe.skipIf(missing !== undefined)(
       await expect(open(root, { limits })).rejects.toMatchObject({ code: 'volume.locked' });
       const acknowledged = (await Promise.all(puts)).filter((at) => at !== undefined);
       await expect(previous.put(blockOf(99))).rejects.toMatchObject({ code: 'volume.locked' });
-      await expect(previous.delete(blockOf(0).address)).rejects.toMatchObject({ code: 'volume.locked' });
+      await expect(previous.delete(blockOf(0).address, { token: await previous.deleteToken() })).rejects.toMatchObject({
+        code: 'volume.locked',
+      });
       await previous.close();
       for (const at of [-1, ...acknowledged]) await expectWhole(next, blockOf(1 + at));
       expect(await next.put(blockOf(99))).toBe('stored');

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startHdfs, whyNoHdfs } from '../../../tools/engines/hdfs.ts';
 import { shareOf } from '../../../tools/long-share.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -54,7 +55,7 @@ test.skipIf(missing !== undefined)(
       const volume = await open();
       await inParallel(count, (number) => volume.put(blockOf(number)));
       expect((await observer.summarize('/v')).files).toBeLessThan(Math.max(200, (5000 * count) / 1_000_000));
-      await inParallel(count / 2, (number) => volume.delete(blockOf(number).address));
+      await inParallel(count / 2, (number) => deleteBlock(volume, blockOf(number).address));
       expect((await observer.summarize('/v')).files).toBeLessThan(Math.max(200, (5000 * count) / 1_000_000));
       await volume.close();
       const again = await open();

@@ -79,7 +79,7 @@ export class MemoryVolume implements Volume {
     return this.#fence.issueToken();
   }
 
-  async delete(address: BlockAddress, options: DeleteOptions = {}): Promise<boolean> {
+  async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     this.#admit(options);
     if (!this.#fence.allowsDelete(address, options.token)) return false;
     return this.#set(addressKey(address), undefined) !== undefined;

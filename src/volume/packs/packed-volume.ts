@@ -154,7 +154,7 @@ export class PackedVolume implements Volume {
     return this.#calls.run(options, async () => this.#fence.issueToken());
   }
 
-  delete(address: BlockAddress, options: DeleteOptions = {}): Promise<boolean> {
+  delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     return this.#calls.run(options, () =>
       this.#lanes.run(addressKey(address), async () => {
         if (!this.#fence.allowsDelete(address, options.token) || this.#find(address) === undefined) return false;

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { withoutConditions } from '../../../test/support/heedless-s3.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import { UnrulyProxy } from '../../../test/support/unruly-proxy.ts';
@@ -127,11 +128,12 @@ describe('an S3 volume with an object for each block', () => {
     const bytes = await place.client.getBytes(identity, { maxBytes: 1000 });
     await place.client.delete(identity);
     const { address } = blockOf(2);
+    const token = await volume.deleteToken();
     const calls = [
       () => volume.check(),
       () => volume.read(address),
       () => volume.stat(address),
-      () => volume.delete(address),
+      () => volume.delete(address, { token }),
       () => volume.list({ limit: 1, after: block.address }),
     ];
     for (const call of calls) await expect(call()).rejects.toMatchObject({ code: 'volume.gone' });
@@ -244,7 +246,7 @@ describe('with an unreliable endpoint', () => {
     proxy.next(2, kind, isBlock);
     expect(await volume.stat(block.address)).toMatchObject({ address: block.address });
     proxy.next(2, kind, isBlock);
-    expect(await volume.delete(block.address)).toBe(true);
+    expect(await deleteBlock(volume, block.address)).toBe(true);
     expect(await volume.usage()).toMatchObject({ blocks: 0, liveBytes: 0 });
   });
 
@@ -278,7 +280,7 @@ describe('with an unreliable endpoint', () => {
     await expect(volume.put(blockOf(2))).rejects.toMatchObject({ code: 'disk.full' });
     expect(await volume.usage()).toMatchObject({ blocks: 1, freeBytes: 0 });
     expect(await readWholeBlock(volume, block.address)).toEqual(block.payload[0]);
-    expect(await volume.delete(block.address)).toBe(true);
+    expect(await deleteBlock(volume, block.address)).toBe(true);
     proxy.decide = () => undefined;
     expect(await volume.put(blockOf(2))).toBe('stored');
     expect((await volume.usage()).freeBytes).toBeGreaterThan(0);

@@ -1,5 +1,7 @@
 /** Small blocks at an S3 endpoint share objects. Late requests, also of a previous owner, do no harm. */
+
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import { type Asked, UnrulyProxy } from '../../../test/support/unruly-proxy.ts';
 import { raceAbort } from '../../base/async/abort.ts';
@@ -89,7 +91,7 @@ test('blocks that are written at the same time need few objects, and survive a r
   const volume = await open();
   await Promise.all([...blocks, large].map((block) => volume.put(block)));
   expect((await packs()).length).toBeLessThan(10);
-  await volume.delete(blocks[0]?.address as never);
+  await deleteBlock(volume, blocks[0]?.address as never);
   await volume.close();
   const again = await open();
   expect(again.blocks).toBe(blocks.length);
@@ -113,7 +115,9 @@ test('a block whose delete failed is written again, because the delete may take 
   const volume = await open();
   await volume.put(block);
   proxy.decide = (asked) => (isPack(asked) ? 'lose' : undefined);
-  await expect(volume.delete(block.address)).rejects.toMatchObject({ code: 'timeout' });
+  await expect(volume.delete(block.address, { token: await volume.deleteToken() })).rejects.toMatchObject({
+    code: 'timeout',
+  });
   proxy.decide = () => undefined;
   expect(await volume.put(block)).toBe('stored');
   await volume.close();
@@ -125,7 +129,8 @@ test('deletes and blocks that a previous owner sends too late do not count', asy
   const previous = await open(paused);
   await previous.put(block);
   proxy.decide = (asked) => (isPack(asked) && asked.method === 'PUT' ? 'late' : undefined);
-  const late = Promise.allSettled([previous.delete(block.address), previous.put(other)]);
+  const token = await previous.deleteToken();
+  const late = Promise.allSettled([previous.delete(block.address, { token }), previous.put(other)]);
   await vi.waitFor(() => expect(proxy.asked.filter(isPack).length).toBeGreaterThan(2));
   const next = await open();
   proxy.decide = () => undefined;
@@ -181,7 +186,7 @@ test('a volume in a full bucket can be opened, and deletes free space', async ()
   const again = await open();
   await expectAll(again, blocks);
   isFull = true;
-  for (const { address } of blocks.slice(1)) await again.delete(address).catch(() => undefined);
+  for (const { address } of blocks.slice(1)) await deleteBlock(again, address).catch(() => undefined);
   isFull = false;
   await again.put(blockOf(100));
   await vi.waitFor(async () => expect((await packs()).length).toBeLessThan(5), 20_000);
@@ -245,9 +250,11 @@ function skipping(clock: Clock): Clock & { skip(ms: number): void } {
 test('no owner acknowledges a large block while a delete of it may still arrive', async () => {
   const previous = await open(systemClock, longLease);
   for (const block of [large, otherLarge]) await previous.put(block);
-  await previous.delete(otherLarge.address);
+  await deleteBlock(previous, otherLarge.address);
   proxy.decide = (asked) => (isLargeDelete(asked) ? 'late' : undefined);
-  await expect(previous.delete(large.address)).rejects.toMatchObject({ code: 'timeout' });
+  await expect(previous.delete(large.address, { token: await previous.deleteToken() })).rejects.toMatchObject({
+    code: 'timeout',
+  });
   proxy.decide = () => undefined;
   await expect(previous.put(large)).rejects.toMatchObject({ code: 'busy' });
   await previous.close();
@@ -265,7 +272,7 @@ test('the first attempt of a repeated delete may still arrive; its marker is rem
   const volume = await open(clock, longLease);
   await volume.put(large);
   proxy.next(1, 'late', isLargeDelete);
-  expect(await volume.delete(large.address)).toBe(true);
+  expect(await deleteBlock(volume, large.address)).toBe(true);
   await expect(volume.put(large)).rejects.toMatchObject({ code: 'busy' });
   await volume.close();
   expect(await keysIn('deletes/')).toHaveLength(1);
@@ -283,7 +290,9 @@ test('an owner that was paused does not repeat the delete of a large block', asy
     clock.skip(60_000);
     return 'throttle';
   };
-  await expect(volume.delete(large.address)).rejects.toMatchObject({ code: 'volume.locked' });
+  await expect(volume.delete(large.address, { token: await volume.deleteToken() })).rejects.toMatchObject({
+    code: 'volume.locked',
+  });
   expect(proxy.asked.filter(isLargeDelete)).toHaveLength(1);
 });
 
@@ -291,6 +300,6 @@ test('a large block can be deleted from a full bucket', async () => {
   const volume = await open();
   await volume.put(large);
   proxy.decide = ({ method, target }) => (method === 'PUT' && !target.endsWith('/owner.json') ? 'full' : undefined);
-  expect(await volume.delete(large.address)).toBe(true);
+  expect(await deleteBlock(volume, large.address)).toBe(true);
   expect(await keysIn('blocks/')).toEqual([]);
 });

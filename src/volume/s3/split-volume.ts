@@ -71,7 +71,7 @@ export class SplitVolume implements Volume {
   }
 
   /** Both are asked, because the block may be on its way to one of them. */
-  async delete(address: BlockAddress, options: DeleteOptions = {}): Promise<boolean> {
+  async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     return (await this.#packs.delete(address, options)) || (await this.#objects.delete(address, options));
   }
 

@@ -158,7 +158,7 @@ export class PreparedVolume extends MemoryVolume {
     return found.slice(0, limit);
   }
 
-  override async delete(address: BlockAddress, options?: DeleteOptions): Promise<boolean> {
+  override async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
     if (!this.#prepared.has(address.name)) return super.delete(address, options);
     this.deleted.add(address.name);
     return true;
