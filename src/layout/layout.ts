@@ -56,8 +56,9 @@ export function copysetOfPartition(layout: ClassLayout, partition: number): Copy
 
 /** Volumes that may have a copy: the current copyset and, while the partition is moved, the previous one. */
 export function holdersOf(layout: ClassLayout, name: BlockName): Copyset {
-  const current = copysetOf(layout, name);
-  const previous = layout.moving.get(partitionOf(name));
+  const partition = partitionOf(name);
+  const current = copysetOfPartition(layout, partition);
+  const previous = layout.moving.get(partition);
   return previous === undefined ? current : [...current, ...previous.filter((id) => !current.includes(id))];
 }
 

@@ -89,16 +89,16 @@ export class Authorizer {
     const { target, query } = parseHead(head, this.#domains);
     const request = await this.#authenticator.authenticate({ head, query }, options);
     const { identity } = request;
+    if (identity.kind === 'root') {
+      const operation = this.#routes.match(request.head, { target, query: request.query });
+      this.#checkExpectedOwner(request.head.headers);
+      return { ...request, target, operation, limits: unlimited, may: always, mayList: always };
+    }
     const policies = new Policies(this.#accessOf);
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
     const operation = this.#routes.match(request.head, { target, query: request.query });
     const resource = resourceOf(target);
-    const required = requiredPermissions(operation, request);
-    if (identity.kind === 'root') {
-      this.#checkExpectedOwner(request.head.headers);
-      return { ...request, target, operation, limits: unlimited, may: always, mayList: always };
-    }
-    const permissions = required.map((permission) => ({ resource, ...permission }));
+    const permissions = requiredPermissions(operation, request).map((permission) => ({ resource, ...permission }));
     await readPolicies(policies, permissions, options);
     const [nowMs, accountId] = [this.#clock.wallMs(), this.#accountId];
     const facts = { ...request, query, client: options.client, nowMs, accountId };

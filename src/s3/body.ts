@@ -38,7 +38,7 @@ export class Payload implements Body {
   readonly declaredBytes: number | undefined;
   readonly md5: Uint8Array | undefined;
   readonly #options: PayloadOptions;
-  readonly #decoder: ChunkDecoder | undefined;
+  #decoder: ChunkDecoder | undefined;
   #buffers: BodySource | undefined;
   #sha256: BodyHasher | undefined;
   #checksum: ChecksumHasher | undefined;
@@ -49,7 +49,6 @@ export class Payload implements Body {
     const { expected, maxBytes } = options;
     if ((expected.decodedBytes ?? 0) > maxBytes) throw tooLarge(options);
     this.#options = options;
-    this.#decoder = chunkDecoder(options);
     this.declaredBytes = expected.decodedBytes;
     this.md5 = expected.md5;
   }
@@ -95,6 +94,7 @@ export class Payload implements Body {
 
   #pieces(): AsyncIterable<PooledBuffer> {
     const { source } = this.#options;
+    this.#decoder = chunkDecoder(this.#options);
     return this.#decoder === undefined ? source : unwrapChunks(source, this.#decoder, this.#options);
   }
 

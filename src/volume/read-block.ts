@@ -33,27 +33,20 @@ export async function readWholeBlock(
   address: BlockAddress,
   options: CallOptions = {},
 ): Promise<Uint8Array> {
-  return readWhole(volume, address, { ...options, findWrong: findDamage });
+  const stored = await volume.read(address, undefined, options);
+  const damage = findDamage(stored, { address, volumeId: volume.id });
+  if (damage !== undefined) throw damaged(volume, address, damage);
+  return payloadOf(stored);
 }
 
-/**
- * Returns the payload of a whole block, verified by chunk checksums. Rejects with `block.missing` or `block.damaged`.
- */
+/** Like `readWholeBlock`, but verifies only the chunk checksums, which is faster. */
 export async function readBlockChunks(
   volume: Volume,
   address: BlockAddress,
   options: CallOptions = {},
 ): Promise<Uint8Array> {
-  return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
-}
-
-async function readWhole(
-  volume: Volume,
-  address: BlockAddress,
-  { findWrong, ...options }: CallOptions & { readonly findWrong: typeof findDamage },
-): Promise<Uint8Array> {
   const stored = await volume.read(address, undefined, options);
-  const damage = findWrong(stored, { address, volumeId: volume.id });
+  const damage = findChunkDamage(stored, { address, volumeId: volume.id });
   if (damage !== undefined) throw damaged(volume, address, damage);
   return payloadOf(stored);
 }

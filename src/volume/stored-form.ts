@@ -179,10 +179,10 @@ export function findDamage(stored: Uint8Array, expected: Expected): string | und
   const damage = findChunkDamage(stored, expected);
   if (damage !== undefined) return damage;
   const { name } = expected.address;
-  const { header, payload, table } = partsOf(stored);
+  const payload = payloadOf(stored);
   const payloadDigest = nameDigest(knownNameHash(name), [payload]);
   if (digestOf(name) !== hex(payloadDigest)) return 'its bytes do not hash to its name';
-  const digest = sha256(header, payloadDigest, table);
+  const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
   return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))
     ? undefined
     : 'its own digest does not match';
@@ -195,7 +195,8 @@ export function findChunkDamage(stored: Uint8Array, expected: Expected): string 
   const misplaced = findMisplacement(header, expected);
   if (misplaced !== undefined) return misplaced;
   if (stored.byteLength !== storedBytesOf(header.payloadBytes)) return 'it is shorter or longer than its header says';
-  const { payload, table } = partsOf(stored);
+  const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
+  const table = tableOf(stored, header.payloadBytes);
   return chunksMatch(payload, table, header.checksum) ? undefined : 'its chunks and their checksums do not match';
 }
 
@@ -213,18 +214,13 @@ export function isProven({ header, table }: BlockChecksums, digest: Uint8Array, 
 
 /** The payload of a stored form of valid length. */
 export function payloadOf(stored: Uint8Array): Uint8Array {
-  return partsOf(stored).payload;
+  const payloadBytes = Number(asBuffer(stored).readBigUInt64LE(payloadBytesAt));
+  return stored.subarray(storedHeaderBytes, storedHeaderBytes + payloadBytes);
 }
 
-/** Of a stored form whose length is right. */
-function partsOf(stored: Uint8Array): { header: Uint8Array; payload: Uint8Array; table: Uint8Array } {
-  const tableAndPayload = stored.subarray(storedHeaderBytes, stored.byteLength - digestBytes);
-  const payloadBytes = Number(asBuffer(stored).readBigUInt64LE(payloadBytesAt));
-  return {
-    header: stored.subarray(0, storedHeaderBytes),
-    payload: tableAndPayload.subarray(0, payloadBytes),
-    table: tableAndPayload.subarray(payloadBytes),
-  };
+/** The chunk checksums of a stored form of valid length. */
+function tableOf(stored: Uint8Array, payloadBytes: number): Uint8Array {
+  return stored.subarray(storedHeaderBytes + payloadBytes, stored.byteLength - digestBytes);
 }
 
 /** Checks that the header belongs to the expected block and volume. */
