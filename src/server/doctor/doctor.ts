@@ -2,15 +2,18 @@
  * `copyset doctor`: checks everything outside the store that it depends on. Works with the server running or stopped.
  * Changes nothing, except that it writes and deletes a small file on each disk.
  */
+
+import { totalmem } from 'node:os';
 import type { StoreStatus } from '../../admin/contract.ts';
 import { toCopysetError } from '../../base/errors.ts';
+import { blake3Engine } from '../../base/hash.ts';
+import { libc } from '../../base/libc.ts';
 import type { ServerOptions } from '../running-server.ts';
 import { checkCache } from './cache.ts';
 import { checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
-import { checkClock, checkMemory, checkModules } from './machine.ts';
 import { checkServer } from './server.ts';
 
 type Check = { readonly name: string; readonly run: () => Promise<readonly Diagnosis[]> };
@@ -35,4 +38,38 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
       yield { check: name, state: 'problem', message, fix: hint };
     }
   }
+}
+
+const gibibyte = 2 ** 30;
+/** Of the memory that the process may use. The rest is for the program and the page cache. */
+const maxMemoryShare = 0.75;
+
+function checkClock(): readonly Diagnosis[] {
+  const isSynchronized = libc?.isClockSynchronized();
+  if (isSynchronized === undefined) return [];
+  if (isSynchronized) return [{ check: 'clock', state: 'ok', message: 'The clock is synchronized.' }];
+  const message = 'The clock is not synchronized. Clients are rejected when their time differs by 15 minutes.';
+  return [{ check: 'clock', state: 'warning', message, fix: 'Run chrony or systemd-timesyncd.' }];
+}
+
+function checkMemory({ memoryBytes }: Pick<ServerOptions, 'memoryBytes'>): readonly Diagnosis[] {
+  const limit = process.constrainedMemory();
+  const available = limit > 0 ? Math.min(limit, totalmem()) : totalmem();
+  const size = (bytes: number) => `${(bytes / gibibyte).toFixed(1)} GiB`;
+  const use = `memory-bytes is ${size(memoryBytes)} of ${size(available)}`;
+  if (memoryBytes <= available * maxMemoryShare) return [{ check: 'memory', state: 'ok', message: `${use}.` }];
+  const message = `${use}. The system may kill the server when it uses all of it.`;
+  const fix = `Set memory-bytes to ${size(available / 2).replace(' ', '')} or less.`;
+  return [{ check: 'memory', state: 'problem', message, fix }];
+}
+
+/** Without the optional npm packages everything works, but slower. */
+function checkModules(): readonly Diagnosis[] {
+  const missing = [
+    ...(blake3Engine === 'native' ? [] : ['hashing']),
+    ...(libc !== undefined || process.platform !== 'linux' ? [] : ['downloads']),
+  ];
+  if (missing.length === 0) return [{ check: 'modules', state: 'ok', message: 'All native modules are installed.' }];
+  const message = `Native modules are missing, which makes ${missing.join(' and ')} slower.`;
+  return [{ check: 'modules', state: 'warning', message, fix: 'Install Copyset with its optional dependencies.' }];
 }
