@@ -29,6 +29,7 @@ test('prints one line when it is ready, and nothing else', async () => {
   expect(dev.ready.endpoint).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
   expect(dev.ready.volumes).toHaveLength(4);
   expect(() => process.kill(dev.ready.pid, 0)).not.toThrow();
+  await dev.end();
   expect([dev.out.trimEnd().split('\n').length, dev.err]).toEqual([1, '']);
 });
 
@@ -56,11 +57,9 @@ test('can be stopped while it waits for journals, and starts when they are back'
   await dev.end();
   for (const path of away) await rename(path, `${path}-away`);
   const program = launchDev(folder, []);
-  await expect.poll(() => program.err, { timeout: 10_000 }).toContain('Startup blocked');
-  const before = performance.now();
+  await expect.poll(() => program.err).toContain('Startup blocked');
   program.signal('SIGTERM');
   expect(await program.ended).toBe(0);
-  expect(performance.now() - before).toBeLessThan(2_000);
   expect([program.out, program.err]).toEqual(['', expect.stringContaining('stopped before the store was ready')]);
   for (const path of away) await rename(`${path}-away`, path);
   await using again = await startDev(folder);

@@ -60,7 +60,6 @@ test('secrets are only in the files of the root key, which can be replaced', asy
   expect(errors).toEqual([undefined, expect.any(String), expect.any(String)]);
   const told = [
     ...errors,
-    first.err,
     await (await fetch(`${first.ready.metrics}/metrics`)).text(),
     JSON.stringify(await first.status()),
     (await copyset('key', 'ls', '--json', '--dir', store)).out,
@@ -71,6 +70,7 @@ test('secrets are only in the files of the root key, which can be replaced', asy
   expect((await copyset('key', 'replace-root', '--dir', store)).code).toBe(0);
   expect(await errorOf(first, root)).toBeUndefined();
   await first.end();
+  for (const secret of secrets) expect(first.err).not.toContain(secret);
   const isRootKeyFile = (name: string) => /(^|\/)(next-)?root-key\.json$/.test(name);
   expect((await filesWith(secrets)).filter((name) => !isRootKeyFile(name))).toEqual([]);
 

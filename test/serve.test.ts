@@ -110,9 +110,9 @@ describe('a configured store', () => {
       await configure({ volumes: `\n${[...rows, `  - ${join(folder, 'd')}`].join('\n')}` }),
     );
     expect((await again.status()).volumes).toHaveLength(3);
-    expect(logLines(again)).toMatchObject([
-      { message: expect.stringContaining('volume add'), path: join(folder, 'd') },
-    ]);
+    await expect
+      .poll(() => logLines(again))
+      .toMatchObject([{ message: expect.stringContaining('volume add'), path: join(folder, 'd') }]);
   });
 
   test('listens on an IPv6 address and any free port', async () => {
@@ -338,8 +338,10 @@ describe('monitoring', () => {
     expect(logLines(served)).toMatchObject([{ level: 'error', error: { code: expect.any(String) as unknown } }]);
     const ready = () => page(served, '/readyz').catch(() => ({ status: 0, text: '' }));
     while ((await ready()).status !== 200) await systemClock.sleep(50);
+    const labels = { op: 'put' };
+    const before = sampleOf(await scrape(served), 'copyset_requests_total', labels) ?? 0;
     await client.put('models', 'key', bytesOf({ seed: 1, bytes: 10 }));
-    expect(sampleOf(await scrape(served), 'copyset_requests_total', { op: 'put' })).toBe(1);
+    expect(sampleOf(await scrape(served), 'copyset_requests_total', labels)).toBe(before + 1);
   });
 
   test('is not ready while it stops, and completes running requests', async () => {

@@ -34,5 +34,6 @@ test('every command of the page works, no object is lost, and nothing is left of
     const { volumes, problems } = await again.status();
     expect(problems).toEqual([]);
     expect(volumes.map(({ path }) => path).toSorted()).toEqual([1, 2, 5, 6].map(disk));
+    await again.end();
     expect(again.err).toBe('');
   }));

@@ -36,6 +36,7 @@ test('a volume at an S3 endpoint can be added, stores replicas, and is used agai
       const { volumes, problems } = await second.status();
       expect(problems).toEqual([]);
       expect(volumes.find((volume) => volume.path === path)?.blocks).toBeGreaterThan(0);
+      await second.end();
       expect(second.err).toBe('');
     } finally {
       await rm(disks, { recursive: true, force: true });

@@ -1,7 +1,7 @@
 import { mkdtemp, open, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { newFileVolume } from '../../../test/support/file-volumes.ts';
 import { forgetPage, forgetPages } from '../../../test/support/forget-pages.ts';
@@ -140,7 +140,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     expect(((await first).value as PooledBuffer).bytes.byteLength).toBe(blockBytes);
     ((await first).value as PooledBuffer).release();
     await pieces.return?.();
-    await vi.waitFor(() => expect(site.context.memory.inUse).toBe(0)); // what was fetched behind it
+    await expect.poll(() => site.context.memory.inUse).toBe(0); // what was fetched behind it
   });
 
   test('is never returned damaged: another copy is read and the bad one is queued for repair', async () => {

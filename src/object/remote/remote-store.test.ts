@@ -97,7 +97,7 @@ describe('errors', () => {
   test('of a body, or of its final check, are the error of the put', async () => {
     const { asked, body, fail } = silentBody();
     const broken = put(body);
-    await vi.waitFor(() => expect(asked).toHaveBeenCalled());
+    await expect.poll(() => asked).toHaveBeenCalled();
     const details = { s3: 'IncompleteBody' };
     fail(new CopysetError('request.aborted', 'the client went away', { details }));
     await expect(broken).rejects.toMatchObject({ code: 'request.aborted', message: 'the client went away', details });
@@ -114,7 +114,7 @@ describe('data', () => {
   test('in shared memory is not copied, and each buffer is released once', async () => {
     const { body, counts } = sharedBody(20, 100 * kibibyte);
     await put(body);
-    await vi.waitFor(() => expect(counts).toEqual({ drawn: 20, released: 20 }));
+    await expect.poll(() => counts).toEqual({ drawn: 20, released: 20 });
     const stored = await readAll(await site.store.get('models', 'key'));
     expect(stored.length).toBe(20 * 100 * kibibyte);
     for (let at = 0; at < 20; at++) expect(stored[at * 100 * kibibyte]).toBe(at + 1);
@@ -135,7 +135,7 @@ describe('data', () => {
     connect({ ...site.store, put: slow });
     const { body, counts } = sharedBody(100, 64 * kibibyte);
     const written = put(body);
-    await vi.waitFor(() => expect(taken).toBe(1));
+    await expect.poll(() => taken).toBe(1);
     await remote.store.listBuckets(); // whatever was on its way before it has come
     expect(counts.drawn).toBeLessThanOrEqual(windowBytes / (64 * kibibyte) + 1);
     held.resolve();
@@ -149,7 +149,7 @@ describe('data', () => {
       const bytes = seededRandom(length).bytes(length);
       await put(bodyOf(bytes));
       expect(Buffer.compare(await readAll(await remote.store.get('models', 'key')), bytes)).toBe(0);
-      await vi.waitFor(() => expect([server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]));
+      await expect.poll(() => [server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]);
     },
   );
 
@@ -159,11 +159,11 @@ describe('data', () => {
     expect(server.running).toBe(1);
     await unread.buffers[Symbol.asyncIterator]().return?.();
     for await (const buffer of (await remote.store.get('models', 'key')).buffers) {
-      await vi.waitFor(() => expect(server.shares).toBe(4)); // more of them have come, and nobody takes them
+      await expect.poll(() => server.shares).toBe(4); // more of them have come, and nobody takes them
       buffer.release();
       break;
     }
-    await vi.waitFor(() => expect([server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]));
+    await expect.poll(() => [server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('that is never read is closed at its source', async () => {
@@ -178,7 +178,7 @@ describe('data', () => {
     connect({ ...site.store, get });
     const { buffers } = await remote.store.get('models', 'key');
     await buffers[Symbol.asyncIterator]().return?.();
-    await vi.waitFor(() => expect(close).toHaveBeenCalledOnce());
+    await expect.poll(() => close).toHaveBeenCalledOnce();
   });
 
   test('that cannot be read fails at the reader, for any size', async () => {
@@ -196,7 +196,7 @@ describe('data', () => {
       connect({ ...site.store, get });
       const read = readAll(await remote.store.get('models', 'key'));
       await expect(read).rejects.toMatchObject({ code: 'block.unavailable' });
-      await vi.waitFor(() => expect(server.running).toBe(0));
+      await expect.poll(() => server.running).toBe(0);
     }
   });
 });
@@ -206,11 +206,11 @@ describe('a call', () => {
     const { asked, body, fail } = silentBody();
     const giveUp = new AbortController();
     const aborted = put(body, giveUp.signal);
-    await vi.waitFor(() => expect(asked).toHaveBeenCalled());
+    await expect.poll(() => asked).toHaveBeenCalled();
     giveUp.abort(new CopysetError('timeout', 'too slow'));
     fail(new CopysetError('timeout', 'too slow')); // as a front does with the body of a request that it gives up
     await expect(aborted).rejects.toMatchObject({ code: 'timeout', message: 'too slow' });
-    await vi.waitFor(() => expect(server.running).toBe(0));
+    await expect.poll(() => server.running).toBe(0);
     await expect(put(bodyOf(Buffer.from('x')), giveUp.signal)).rejects.toMatchObject({ code: 'timeout' });
   });
 
@@ -225,7 +225,7 @@ describe('a call', () => {
       }
     };
     await expect(read()).rejects.toMatchObject({ code: 'request.aborted' });
-    await vi.waitFor(() => expect([server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]));
+    await expect.poll(() => [server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('sends its options and nothing else', async () => {
@@ -243,15 +243,15 @@ describe('when one side ends', () => {
     const { asked, body } = silentBody();
     const open = put(body);
     open.catch(() => undefined); // the client is as good as gone
-    await vi.waitFor(() => expect(asked).toHaveBeenCalled());
+    await expect.poll(() => asked).toHaveBeenCalled();
     await server.close(new CopysetError('closed', 'the thread ended'));
-    await vi.waitFor(() => expect([server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]));
+    await expect.poll(() => [server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]);
   });
 
   test('running and new calls of clients are rejected', async () => {
     const { asked, body } = silentBody();
     const open = put(body);
-    await vi.waitFor(() => expect(asked).toHaveBeenCalled());
+    await expect.poll(() => asked).toHaveBeenCalled();
     remote.close(new CopysetError('closed', 'the store stops'));
     await expect(open).rejects.toMatchObject({ code: 'closed' });
     await expect(remote.store.listBuckets()).rejects.toMatchObject({ code: 'closed' });

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { MessageChannel } from 'node:worker_threads';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
 import { type MemorySite, startMemorySite } from '../../../test/support/memory-site.ts';
@@ -47,7 +47,7 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
 
   const pieces = async () => (await remote.store.get('bucket', 'key')).pieces;
   const everythingIsBack = () =>
-    vi.waitFor(() => expect([server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]));
+    expect.poll(() => [server.running, server.shares, site.context.memory.inUse]).toEqual([0, 0, 0]);
 
   async function firstOf(drawn: AsyncIterable<Piece>): Promise<FileRange> {
     const { value } = await drawn[Symbol.asyncIterator]().next();
@@ -108,7 +108,7 @@ describe.runIf(libc !== undefined)('shared file ranges', () => {
 
   test('are released when the client ends, so that the volume can close', async () => {
     await firstOf(await pieces());
-    await vi.waitFor(() => expect(server.shares).toBeGreaterThan(0));
+    await expect.poll(() => server.shares).toBeGreaterThan(0);
     await server.close(new CopysetError('closed', 'the thread ended'));
     expect([server.running, server.shares]).toEqual([0, 0]);
     await site.members.all()[0]?.volume?.close();

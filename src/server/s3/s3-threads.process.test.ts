@@ -113,8 +113,8 @@ describe('S3 threads', () => {
     await put(started);
     const read = await Promise.all(Array.from({ length: 8 }, () => get(started)));
     for (const bytes of read) expect(Buffer.compare(bytes, content)).toBe(0);
-    await vi.waitFor(() => expect(records).toEqual(['PutObject', ...Array.from({ length: 8 }, () => 'GetObject')]));
-    await vi.waitFor(() => expect(inUse()).toBe(0));
+    await expect.poll(() => records).toEqual(['PutObject', ...Array.from({ length: 8 }, () => 'GetObject')]);
+    await expect.poll(() => inUse()).toBe(0);
   });
 
   test('do not start if another process uses the address', async () => {
@@ -145,7 +145,7 @@ describe('S3 threads', () => {
     const connection = await connect(started);
     sendHead(connection, 'PUT', [['content-length', String(content.byteLength)]], unsigned);
     connection.send(content.subarray(0, 3 * mebibyte));
-    await vi.waitFor(() => expect(inUse()).toBeGreaterThan(0));
+    await expect.poll(() => inUse()).toBeGreaterThan(0);
     await started.abort();
     await connection.closed();
     expect([inUse(), started.serving, started.threads.size]).toEqual([0, 0, 0]);
@@ -157,9 +157,9 @@ describe('S3 threads', () => {
     const connection = await connect(started);
     sendHead(connection, 'PUT', [['content-length', String(content.byteLength)]], unsigned);
     connection.send(content.subarray(0, mebibyte));
-    await vi.waitFor(() => expect(inUse()).toBeGreaterThan(0));
+    await expect.poll(() => inUse()).toBeGreaterThan(0);
     const drained = started.drain(60_000);
-    await vi.waitFor(() => expect(connect(started)).rejects.toThrow('ECONNREFUSED'));
+    await vi.waitFor(() => expect(connect(started)).rejects.toThrow('ECONNREFUSED'), 20_000);
     connection.send(content.subarray(mebibyte));
     expect((await connection.receive()).status).toBe(200);
     await drained;
@@ -174,12 +174,12 @@ describe('a thread that fails', () => {
     const connection = await connect(started);
     sendHead(connection, 'PUT', [['content-length', String(content.byteLength)]], unsigned);
     connection.send(content.subarray(0, 3 * mebibyte));
-    await vi.waitFor(() => expect(inUse()).toBeGreaterThan(0));
+    await expect.poll(() => inUse()).toBeGreaterThan(0);
     await onlyThread(started).stop();
     await connection.closed();
     expect([inUse(), started.serving]).toEqual([0, 0]);
     await expect(site.store.head('bucket', 'key')).rejects.toMatchObject({ code: 'not_found' });
-    await vi.waitFor(() => expect(started.serving).toBe(1), { timeout: 20_000 });
+    await expect.poll(() => started.serving).toBe(1);
     expect(lines.join()).toContain('a new thread replaces it');
     await put(started);
     expect(Buffer.compare(await get(started), content)).toBe(0);
@@ -198,7 +198,7 @@ describe('a thread that fails', () => {
     expect(thread.shares).toBeGreaterThan(0);
     await thread.stop();
     expect([thread.shares, inUse()]).toEqual([0, 0]);
-    await vi.waitFor(() => expect(started.serving).toBe(1), { timeout: 20_000 });
+    await expect.poll(() => started.serving).toBe(1);
     await put(started);
     expect(Buffer.compare(await get(started), content)).toBe(0);
   });
@@ -209,10 +209,10 @@ test('is replaced again and again until the address is free', async () => {
   await onlyThread(started).stop();
   const other = createServer();
   await listenOn(other, started.address);
-  await vi.waitFor(() => expect(lines.join()).toContain('cannot listen on'), { timeout: 20_000 });
+  await expect.poll(() => lines.join()).toContain('cannot listen on');
   expect(started.serving).toBe(0);
   await new Promise((resolve) => other.close(resolve));
-  await vi.waitFor(() => expect(started.serving).toBe(1), { timeout: 20_000 });
+  await expect.poll(() => started.serving).toBe(1);
   await put(started);
 });
 

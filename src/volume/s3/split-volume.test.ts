@@ -131,7 +131,7 @@ test('deletes and blocks that a previous owner sends too late do not count', asy
   proxy.decide = (asked) => (isPack(asked) && asked.method === 'PUT' ? 'late' : undefined);
   const token = await previous.deleteToken();
   const late = Promise.allSettled([previous.delete(block.address, { token }), previous.put(other)]);
-  await vi.waitFor(() => expect(proxy.asked.filter(isPack).length).toBeGreaterThan(2));
+  await expect.poll(() => proxy.asked.filter(isPack).length).toBeGreaterThan(2);
   const next = await open();
   proxy.decide = () => undefined;
   expect(await next.put(block)).toBe('present');

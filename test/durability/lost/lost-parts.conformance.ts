@@ -167,8 +167,10 @@ async function restart(trial: Trial): Promise<void> {
  */
 async function refuses(trial: Trial, code: string, mend: (needed: readonly string[]) => Promise<void>): Promise<void> {
   const program = trial.launch();
-  await expect.poll(() => program.err, { timeout: 10_000 }).toContain('Startup blocked');
-  const { error } = JSON.parse(program.err.trimEnd().split('\n').at(-1) ?? '') as { error: Refusal };
+  await expect.poll(() => program.err).toContain('Startup blocked');
+  const { error } = JSON.parse(program.err.split('\n').find((line) => line.includes('Startup blocked')) ?? '') as {
+    error: Refusal;
+  };
   expect(error.code).toBe(code);
   await wait(1_500);
   expect(program.out).toBe('');
