@@ -134,6 +134,7 @@ describe.skipIf(missing !== undefined)(
       };
       const previous = await open(root, { clock: paused, limits });
       await previous.put(blockOf(0));
+      const token = await previous.deleteToken();
       const puts = Array.from({ length: 30 }, (_, at) =>
         previous.put(blockOf(1 + at)).then(
           () => at,
@@ -144,9 +145,7 @@ describe.skipIf(missing !== undefined)(
       await expect(open(root, { limits })).rejects.toMatchObject({ code: 'volume.locked' });
       const acknowledged = (await Promise.all(puts)).filter((at) => at !== undefined);
       await expect(previous.put(blockOf(99))).rejects.toMatchObject({ code: 'volume.locked' });
-      await expect(previous.delete(blockOf(0).address, { token: await previous.deleteToken() })).rejects.toMatchObject({
-        code: 'volume.locked',
-      });
+      await expect(previous.delete(blockOf(0).address, { token })).rejects.toMatchObject({ code: 'volume.locked' });
       await previous.close();
       for (const at of [-1, ...acknowledged]) await expectWhole(next, blockOf(1 + at));
       expect(await next.put(blockOf(99))).toBe('stored');
