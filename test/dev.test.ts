@@ -58,8 +58,10 @@ test('can be stopped while it waits for journals, and starts when they are back'
   for (const path of away) await rename(path, `${path}-away`);
   const program = launchDev(folder, []);
   await expect.poll(() => program.err).toContain('Startup blocked');
+  const before = performance.now();
   program.signal('SIGTERM');
   expect(await program.ended).toBe(0);
+  expect(performance.now() - before).toBeLessThan(2_000);
   expect([program.out, program.err]).toEqual(['', expect.stringContaining('stopped before the store was ready')]);
   for (const path of away) await rename(`${path}-away`, path);
   await using again = await startDev(folder);

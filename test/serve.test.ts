@@ -331,17 +331,14 @@ describe('monitoring', () => {
     using client = clientOf(served);
     await client.createBucket('models');
     await rm(join(folder, 'store/catalog/catalog.sqlite'));
-    while (logLines(served).length === 0) {
-      await client.put('models', 'key', bytesOf({ seed: 1, bytes: 10 })).catch(() => undefined);
-      await systemClock.sleep(50);
-    }
-    expect(logLines(served)).toMatchObject([{ level: 'error', error: { code: expect.any(String) as unknown } }]);
+    await expect(client.put('models', 'key', bytesOf({ seed: 1, bytes: 10 }))).rejects.toThrow();
+    await expect
+      .poll(() => logLines(served))
+      .toMatchObject([{ level: 'error', error: { code: expect.any(String) as unknown } }]);
     const ready = () => page(served, '/readyz').catch(() => ({ status: 0, text: '' }));
     while ((await ready()).status !== 200) await systemClock.sleep(50);
-    const labels = { op: 'put' };
-    const before = sampleOf(await scrape(served), 'copyset_requests_total', labels) ?? 0;
     await client.put('models', 'key', bytesOf({ seed: 1, bytes: 10 }));
-    expect(sampleOf(await scrape(served), 'copyset_requests_total', labels)).toBe(before + 1);
+    expect(sampleOf(await scrape(served), 'copyset_requests_total', { op: 'put' })).toBe(1);
   });
 
   test('is not ready while it stops, and completes running requests', async () => {

@@ -76,6 +76,7 @@ export class Payload implements Body {
 
   async *#read(): AsyncGenerator<PooledBuffer> {
     const { expected, mode, maxBytes } = this.#options;
+    this.#decoder = chunkDecoder(this.#options);
     if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
     if (expected.checksum !== undefined) this.#checksum = await startChecksum(expected.checksum.kind);
     for await (const buffer of this.#pieces()) {
@@ -94,7 +95,6 @@ export class Payload implements Body {
 
   #pieces(): AsyncIterable<PooledBuffer> {
     const { source } = this.#options;
-    this.#decoder = chunkDecoder(this.#options);
     return this.#decoder === undefined ? source : unwrapChunks(source, this.#decoder, this.#options);
   }
 

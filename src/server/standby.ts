@@ -84,18 +84,18 @@ export class Standby implements AsyncDisposable {
   }
 }
 
-const longestMs = 30_000;
-const mostBytes = 64 * 1024;
+const maxIdleMs = 30_000;
+const maxBufferedBytes = 64 * 1024;
 
 type WaitingEvents = {
   readonly onTooLong: () => void;
-  /** It was released, or the client has left. */
+  /** Called when the connection is released or the client disconnects. */
   readonly onEnd: () => void;
 };
 
 /**
- * A connection that no server has yet. The beginning of its request is read, because only then Node notices that the
- * client has left: what it gave up must not be done later.
+ * A connection that waits for a server. It buffers the start of the request, because Node notices a disconnect only
+ * while it reads. A request that the client has abandoned must not run later.
  */
 class WaitingConnection {
   readonly #socket: Socket;
@@ -109,11 +109,11 @@ class WaitingConnection {
     socket.on('data', (part) => {
       this.#received.push(part);
       bytes += part.byteLength;
-      if (bytes >= mostBytes) socket.pause();
+      if (bytes >= maxBufferedBytes) socket.pause();
     });
     socket.on('error', () => undefined); // `close` follows
     socket.on('close', events.onEnd);
-    socket.setTimeout(longestMs, events.onTooLong);
+    socket.setTimeout(maxIdleMs, events.onTooLong);
   }
 
   /** Returns the socket as if nothing had been read. It is paused. */

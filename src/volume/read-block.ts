@@ -28,25 +28,24 @@ function damaged(volume: Volume, address: BlockAddress, why: string): CopysetErr
 }
 
 /** Returns the payload of a whole block, verified against its name. Rejects with `block.missing` or `block.damaged`. */
-export async function readWholeBlock(
-  volume: Volume,
-  address: BlockAddress,
-  options: CallOptions = {},
-): Promise<Uint8Array> {
-  const stored = await volume.read(address, undefined, options);
-  const damage = findDamage(stored, { address, volumeId: volume.id });
-  if (damage !== undefined) throw damaged(volume, address, damage);
-  return payloadOf(stored);
+export function readWholeBlock(volume: Volume, address: BlockAddress, options: CallOptions = {}): Promise<Uint8Array> {
+  return readWhole(volume, address, { ...options, findWrong: findDamage });
 }
 
-/** Like `readWholeBlock`, but verifies only the chunk checksums, which is faster. */
-export async function readBlockChunks(
+/**
+ * Returns the payload of a whole block, verified by chunk checksums. Rejects with `block.missing` or `block.damaged`.
+ */
+export function readBlockChunks(volume: Volume, address: BlockAddress, options: CallOptions = {}): Promise<Uint8Array> {
+  return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
+}
+
+async function readWhole(
   volume: Volume,
   address: BlockAddress,
-  options: CallOptions = {},
+  { findWrong, ...options }: CallOptions & { readonly findWrong: typeof findDamage },
 ): Promise<Uint8Array> {
   const stored = await volume.read(address, undefined, options);
-  const damage = findChunkDamage(stored, { address, volumeId: volume.id });
+  const damage = findWrong(stored, { address, volumeId: volume.id });
   if (damage !== undefined) throw damaged(volume, address, damage);
   return payloadOf(stored);
 }

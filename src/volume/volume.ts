@@ -11,8 +11,8 @@
  * - `put` with `replace` writes the block even if the address exists, to repair a damaged copy.
  * - `delete` is idempotent. After a crash a deleted block may exist again, as garbage.
  * - Fencing: a delete does nothing if any `put` of the block began after its token was issued. So a garbage collector
- *   that was paused, or a delete that was stuck, cannot remove a block that is in use again. A put of another block or
- *   one that is still running may have the same effect, which leaves garbage for the next collection.
+ *   that was paused, or a delete that was stuck, cannot remove a block that is in use again. A delete may also be
+ *   refused because of a running put or a put of another block. The next collection then deletes the block.
  * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
  *   that are put or deleted meanwhile may or may not be included.
  * - Ownership: the pieces of a block must not change until `put` settles, and never after an abort, because the write

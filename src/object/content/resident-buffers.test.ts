@@ -140,7 +140,7 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     expect(((await first).value as PooledBuffer).bytes.byteLength).toBe(blockBytes);
     ((await first).value as PooledBuffer).release();
     await pieces.return?.();
-    await expect.poll(() => site.context.memory.inUse).toBe(0); // what was fetched behind it
+    await expect.poll(() => site.context.memory.inUse).toBe(0); // prefetched buffers are released too
   });
 
   test('is never returned damaged: another copy is read and the bad one is queued for repair', async () => {

@@ -159,7 +159,7 @@ describe('data', () => {
     expect(server.running).toBe(1);
     await unread.buffers[Symbol.asyncIterator]().return?.();
     for await (const buffer of (await remote.store.get('models', 'key')).buffers) {
-      await expect.poll(() => server.shares).toBe(4); // more of them have come, and nobody takes them
+      await expect.poll(() => server.shares).toBe(4); // more buffers have arrived and are still unread
       buffer.release();
       break;
     }

@@ -41,7 +41,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
 }
 
 const gibibyte = 2 ** 30;
-/** Of the memory that the process may use. The rest is for the program and the page cache. */
+/** The largest safe share of available memory for `memory-bytes`. The program and the page cache need the rest. */
 const maxMemoryShare = 0.75;
 
 function checkClock(): readonly Diagnosis[] {
@@ -63,7 +63,7 @@ function checkMemory({ memoryBytes }: Pick<ServerOptions, 'memoryBytes'>): reado
   return [{ check: 'memory', state: 'problem', message, fix }];
 }
 
-/** Without the optional npm packages everything works, but slower. */
+/** Copyset works without its optional npm packages, but it is slower. */
 function checkModules(): readonly Diagnosis[] {
   const missing = [
     ...(blake3Engine === 'native' ? [] : ['hashing']),

@@ -69,9 +69,7 @@ describe('the fault injection wrapper', () => {
 
   test('a delete can succeed and lose its response', async () => {
     schedule.force('delete', 'unknown');
-    await expect(volume.delete(block.address, { token })).rejects.toMatchObject({
-      code: 'disk.io',
-    });
+    await expect(volume.delete(block.address, { token })).rejects.toMatchObject({ code: 'disk.io' });
     expect(await memory.usage()).toMatchObject({ blocks: 0 });
   });
 
