@@ -22,7 +22,7 @@ import { Site, type SiteNode } from './site.ts';
 type Server = Pick<SiteNode, 'target' | 'client'>;
 
 const budgetMiB = 512;
-/** What a node may use in addition to its memory budget. */
+/** A node may use this much in addition to its memory budget. */
 const overheadMiB = 256;
 const memory = ['--memory-bytes', `${budgetMiB}MiB`];
 /** This is longer than the slowest acceptable request, and long enough for another node to become the coordinator. */

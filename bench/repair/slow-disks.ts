@@ -43,7 +43,7 @@ export class SlowDisks {
     }
   }
 
-  /** What the kernel has read from and written to each disk so far. */
+  /** Returns the bytes that the kernel has read from and written to each disk so far. */
   transferredBytes(): { readonly read: number; readonly written: number }[] {
     return [...this.#devices.values()].map((device) => {
       const fields = readFileSync(join(device, 'stat'), 'utf8').trim().split(/\s+/).map(Number);

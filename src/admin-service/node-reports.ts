@@ -1,4 +1,4 @@
-/** What only a single process knows, such as its jobs, and how the reports of all nodes are combined. */
+/** Each node reports what only its own process knows, such as its jobs. This module combines the reports. */
 import type { JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';

@@ -19,7 +19,7 @@ import { siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
 import { waitForAllMoves, waitUntilEmpty } from './wait-for-repair.ts';
 
-/** What a hard disk can receive while it also serves clients. */
+/** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
 export function nodeService(parts: ServiceParts): NodeService {

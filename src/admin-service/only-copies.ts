@@ -17,7 +17,7 @@ const maxFindings = 100;
 
 export type Removal = {
   readonly volumes: readonly RegisteredVolume[];
-  /** What is being removed, such as `node gpu7`. */
+  /** The subject names what is being removed, such as `node gpu7`. */
   readonly subject: string;
   /** The end of a sentence that says how to bring the volumes back. */
   readonly remedy: string;

@@ -1,4 +1,4 @@
-/** What `status` says about trouble that has not caused a failure yet. */
+/** With these types, `status` describes trouble that has not caused a failure yet. */
 
 /** A disk or a node whose calls have been much slower than those of comparable ones for a long time. */
 export type SlowPart = {
@@ -41,7 +41,7 @@ export type SpaceForecast = {
 };
 
 export type EarlyWarnings = {
-  /** What needs attention soon, and what to do about it. Unlike a problem, a warning is not a failure. */
+  /** Each warning says what needs attention soon and what to do about it. Unlike a problem, it is not a failure. */
   readonly warnings: readonly string[];
   readonly slow: readonly SlowPart[];
   /** Only the disks that have errors. */
@@ -50,7 +50,7 @@ export type EarlyWarnings = {
   readonly forecast: SpaceForecast | undefined;
 };
 
-/** What one process has observed. Nodes send this to each other. */
+/** Each process makes its own observations, and nodes send them to each other. */
 export type Observations = {
   readonly slow: readonly Omit<SlowPart, 'seenBy'>[];
   readonly diskErrors: readonly DiskErrorStatus[];

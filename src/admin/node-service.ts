@@ -6,7 +6,7 @@ import type { Survival } from './site-status.ts';
 /** `by` is the node that takes over. It can be the same node, if that was installed again with empty disks. */
 export type NodeReplacement = { readonly node: string; readonly by: string };
 
-/** What a change would move. The sizes are estimated from a sample. */
+/** An estimate says what a change would move. The sizes come from a sample. */
 export type MoveEstimate = {
   /** The number of volumes that would be taken out. */
   readonly volumes: number;

@@ -1,4 +1,4 @@
-/** What `status` says about the nodes of a site. */
+/** With these types, `status` describes the nodes of a site. */
 
 export type NodeStatus = {
   readonly name: string;
@@ -24,7 +24,7 @@ export type NodeStatus = {
   readonly absence?: Absence | undefined;
 };
 
-/** What will happen to a node that is down. Exactly one of the two optional fields is present. */
+/** An absence says what will happen to a node that is down. Exactly one of the two optional fields is present. */
 export type Absence = {
   readonly node: string;
   /** The time until the site gives up the node and restores its copies elsewhere. */

@@ -28,7 +28,7 @@ export type LeaseOptions = {
 /** A lease and its heartbeat, as they were read. */
 export type LeaseEntries = { readonly lease: Entry | undefined; readonly heartbeat: Entry | undefined };
 
-/** What a holder says about itself in every heartbeat. */
+/** A holder sends this report about itself in every heartbeat. */
 export type HeartbeatReport = Omit<Heartbeat, 'count'>;
 
 /** A crashed process is replaced after this time. */

@@ -53,7 +53,7 @@ const nodeArgument = { name: 'node', text: 'name from `node ls`' };
 type Change = {
   readonly input: Parameters<AdminService['estimateNodeChange']>[0];
   readonly start: (service: AdminService) => AsyncIterable<JobProgress>;
-  /** What to tell the operator after the job has succeeded. */
+  /** Returns the advice that the operator gets after the job has succeeded. */
   readonly next: (status: StoreStatus) => string;
 };
 

@@ -1,4 +1,4 @@
-/** The program of one node of a development site. node-process.ts starts it. */
+/** This is the program of one node of a development site. node-process.ts starts it. */
 import { anySignal } from '../../base/async/abort.ts';
 import { toWire } from '../../base/errors.ts';
 import { exitCodes } from '../../command/command.ts';
