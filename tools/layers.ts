@@ -185,8 +185,16 @@ export const modules = {
       'It tracks who is a member, who owns each volume, and who runs the jobs that are needed only once.',
     ],
   },
+  site: {
+    imports: ['config', 'observe', 'encryption', 'kv', 'catalog', 'replica', 'admin', 'jobs', 'access', 'object'],
+    purpose: [
+      'Connects sites to a group, and replicates buckets between them.',
+      'It knows how far each replica has come.',
+    ],
+  },
   'admin-service': {
     imports: [
+      'site',
       'cluster',
       'config',
       'kv',
@@ -221,6 +229,7 @@ export const modules = {
       'storage',
       'cluster',
       'maintenance',
+      'site',
       'admin-service',
     ],
     purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
@@ -313,6 +322,7 @@ export const ioFolders: readonly string[] = [
   'encryption',
   'storage',
   'cluster',
+  'site/wire',
   'server',
   'doctor',
   'replicated-cache',

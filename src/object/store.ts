@@ -35,6 +35,7 @@ import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checks
 import type { UploadId } from '../base/ids.ts';
 import type { FileSpan } from '../base/libc.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { ReplicaOf, VersionReplication } from './replication-info.ts';
 
 /**
  * A piece of a body in pooled memory. The receiver owns the buffer and must call `release` exactly once. If something
@@ -107,6 +108,8 @@ export type ObjectInfo = {
   readonly acl: CannedAcl;
   /** Undefined if the bucket never had versioning. A version written while versioning was off has the id `null`. */
   readonly versionId: VersionId | undefined;
+  /** Only `get` and `head` set this field, and only in a replicated bucket. */
+  readonly replication?: VersionReplication | undefined;
 };
 
 /** An opaque id: either 20 hex digits or the string `null`. */
@@ -127,6 +130,10 @@ export type BucketInfo = {
   readonly ownership: ObjectOwnership | undefined;
   /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
   readonly documents: BucketDocuments;
+  /** Set if another site is the bucket's home. All changes in this site then reject with `site.not_home`. */
+  readonly replicaOf?: ReplicaOf | undefined;
+  /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
+  readonly isRootOnly?: boolean | undefined;
 };
 
 /** Each document has at most 64 KiB of UTF-8. */

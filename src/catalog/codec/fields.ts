@@ -74,6 +74,11 @@ export function listField<T>(item: FieldCodec<T>): FieldCodec<readonly T[]> {
   };
 }
 
+/** A record inside another record. */
+export function recordField<R>(codec: { encode(record: R): Uint8Array; decode(bytes: Uint8Array): R }): FieldCodec<R> {
+  return { write: (writer, record) => writer.bytes(codec.encode(record)), decode: (bytes) => codec.decode(bytes) };
+}
+
 const textsField = listField(textField);
 
 export const textMapField: FieldCodec<Readonly<Record<string, string>>> = {

@@ -13,10 +13,13 @@ export const keyPrefixes = {
   epoch: 'E',
   finished: 'F',
   growth: 'G',
+  group: 'H',
   accessKey: 'I',
+  bucketLog: 'J',
   cursor: 'K',
   layout: 'L',
   move: 'M',
+  tombstone: 'N',
   object: 'O',
   part: 'P',
   quota: 'Q',
@@ -28,6 +31,10 @@ export const keyPrefixes = {
   volumePosition: 'W',
   dataKey: 'Y',
   // The prefix X is reserved, because earlier releases used it.
+  staged: 'Z',
+  logHead: 'j',
+  link: 'l',
+  acknowledgement: 'k',
 } as const;
 
 export type RecordKind = keyof typeof keyPrefixes;

@@ -1,0 +1,49 @@
+/** The state of replication between sites, as the admin API reports it. */
+
+/**
+ * - `in-sync`: the replica has everything.
+ * - `catching-up`: changes are on their way, in order.
+ * - `scanning`: the replica compares its whole copy with the home's. Until that ends, the home answers its reads.
+ * - `unreachable`: the two sites have had no contact for a while.
+ * - `stopped`: the link cannot continue; `problem` says why and what to do.
+ */
+export type LinkState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'stopped';
+
+/** The replication of one bucket from its home to one replica. Both of these sites report it. */
+export type LinkStatus = {
+  readonly from: string;
+  readonly to: string;
+  readonly state: LinkState;
+  /**
+   * Every write and delete that the home acknowledged before this time is durable in the replica. The time is in
+   * milliseconds since the epoch, by the home's clock. It is undefined until the first scan has ended.
+   */
+  readonly watermarkMs?: number | undefined;
+  /** The number of new versions, changed versions and deletes that the replica still lacks. */
+  readonly pendingChanges: number;
+  /** The size of the versions that the replica still lacks. Fewer bytes cross the link if it has some of the blocks. */
+  readonly pendingBytes: number;
+  /** When the two sites last had contact, by the clock of the reporting site. Undefined if they never had. */
+  readonly lastContactMs?: number | undefined;
+  /** Full sentences that say what is wrong and what to do. */
+  readonly problem?: string | undefined;
+};
+
+export type BucketReplicationStatus = {
+  readonly bucket: string;
+  readonly home: string;
+  /** All sites that have the bucket, with the home first. */
+  readonly sites: readonly string[];
+  /** The home reports the links to all replicas, and a replica reports its own. */
+  readonly links: readonly LinkStatus[];
+};
+
+/** What a rejoin did to make a replica equal to its home. */
+export type RejoinReport = {
+  /** The number of versions that the home did not know. They were moved to `setAsideIn`. */
+  readonly setAside: number;
+  /** The name of the local bucket for such versions. */
+  readonly setAsideIn: string;
+  /** The number of versions that were deleted in the replica and that the home still has. */
+  readonly undoneDeletes: number;
+};

@@ -1,0 +1,68 @@
+/**
+ * The contract of bucket replication. Every replicated bucket has a home site, which accepts its writes, and up to
+ * seven replicas. docs/decisions/sites.md explains the design.
+ *
+ * Guarantees
+ * - A replica's bucket is a state that the home's bucket once had: changes arrive in the order of their commits. While
+ *   a scan makes that untrue, the bucket is marked as incomplete.
+ * - A version appears in a replica only when its blocks are verified and durable there.
+ * - Nothing flows from a replica to the home, so whatever happens to a replica, the other sites lose nothing.
+ * - A watermark never claims more than the replica has committed.
+ * - A link that cannot continue stops and says why. It never skips a change.
+ */
+import type { BucketReplicationStatus, RejoinReport } from '../admin/replication-status.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import type { ObjectContext } from '../object/context.ts';
+import type { Log } from '../observe/log.ts';
+import type { GroupView, PeerMethod, Peers } from './peers.ts';
+
+export type ReplicationLimits = {
+  /** The most changes that a bucket's log keeps for a replica. A replica that falls further behind must scan. */
+  readonly maxLogChanges: number;
+  /** How long a tombstone is kept at least. A replica that is restored from an older copy may have to rejoin. */
+  readonly keepTombstonesMs: number;
+};
+
+export type ReplicationOptions = {
+  readonly context: ObjectContext;
+  readonly peers: Peers;
+  /** Resolves with undefined if this site belongs to no group. It is called about once a second. */
+  readonly readGroup: (options: CallOptions) => Promise<GroupView | undefined>;
+  /** Whether this process runs the jobs that a site needs only once. Every process answers the calls of peers. */
+  readonly isCoordinator: () => boolean;
+  /** Whether a volume is nearly full. */
+  readonly isSpaceNeeded: () => boolean;
+  /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */
+  readonly wallMs: () => number;
+  readonly log: Log;
+  readonly limits?: Partial<ReplicationLimits> | undefined;
+};
+
+export type Replication = {
+  /** The methods that the listener for peers must serve. */
+  readonly methods: readonly PeerMethod[];
+  /**
+   * Sets the replicas of a bucket whose home this site is or becomes. The name of this site may be in the list. A
+   * replica that is left out keeps an independent copy; it need not be reachable. New replicas must be reachable.
+   * Rejects with `not_found` for an unknown bucket or site, with `already_exists` if a site has another bucket of that
+   * name, and with `precondition_failed` if this site is not the bucket's home.
+   */
+  replicate(bucket: string, sites: readonly string[], options?: CallOptions): Promise<void>;
+  /**
+   * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket, even
+   * if the home is unreachable. No object is deleted.
+   */
+  stopReplicating(bucket: string, options?: CallOptions): Promise<void>;
+  /**
+   * Makes this site's replica equal to the home's bucket, and resolves when that is done. If the call is aborted, the
+   * work continues. Rejects with `precondition_failed` if the bucket is no replica or if the link stops.
+   */
+  rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
+  /** Resolves when this site has every change that the bucket's home committed before the call. */
+  catchUp(bucket: string, options?: CallOptions): Promise<void>;
+  /** Reads only this site's catalog, so it works while peers are down. */
+  status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
+  /** Returns the bytes of blocks that this process has received from each site since it started. */
+  receivedBytes(): ReadonlyMap<string, number>;
+  stop(): Promise<void>;
+};
