@@ -25,6 +25,7 @@ import { earlyWarnings } from './early-warnings.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { describeLoss, storeProblems } from './problems.ts';
+import { replicationService } from './replication-service.ts';
 import { judgeSafety } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { nodeStatuses } from './site-status.ts';
@@ -62,7 +63,8 @@ export function createAdminService(parts: ServiceParts): AdminService {
     },
     objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
-    ...bucketService({ storage, jobs }),
+    ...bucketService(parts),
+    ...replicationService(parts),
     ...accessKeyService({ ...parts, accountId: parts.identity.accountId }),
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
@@ -116,6 +118,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
+    replication: (await parts.sites?.replication.status(options)) ?? [],
     jobs: siteJobs(parts, reports),
   };
 }

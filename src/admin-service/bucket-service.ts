@@ -15,13 +15,14 @@ import { changeBucket, createBucket, defaultQuorum } from '../object/buckets.ts'
 import { createObjectStore } from '../object/object-store.ts';
 import { classWithRule } from '../replica/change-volumes.ts';
 import type { Storage } from '../storage/storage.ts';
+import type { ServiceParts } from './service-parts.ts';
 
 /**
  * Creates the bucket operations. A call counts at most `maxCountedVersions` object versions to determine sizes, which
  * takes a fraction of a second.
  */
 export function bucketService(
-  { storage, jobs }: { readonly storage: Storage; readonly jobs: Jobs },
+  { storage, jobs, sites }: Pick<ServiceParts, 'storage' | 'jobs'> & Partial<Pick<ServiceParts, 'sites'>>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const store = createObjectStore(storage.context);
@@ -32,8 +33,12 @@ export function bucketService(
     const { rule } = await storage.layouts.current(classOf(bucket), options);
     return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size };
   };
-  const read = async (name: string, options?: CallOptions) =>
-    statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
+  const readSites = async (options?: CallOptions) =>
+    new Map((await sites?.replication.status(options))?.map((each) => [each.bucket, each.sites]));
+  const read = async (name: string, options?: CallOptions) => ({
+    ...(await statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options)),
+    sites: (await readSites(options)).get(name),
+  });
   return {
     createBucket: async ({ bucket, ...set }, options) => {
       checkPlacement(storage, { copies: set.copies ?? 1, rule: [] });
@@ -43,7 +48,9 @@ export function bucketService(
     listBuckets: async ({ withoutCounting }, options) => {
       const buckets = await listBuckets(kv, options);
       const maxCounted = withoutCounting ? 0 : Math.ceil(maxCountedVersions / buckets.length);
-      return Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
+      const statuses = await Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
+      const sitesOf = await readSites(options);
+      return statuses.map((status) => ({ ...status, sites: sitesOf.get(status.name) }));
     },
     setBucket: async ({ bucket, ...set }, options) => {
       await changeBucket(storage.context, bucket, { ...options, change: { options: withoutUndefined(set) } });

@@ -9,6 +9,7 @@ import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
+import type { Replication } from '../site/replication.ts';
 import type { Storage } from '../storage/storage.ts';
 
 export type ServiceParts = {
@@ -43,4 +44,5 @@ export type ServiceParts = {
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
+  readonly sites?: { readonly replication: Replication };
 };

@@ -13,6 +13,8 @@ import type { EarlyWarnings } from './early-warnings.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
+import type { ReplicationService } from './replication-service.ts';
+import type { BucketReplicationStatus } from './replication-status.ts';
 import type { SiteStatus } from './site-status.ts';
 
 /**
@@ -148,6 +150,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly catalog: CatalogStatus;
   /** Older Copyset servers omit this field. */
   readonly cacheTiers?: readonly CacheTierStatus[];
+  /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
+  readonly replication?: readonly BucketReplicationStatus[];
   readonly jobs: readonly JobProgress[];
 };
 
@@ -186,6 +190,8 @@ export type BucketStatus = {
    */
   readonly sizeIs: 'exact' | 'earlier' | 'at least';
   readonly quotaBytes?: number | undefined;
+  /** The sites that have the bucket, with the home first. Undefined unless the bucket is replicated. */
+  readonly sites?: readonly string[] | undefined;
 };
 
 export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
@@ -263,6 +269,7 @@ export type CatalogService = {
 export type AdminService = CatalogService &
   BucketService &
   NodeService &
+  ReplicationService &
   AccessKeyService & {
     status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;
     /**

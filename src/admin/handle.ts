@@ -117,7 +117,8 @@ function readInput(name: OperationName, text: string): Readonly<Record<string, u
     if (!Object.hasOwn(fields, field)) throw invalid(name, `unknown field "${field}"`);
   }
   for (const [field, type] of Object.entries(fields)) {
-    if (!fits(given[field], type)) throw invalid(name, `${field} must be a ${type.replace('?', ' or missing')}`);
+    const expected = type === 'strings' ? 'list of strings' : type.replace('?', ' or missing');
+    if (!fits(given[field], type)) throw invalid(name, `${field} must be a ${expected}`);
   }
   return given;
 }
@@ -133,6 +134,7 @@ function parseObject(name: OperationName, text: string): Readonly<Record<string,
 }
 
 function fits(value: unknown, type: FieldType): boolean {
+  if (type === 'strings') return Array.isArray(value) && value.every((each) => typeof each === 'string');
   return value === undefined ? type.endsWith('?') : typeof value === type.replace('?', '');
 }
 

@@ -8,6 +8,7 @@ export type JobKind =
   | 'replace'
   | 'forget'
   | 'rebalance'
+  | 'rejoin'
   | 'scrub'
   | 'journal-scrub'
   | 'collect'
@@ -29,7 +30,7 @@ export type JobProgress = {
   readonly volume?: string | undefined;
   /** The node that the job is about, if any. */
   readonly ofNode?: string | undefined;
-  /** The bucket whose objects are moved to other volumes. */
+  /** The bucket that the job is about, if any. */
   readonly bucket?: string | undefined;
   readonly unit: 'blocks' | 'bytes' | 'partitions' | 'revisions' | 'records';
   readonly done: number;

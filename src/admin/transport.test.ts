@@ -8,6 +8,7 @@ import { silentLog } from '../observe/log.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
 import type { NodeService } from './node-service.ts';
+import type { ReplicationService } from './replication-service.ts';
 import { type AdminServer, startAdmin } from './server.ts';
 
 const status = { storeId: 'a', state: 'serving', problems: [] } as unknown as StoreStatus;
@@ -35,7 +36,7 @@ function farEnd(): FarEnd {
     throw new CopysetError('not_found', 'there is no such bucket');
   };
   const service: AdminService = {
-    ...({} as NodeService),
+    ...({} as NodeService & ReplicationService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { accessKey, bucket, copies, draining, progress, status, volume } from '../../test/support/admin-data.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
 import type { NodeService } from '../admin/node-service.ts';
+import type { ReplicationService } from '../admin/replication-service.ts';
 import { type AdminServer, startAdmin } from '../admin/server.ts';
 import { CopysetError } from '../base/errors.ts';
 import { silentLog } from '../observe/log.ts';
@@ -34,7 +35,7 @@ function recordedJob(steps: readonly JobProgress[]) {
 }
 
 const service: AdminService = {
-  ...({} as NodeService),
+  ...({} as NodeService & ReplicationService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
   addVolume: async (input) => {
     calls.push(input);

@@ -37,6 +37,8 @@ export type Option<T = unknown> = {
   readonly text: string;
   /** The letter of the short flag, such as `r` for `-r`. */
   readonly short?: string;
+  /** The flag, if it is not the option's name. Options that no command uses together can share a flag. */
+  readonly flag?: string;
 };
 
 const day = 86_400_000;
@@ -308,6 +310,11 @@ export const options = {
     oneOf('on', 'off'),
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
+  siteNames: {
+    ...optional(list(nodeName), 'the sites that have the bucket; this site is its home, and need not be named'),
+    flag: 'sites',
+  },
+  stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
   origin: option(switchValue, false, 'show the source of each value'),
   json: option(switchValue, false, 'print JSON lines; this is the default in pipes'),
 } as const satisfies Record<string, Option>;
@@ -323,7 +330,8 @@ export type Values<Name extends OptionName> = { readonly [Each in Name]: ValueOf
  * durations with a unit: `lostAfterMs` becomes `--lost-after`.
  */
 export function flagOf(name: OptionName): string {
-  return `--${name.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+  const { flag = name }: Option = options[name];
+  return `--${flag.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
 }
 
 /** The environment variable of an option: `blockBytes` becomes `COPYSET_BLOCK_BYTES`. */

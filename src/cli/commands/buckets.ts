@@ -8,6 +8,7 @@ import { readVersioning, setVersioning } from '../import/s3-objects.ts';
 import { followProgress } from '../progress.ts';
 import { withHint } from '../report-error.ts';
 import { parseBucket } from '../s3-location.ts';
+import { replicationCommands } from './replication.ts';
 
 const marks = { exact: '', earlier: '~', 'at least': '>' } as const;
 const explanations = {
@@ -28,8 +29,14 @@ const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString().slice(0, 10) },
 ];
 
+const siteColumns: readonly Column<BucketStatus>[] = [
+  { head: 'HOME', cell: ({ sites = [] }) => sites[0] ?? '' },
+  { head: 'REPLICATED TO', cell: ({ sites = [] }) => sites.slice(1).join(', ') },
+];
+
 function printBuckets(output: Output, buckets: readonly BucketStatus[]): void {
-  output.rows(buckets, bucketColumns);
+  const isAnyReplicated = buckets.some(({ sites }) => sites !== undefined);
+  output.rows(buckets, isAnyReplicated ? [...bucketColumns, ...siteColumns] : bucketColumns);
   if (output.lines) return;
   if (buckets.length === 0) output.note('There are no buckets yet. `copyset mb s3://NAME` creates one.');
   for (const kind of new Set(buckets.map(({ sizeIs }) => sizeIs)))
@@ -199,5 +206,6 @@ export const bucketCommands: readonly Command[] = [
   bucketPlacement,
   bucketQuota,
   bucketVersioning,
+  ...replicationCommands,
   bucketRm,
 ];

@@ -1,0 +1,76 @@
+/** The admin operations that start, stop and repair the replication of a bucket between sites. */
+import type { ReplicationService } from '../admin/replication-service.ts';
+import type { BucketReplicationStatus, RejoinReport } from '../admin/replication-status.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { counted } from '../base/counted.ts';
+import { CopysetError } from '../base/errors.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import type { JobControl } from '../jobs/jobs.ts';
+import type { Replication } from '../site/replication.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+export function replicationService(parts: ServiceParts): ReplicationService {
+  const statusOf = async (replication: Replication, bucket: string, options?: CallOptions) => {
+    const found = (await replication.status(options)).find((each) => each.bucket === bucket);
+    if (found !== undefined) return found;
+    await findBucket(parts.storage.context.kv, bucket, options);
+    throw new CopysetError('precondition_failed', `bucket ${bucket} is not replicated`);
+  };
+  return {
+    replicateBucket: async ({ bucket, sites }, options) => {
+      const replication = await replicationOf(parts);
+      await replication.replicate(bucket, sites, options);
+      return statusOf(replication, bucket, options);
+    },
+    stopReplicating: async ({ bucket }, options) => {
+      const replication = await replicationOf(parts);
+      const before = await statusOf(replication, bucket, options);
+      await replication.stopReplicating(bucket, options);
+      return before;
+    },
+    rejoinBucket: async function* ({ bucket }, options) {
+      const replication = await replicationOf(parts);
+      const status = await statusOf(replication, bucket, options);
+      const work = (job: JobControl) => rejoin(parts, { replication, status }, job);
+      yield* parts.jobs.follow(parts.jobs.start({ kind: 'rejoin', bucket, unit: 'bytes' }, work), options);
+    },
+  };
+}
+
+async function replicationOf({ sites }: ServiceParts): Promise<Replication> {
+  if (sites !== undefined) return sites.replication;
+  throw new CopysetError(
+    'precondition_failed',
+    'this store is not connected to another site. Run `copyset site invite NAME` here, and `copyset site join` there',
+  );
+}
+
+const progressMs = 500;
+
+/** The progress is the data that arrives from the home. Its total is unknown until the scan has ended. */
+async function rejoin(
+  { storage }: ServiceParts,
+  { replication, status }: { readonly replication: Replication; readonly status: BucketReplicationStatus },
+  job: JobControl,
+): Promise<void> {
+  const { bucket, home } = status;
+  const received = () => replication.receivedBytes().get(home) ?? 0;
+  let countedBytes = received();
+  const rejoining = replication.rejoin(bucket, job);
+  let report: RejoinReport | undefined;
+  while (report === undefined) {
+    report = await Promise.race([rejoining, storage.repair.clock.sleep(progressMs, job).then(() => undefined)]);
+    job.advance(received() - countedBytes);
+    countedBytes = received();
+  }
+  for (const problem of describeRejoin(report, home)) job.find({ where: `s3://${bucket}`, problem });
+}
+
+function describeRejoin({ setAside, setAsideIn, undoneDeletes }: RejoinReport, home: string): string[] {
+  const moved = `${counted(setAside, 'version')} that site ${home} does not have moved to s3://${setAsideIn}`;
+  const restored = `${counted(undoneDeletes, 'version')} that only this site had deleted came back from site ${home}`;
+  return [
+    ...(setAside === 0 ? [] : [`${moved}, which only the root key can read`]),
+    ...(undoneDeletes === 0 ? [] : [restored]),
+  ];
+}

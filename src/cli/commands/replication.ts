@@ -1,0 +1,54 @@
+/** The commands that replicate a bucket to other sites. */
+import type { BucketReplicationStatus } from '../../admin/replication-status.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { followProgress } from '../progress.ts';
+import { parseBucket } from '../s3-location.ts';
+
+const bucketArgument = { name: 'bucket', text: 'name of the bucket' } as const;
+
+const bucketReplicate = defineCommand({
+  name: 'bucket replicate',
+  text: 'choose the sites that have a bucket; this site is its home and accepts the writes',
+  arguments: [bucketArgument],
+  options: ['siteNames', 'stop', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { siteNames = [], stop, dir } }, { connect, output }) => {
+    const bucket = parseBucket(name);
+    if (stop === siteNames.length > 0) {
+      const advice = '`copyset site ls` lists the sites';
+      throw new CopysetError('request.invalid', `give either --sites with the names of sites, or --stop; ${advice}`);
+    }
+    if (stop) {
+      const before = await connect(dir).stopReplicating({ bucket });
+      output.value({ bucket, stopped: before.links }, () => describeStopped(before));
+    } else {
+      const status = await connect(dir).replicateBucket({ bucket, sites: siteNames });
+      output.value(status, () => describeStarted(status));
+    }
+    return exitCodes.ok;
+  },
+});
+
+function describeStarted({ bucket, home, links }: BucketReplicationStatus): string {
+  const replicas = links.map(({ to }) => to).join(', ');
+  return `s3://${bucket} replicates from site ${home} to ${replicas}. \`copyset status\` shows what has arrived.\n`;
+}
+
+function describeStopped({ bucket, links }: BucketReplicationStatus): string {
+  const lines = links.map(({ from, to, state }) => {
+    const gap = state === 'in-sync' ? '' : ' It was not in sync, so it may lack objects.';
+    return `s3://${bucket} no longer replicates from site ${from} to ${to}, which keeps an independent copy.${gap}\n`;
+  });
+  return lines.join('');
+}
+
+const bucketRejoin = defineCommand({
+  name: 'bucket rejoin',
+  text: "make this site's replica equal to the home's bucket; what the home lacks moves to BUCKET.unreplicated",
+  arguments: [bucketArgument],
+  options: ['dir', 'json'],
+  run: ({ args: [name = ''], options }, context) =>
+    followProgress(context.connect(options.dir).rejoinBucket({ bucket: parseBucket(name) }), context),
+});
+
+export const replicationCommands: readonly Command[] = [bucketReplicate, bucketRejoin];
