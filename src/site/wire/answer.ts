@@ -1,0 +1,139 @@
+/** Answers one call of a peer: checks it, reads its message, and sends what the method yields. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { KiB, MiB } from '../../base/units.ts';
+import type { Log } from '../../observe/log.ts';
+import { maxMessageBytes, type Peer, type PeerMethod } from '../peers.ts';
+import type { Bandwidth } from './bandwidth.ts';
+import { complete, encodeError, fields, limitMethod, protocolVersion } from './protocol.ts';
+import { type Patience, piecesOf, unlessStalled } from './stall.ts';
+
+export type Caller = {
+  readonly key: Uint8Array;
+  readonly peer: Peer;
+  /** If this list is given, the caller is not a member of the group and may call only these methods. */
+  readonly onlyMethods?: readonly string[] | undefined;
+};
+
+/** This is far below the limit on a peer's connections, so that other calls always find room. */
+const maxBulkAnswers = 512;
+/** Messages up to this size are limited only by the number of connections. */
+const smallMessageBytes = 16 * KiB;
+const maxPieceBytes = 256 * KiB;
+/** A caller may pause reading for this many stall timeouts. On a slow link, the socket's buffer alone takes minutes. */
+const unreadStalls = 20;
+
+/** The resources that the calls of one peer share. */
+export class PeerShare {
+  readonly bandwidth: Bandwidth;
+  readonly bulkAnswers = new Semaphore('bulk answers to one site', maxBulkAnswers, 0);
+  readonly messageBytes = new Semaphore('memory for the messages of one site', 64 * MiB, 256);
+
+  constructor(bandwidth: Bandwidth) {
+    this.bandwidth = bandwidth;
+  }
+}
+
+export type Answering = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly stallMs: number;
+  readonly methods: ReadonlyMap<string, PeerMethod>;
+  readonly share: PeerShare;
+  /** Throws `site.refused` if the caller's key is no longer valid. */
+  readonly checkCaller: () => Caller;
+};
+
+/** Never rejects. An error is sent to the caller. */
+export async function answerCall(request: IncomingMessage, response: ServerResponse, answering: Answering) {
+  const gone = new AbortController();
+  response.once('close', () => gone.abort(new CopysetError('request.aborted', 'The calling site has gone')));
+  const patience = { clock: answering.clock, ms: answering.stallMs, signal: gone.signal };
+  response.writeHead(200, { 'transfer-encoding': 'chunked' }).flushHeaders();
+  let outcome = complete;
+  try {
+    await run({ request, response, patience }, answering);
+  } catch (thrown) {
+    const error = toCopysetError(thrown);
+    if (gone.signal.aborted) return;
+    if (error.kind === 'bug') answering.log.error('Cannot answer another site', { method: request.url, error });
+    outcome = encodeError(error);
+  }
+  response.addTrailers({ [fields.outcome]: outcome });
+  response.end();
+  // The rest of a refused message is dropped. The connection counts as idle, so this cannot go on for long.
+  request.removeAllListeners('readable').resume();
+}
+
+type Call = { readonly request: IncomingMessage; readonly response: ServerResponse; readonly patience: Patience };
+
+async function run(call: Call, answering: Answering): Promise<void> {
+  const { request, patience } = call;
+  const { share } = answering;
+  const { signal } = patience;
+  const caller = answering.checkCaller();
+  checkVersion(request, caller.peer);
+  const limit = Number(request.headers[fields.limit]);
+  if (caller.onlyMethods === undefined) share.bandwidth.requested = limit > 0 ? limit : undefined;
+  if (request.url === `/${limitMethod}`) return;
+  const method = findMethod(request, caller, answering.methods);
+  const bytes = messageBytes(request);
+  using held = new DisposableStack();
+  if (method.isBulk === true) held.use(await share.bulkAnswers.acquire(1, { signal }));
+  if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
+  const message = await readMessage(call, bytes);
+  for await (const piece of method.answer(caller.peer, message, { signal })) {
+    for (let rest = piece; rest.byteLength > 0; ) {
+      const wanted = Math.min(rest.byteLength, maxPieceBytes);
+      const allowed = method.isBulk === true ? await share.bandwidth.take(wanted, { signal }) : wanted;
+      answering.checkCaller();
+      await send(call, rest.subarray(0, allowed));
+      rest = rest.subarray(allowed);
+    }
+  }
+}
+
+function checkVersion({ headers }: IncomingMessage, { name }: Peer): void {
+  const version = String(headers[fields.version] ?? 'none').slice(0, 20);
+  if (version === String(protocolVersion)) return;
+  const versions = `Site ${name} uses protocol version ${version}, but the site that it called uses ${protocolVersion}`;
+  throw new CopysetError('site.refused', `${versions}. Upgrade the site that has the older release`);
+}
+
+function findMethod({ method: verb, url = '' }: IncomingMessage, caller: Caller, methods: Answering['methods']) {
+  const name = url.slice(1, 100);
+  if (caller.onlyMethods?.includes(name) === false)
+    throw new CopysetError('site.refused', `The key of ${caller.peer.name} does not allow the call "${name}"`);
+  const method = verb === 'POST' ? methods.get(name) : undefined;
+  if (method !== undefined) return method;
+  throw new CopysetError('site.refused', `The site that was called does not know the call "${name}". Upgrade it`);
+}
+
+function messageBytes({ headers }: IncomingMessage): number {
+  const bytes = Number(headers['content-length']);
+  if (bytes <= maxMessageBytes) return bytes;
+  throw new CopysetError('request.too_large', `A message must declare a length of at most ${maxMessageBytes} bytes`);
+}
+
+async function readMessage({ request, patience }: Call, bytes: number): Promise<Uint8Array> {
+  const message = new Uint8Array(bytes);
+  let at = 0;
+  for await (const piece of piecesOf(request, patience)) {
+    message.set(piece, at);
+    at += piece.byteLength;
+  }
+  return message;
+}
+
+/** Resolves when the bytes have been copied, so that a method may reuse the memory that it has yielded. */
+async function send({ response, patience }: Call, bytes: Uint8Array): Promise<void> {
+  const written = new Promise<void>((resolve) => response.write(bytes, () => resolve()));
+  try {
+    await unlessStalled(written, { ...patience, ms: unreadStalls * patience.ms });
+  } catch (error) {
+    response.destroy();
+    throw error;
+  }
+}

@@ -1,0 +1,39 @@
+/**
+ * The bandwidth limit for one peer, as a token bucket that all bulk answers share. They take turns, and each turn sends
+ * what the limit allows in 20 ms. So no answer stalls behind a large one, and a new limit applies to the next turn.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import type { Clock } from '../../base/clock.ts';
+
+const turnMs = 20;
+/** The size of the bucket. It makes up for timers that fire late. */
+const burstMs = 100;
+
+export class Bandwidth {
+  /** The limit that the peer's latest request carried, in bytes per second. */
+  requested: number | undefined;
+  readonly #clock: Clock;
+  readonly #ownLimit: () => number | undefined;
+  /** The queue needs no limit of its own, because each running answer waits at most once. */
+  readonly #turns = new Semaphore('bandwidth', 1, Number.POSITIVE_INFINITY);
+  #paidUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: Clock, ownLimit: () => number | undefined) {
+    this.#clock = clock;
+    this.#ownLimit = ownLimit;
+  }
+
+  /** Waits until some of the wanted bytes may be sent, and returns how many. The result is at least 1. */
+  async take(wantedBytes: number, options: CallOptions): Promise<number> {
+    using _turn = await this.#turns.acquire(1, options);
+    const none = Number.POSITIVE_INFINITY;
+    const bytesPerMs = Math.max(1, Math.min(this.requested ?? none, this.#ownLimit() ?? none)) / 1000;
+    if (bytesPerMs === none) return wantedBytes;
+    const bytes = Math.min(wantedBytes, Math.ceil(bytesPerMs * turnMs));
+    const nowMs = this.#clock.monotonicMs();
+    this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs - burstMs) + bytes / bytesPerMs;
+    if (this.#paidUntilMs > nowMs) await this.#clock.sleep(this.#paidUntilMs - nowMs, options);
+    return bytes;
+  }
+}
