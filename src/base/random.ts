@@ -34,18 +34,20 @@ function fromSystem(): Random {
  * public domain.
  */
 export function seededRandom(seed: number): Random {
-  let state = seed >>> 0;
+  let state = seed | 0;
   const next = () => {
-    state = (state + 0x6d2b79f5) >>> 0;
+    state = (state + 0x6d2b79f5) | 0;
     let mixed = Math.imul(state ^ (state >>> 15), 1 | state);
     mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed;
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   };
-  return {
-    float: next,
-    integer: (below) => Math.floor(next() * below),
-    bytes: (length) => Uint8Array.from({ length }, () => Math.floor(next() * 256)),
+  const bytes = (length: number) => {
+    // Tests draw many megabytes, and this loop is much faster than `Uint8Array.from`.
+    const drawn = new Uint8Array(length);
+    for (let at = 0; at < drawn.length; at++) drawn[at] = Math.floor(next() * 256);
+    return drawn;
   };
+  return { float: next, integer: (below) => Math.floor(next() * below), bytes };
 }
 
 /** A random element of a non-empty list. */
