@@ -10,9 +10,10 @@ import { buffer } from 'node:stream/consumers';
 /**
  * `throttle`, `full` and `deny` respond instead of the endpoint. `cut` closes the connection in the middle of the
  * response, `lose` before it, although the endpoint did the work. `hang` never responds. `late` does not either, and
- * the endpoint gets the request when `deliverLate` is called.
+ * the endpoint gets the request when `deliverLate` is called. `cut and late` is like `late`, but closes the
+ * connection, so that the client need not wait for a timeout.
  */
-export type Unruly = 'throttle' | 'full' | 'deny' | 'cut' | 'lose' | 'hang' | 'late';
+export type Unruly = 'throttle' | 'full' | 'deny' | 'cut' | 'lose' | 'hang' | 'late' | 'cut and late';
 
 export type Asked = { readonly method: string; readonly target: string };
 
@@ -69,6 +70,7 @@ export class UnrulyProxy {
     else if (unruly === 'full') answer(outgoing, 507, 'InsufficientStorage');
     else if (unruly === 'deny') answer(outgoing, 403, 'AccessDenied');
     else if (unruly === 'late') void this.#keep(incoming);
+    else if (unruly === 'cut and late') void this.#keep(incoming).then(() => outgoing.destroy());
     else if (unruly !== 'hang') this.#pass(incoming, outgoing, unruly);
   }
 

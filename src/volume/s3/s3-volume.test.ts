@@ -19,6 +19,8 @@ import { blockObject, placeVolume, type VolumePlace } from './place.ts';
 const storeId = '00000000000000aa' as StoreId;
 const capacityBytes = 2 ** 40;
 const quick = { firstPauseMs: 1, maxPauseMs: 50, stallTimeoutMs: 500, maxAttempts: 4 };
+/** Only requests through the proxy can hang. For all others, a short timeout would only fail on a busy machine. */
+const patient = { ...quick, stallTimeoutMs: 60_000 };
 
 let s3Api: TestS3Api;
 let proxy: UnrulyProxy;
@@ -40,13 +42,13 @@ function newClient(more: Partial<S3ClientOptions> = {}): S3Client {
     credentials: testKey,
     clock: systemClock,
     random: seededRandom(1),
-    limits: quick,
+    limits: patient,
     ...more,
   });
 }
 
 function unruly(more: Partial<S3ClientOptions> = {}): S3Client {
-  return newClient({ endpoint: proxy.endpoint, ...more });
+  return newClient({ endpoint: proxy.endpoint, limits: quick, ...more });
 }
 
 function placeOf(client: S3Client, folder: string): VolumePlace {
@@ -320,8 +322,7 @@ describe('with an unreliable endpoint', () => {
   test('the volume can be closed while the endpoint hangs', async () => {
     const { volume: made, place } = await newVolume();
     await made.close();
-    const patient = unruly({ limits: { ...quick, stallTimeoutMs: 60_000 } });
-    const short = await open(placeOf(patient, place.prefix), { limits: { leaseTtlMs: 300 } });
+    const short = await open(placeOf(unruly({ limits: patient }), place.prefix), { limits: { leaseTtlMs: 300 } });
     proxy.decide = () => 'hang';
     const startedMs = systemClock.monotonicMs();
     await short.close();

@@ -16,14 +16,16 @@ import { createS3Volume, type OpenS3Volume, openS3Volume, type S3Volume } from '
 import { placeVolume, type VolumePlace } from './place.ts';
 
 const storeId = '00000000000000aa' as StoreId;
-const leaseTtlMs = 1000;
-const limits = { firstPauseMs: 1, maxPauseMs: 50, stallTimeoutMs: 300, maxAttempts: 2 };
+// No test waits for a timeout or for the end of a lease, so both are long enough for a busy machine.
+const leaseTtlMs = 60_000;
+const limits = { firstPauseMs: 1, maxPauseMs: 50, stallTimeoutMs: 600_000, maxAttempts: 2 };
 
 let s3Api: TestS3Api;
 let proxy: UnrulyProxy;
 let volumes = 0;
 let place: VolumePlace;
 let opened: S3Volume[];
+let skippedMs: number;
 
 beforeAll(async () => {
   s3Api = await startTestS3Api();
@@ -37,6 +39,7 @@ beforeEach(async () => {
   volumes += 1;
   proxy.asked.length = 0;
   opened = [];
+  skippedMs = 0;
   place = newPlace();
   await createS3Volume({ place, storeId, clock: systemClock, random: systemRandom });
 });
@@ -46,13 +49,27 @@ afterEach(async () => {
   place.client.close();
 });
 
-function newPlace(clientLimits = limits): VolumePlace {
+function newPlace(): VolumePlace {
   const endpoint = { endpoint: proxy.endpoint, credentials: testKey };
-  const client = openS3Client({ ...endpoint, clock: systemClock, random: seededRandom(1), limits: clientLimits });
+  const client = openS3Client({ ...endpoint, clock: systemClock, random: seededRandom(1), limits });
   return placeVolume(client, 'bucket', `packed/${volumes}`);
 }
 
-async function open(clock = systemClock, more: Partial<OpenS3Volume> = {}): Promise<S3Volume> {
+/** All servers of a test share this clock, which `skip` sets forward. */
+const running: Clock = {
+  ...systemClock,
+  wallMs: () => systemClock.wallMs() + skippedMs,
+  monotonicMs: () => systemClock.monotonicMs() + skippedMs,
+};
+
+function skip(ms: number): void {
+  skippedMs += ms;
+}
+
+/** The next owner does not wait for a lease that is older than the largest clock skew that S3 allows. */
+const expireLease = () => skip(16 * 60_000);
+
+async function open(clock = running, more: Partial<OpenS3Volume> = {}): Promise<S3Volume> {
   const options = { storeId, capacityBytes: 2 ** 40, clock, random: systemRandom, limits: { leaseTtlMs } };
   const volume = await openS3Volume({ place: newPlace(), ...options, ...more });
   opened.push(volume);
@@ -63,7 +80,7 @@ async function open(clock = systemClock, more: Partial<OpenS3Volume> = {}): Prom
 function pausable(isPaused: () => boolean): Clock {
   const sleep: Clock['sleep'] = (ms, options = {}) =>
     isPaused() ? raceAbort(new Promise(() => undefined), options.signal) : systemClock.sleep(ms, options);
-  return { ...systemClock, sleep };
+  return { ...running, sleep };
 }
 const paused = pausable(() => true);
 const isLease = ({ target }: Asked) => target.endsWith('/owner.json');
@@ -103,9 +120,7 @@ test('blocks that are written at the same time need few objects, and survive a r
 
 test('many small objects are merged into one, also after several restarts', async () => {
   for (let from = 0; from < 60; from += 20) {
-    // No request is lost here, so the short timeouts of the other tests would only fail on a busy machine.
-    const patient = { place: newPlace({ ...limits, stallTimeoutMs: 30_000 }), limits: { leaseTtlMs: 10_000 } };
-    const volume = await open(systemClock, patient);
+    const volume = await open();
     for (const block of blocks.slice(from, from + 20)) await volume.put(block);
     if (from < 40) await volume.close();
   }
@@ -131,15 +146,16 @@ test('deletes and blocks that a previous owner sends too late do not count', asy
   const [block, other] = blocks as [SealedBlock, SealedBlock];
   const previous = await open(paused);
   await previous.put(block);
-  proxy.decide = (asked) => (isPack(asked) && asked.method === 'PUT' ? 'late' : undefined);
+  proxy.decide = (asked) => (isPack(asked) && asked.method === 'PUT' ? 'cut and late' : undefined);
   const token = await previous.deleteToken();
-  const late = Promise.allSettled([previous.delete(block.address, { token }), previous.put(other)]);
-  await expect.poll(() => proxy.asked.filter(isPack).length).toBeGreaterThan(2);
+  const late = await Promise.allSettled([previous.delete(block.address, { token }), previous.put(other)]);
+  expect(late.map(({ status }) => status)).toEqual(['rejected', 'rejected']);
+  expect(proxy.asked.filter(isPack).length).toBeGreaterThan(2);
+  expireLease();
   const next = await open();
   proxy.decide = () => undefined;
   expect(await next.put(block)).toBe('present');
   await proxy.deliverLate();
-  for (const { status } of await late) expect(status).toBe('rejected');
   await next.close();
   const last = await open();
   await expectAll(last, [block]);
@@ -150,7 +166,7 @@ test('an owner that cannot renew its lease acknowledges nothing, and fails its c
   const [block, other] = blocks as [SealedBlock, SealedBlock];
   const previous = await open(paused);
   for (const stored of [block, large]) await previous.put(stored);
-  await systemClock.sleep(leaseTtlMs);
+  expireLease();
   proxy.decide = (asked) => (isLease(asked) ? 'throttle' : undefined);
   const locked = { code: 'volume.locked' };
   await expect(previous.check()).rejects.toMatchObject(locked);
@@ -161,31 +177,31 @@ test('an owner that cannot renew its lease acknowledges nothing, and fails its c
 
 test('an owner that was replaced while it was paused acknowledges nothing', async () => {
   const previous = await open(paused);
+  expireLease();
   await (await open()).close();
   await expect(previous.put(large)).rejects.toMatchObject({ code: 'volume.locked' });
 });
 
 test.each(['hang', 'lose'] as const)('writes succeed right after an outage (renewals: %s)', async (unruly) => {
-  const clock = skipping({ ...systemClock, sleep: (ms, call) => pausable(() => hasRenewed).sleep(ms / 100, call) });
+  const clock = { ...running, sleep: (ms, call) => pausable(() => hasRenewed).sleep(ms / 100, call) } satisfies Clock;
   let hasRenewed = false;
   const endpoint = { endpoint: proxy.endpoint, credentials: testKey, clock: systemClock, random: systemRandom };
   const patient = openS3Client({ ...endpoint, limits: { maxAttempts: 1, stallTimeoutMs: 600_000 } });
-  const volume = await open(clock, { ...longLease, place: { ...place, client: patient } });
+  const volume = await open(clock, { place: { ...place, client: patient } });
   proxy.decide = (asked) => {
     if (hasRenewed || !isLease(asked)) return undefined;
     hasRenewed = true;
     return unruly;
   };
   await expect.poll(() => hasRenewed).toBe(true);
-  clock.skip(75_000);
+  skip(75_000);
   expect(await Promise.all([volume.put(large), volume.put(blockOf(1))])).toEqual(['stored', 'stored']);
 });
 
 test('a full endpoint passes the check, although the lease cannot be renewed', async () => {
-  const clock = skipping(paused);
-  const volume = await open(clock, longLease);
+  const volume = await open(paused);
   proxy.decide = ({ method }) => (method === 'PUT' ? 'full' : undefined);
-  clock.skip(75_000);
+  skip(75_000);
   await expect(volume.check()).resolves.toBeUndefined();
 });
 
@@ -203,6 +219,7 @@ test.each([1, 2])('a process that was paused while it took over changes nothing 
   };
   const stopped = open(paused, { place: { ...slow, client: { ...slow.client, list } } });
   await reached.promise;
+  expireLease();
   const next = await open();
   await next.put(blocks[0] as SealedBlock);
   goOn.resolve();
@@ -244,7 +261,7 @@ async function pauseWhileRemoving(): Promise<void> {
 
 test('a merged pack can disappear while the next owner opens the volume', async () => {
   await pauseWhileRemoving();
-  await systemClock.sleep(leaseTtlMs);
+  expireLease();
   let delivered: Promise<void> | undefined;
   proxy.decide = (asked) => {
     if (delivered !== undefined || !isPack(asked) || asked.method !== 'GET') return undefined;
@@ -259,7 +276,7 @@ test('a previous owner that removes merged objects too late removes nothing that
   await pauseWhileRemoving();
   proxy.decide = () => undefined;
   const before = await packs();
-  await systemClock.sleep(leaseTtlMs);
+  expireLease();
   const next = await open();
   await next.put(blockOf(200));
   await proxy.deliverLate();
@@ -269,27 +286,13 @@ test('a previous owner that removes merged objects too late removes nothing that
   await expectAll(next, blocks);
 });
 
-const longLease = { limits: { leaseTtlMs: 60_000 } };
 const isLargeDelete = ({ method, target }: Asked) => method === 'DELETE' && target.includes('/blocks/');
 
-/** A clock that a test can set forward. */
-function skipping(clock: Clock): Clock & { skip(ms: number): void } {
-  let skippedMs = 0;
-  return {
-    ...clock,
-    wallMs: () => clock.wallMs() + skippedMs,
-    monotonicMs: () => clock.monotonicMs() + skippedMs,
-    skip: (ms) => {
-      skippedMs += ms;
-    },
-  };
-}
-
 test('no owner acknowledges a large block while a delete of it may still arrive', async () => {
-  const previous = await open(systemClock, longLease);
+  const previous = await open();
   for (const block of [large, otherLarge]) await previous.put(block);
   await deleteBlock(previous, otherLarge.address);
-  proxy.decide = (asked) => (isLargeDelete(asked) ? 'late' : undefined);
+  proxy.decide = (asked) => (isLargeDelete(asked) ? 'cut and late' : undefined);
   await expect(previous.delete(large.address, { token: await previous.deleteToken() })).rejects.toMatchObject({
     code: 'timeout',
   });
@@ -297,37 +300,34 @@ test('no owner acknowledges a large block while a delete of it may still arrive'
   await expect(previous.put(large)).rejects.toMatchObject({ code: 'busy' });
   await expect(previous.stat(large.address, { keep: true })).rejects.toMatchObject({ code: 'busy' });
   await previous.close();
-  const clock = skipping(systemClock);
-  const next = await open(clock);
+  const next = await open();
   await expect(next.put(large)).rejects.toMatchObject({ code: 'busy' });
   expect(await next.put(otherLarge)).toBe('stored');
   await proxy.deliverLate();
-  clock.skip(30 * 60_000);
-  await vi.waitFor(() => next.put(large), 10_000); // The jump of the clock lets the lease lapse until its next renewal.
+  skip(30 * 60_000);
+  await next.put(large);
   await expectAll(next, [large]);
 });
 
 test('the first attempt of a repeated delete may still arrive; its marker is removed after an hour', async () => {
-  const clock = skipping(systemClock);
-  const volume = await open(clock, longLease);
+  const volume = await open();
   await volume.put(large);
-  proxy.next(1, 'late', isLargeDelete);
+  proxy.next(1, 'cut and late', isLargeDelete);
   expect(await deleteBlock(volume, large.address)).toBe(true);
   await expect(volume.put(large)).rejects.toMatchObject({ code: 'busy' });
   await volume.close();
   expect(await keysIn('deletes/')).toHaveLength(1);
-  clock.skip(61 * 60_000);
-  expect(await (await open(clock)).put(large)).toBe('stored');
+  skip(61 * 60_000);
+  expect(await (await open()).put(large)).toBe('stored');
   expect(await keysIn('deletes/')).toEqual([]);
 });
 
 test('an owner that was paused does not repeat the delete of a large block', async () => {
-  const clock = skipping(paused);
-  const volume = await open(clock, longLease);
+  const volume = await open(paused);
   await volume.put(large);
   proxy.decide = (asked) => {
     if (!isLargeDelete(asked)) return undefined;
-    clock.skip(60_000);
+    skip(60_000);
     return 'throttle';
   };
   await expect(volume.delete(large.address, { token: await volume.deleteToken() })).rejects.toMatchObject({
