@@ -1,5 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
+import { isFullRun } from './tools/long-share.ts';
 
 /** Tests that `npm test` leaves out, but `.ci/run` runs: they need installed programs, or take minutes. */
 const onlyInCi = [
@@ -47,7 +48,8 @@ export default defineConfig({
           name: 'long',
           include: ['{src,planner,tools,test}/**/*.long.test.ts'],
           pool: 'forks',
-          fileParallelism: false,
+          // At their full size, long tests need the whole machine. A share of them runs beside the other tests.
+          ...(isFullRun && { fileParallelism: false }),
           testTimeout: 3_600_000,
           hookTimeout: 600_000,
           expect,

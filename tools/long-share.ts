@@ -16,5 +16,5 @@ export function shareOf(full: number, least = 1): number {
   return Math.max(least, Math.round(full * parseShare(process.env.COPYSET_LONG_SHARE)));
 }
 
-/** Tests that cannot run in part are skipped unless this is true. */
+/** Tests that cannot run in part, or whose share would only repeat a short test, are skipped unless this is true. */
 export const isFullRun = shareOf(100) === 100;

@@ -21,9 +21,9 @@ test('an error outside of every test counts as failed', () => {
   expect(countReport({ testResults: [file('passed', 'passed')] }, 1).failed).toBe(1);
 });
 
-test('an area that takes too long is reported, and long tests count three times', () => {
+test('an area that takes too long is reported', () => {
   const table = budgetTable([
-    { path: 'test/clients/a.long.test.ts', ms: 600_000 },
+    { path: 'test/clients/a.test.ts', ms: 1_800_000 },
     { path: 'src/base/b.test.ts', ms: 60_000 },
   ]);
   expect(table).toMatch(/clients and packages \| 30.0 \| \d+, exceeded/);

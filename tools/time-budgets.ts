@@ -1,6 +1,6 @@
 /**
- * How long the tests of each area may take in CI. Three test files run at once, so the 30 minutes of `.ci/run` allow
- * for about 80 minutes of tests after installation and static checks. Long tests run alone and count three times.
+ * How long the tests of each area may take in CI. Three test files run at once, so the limit of 35 minutes for
+ * `.ci/run` allows for 90 minutes of tests, besides installation, static checks and the loading of the files.
  *
  * An area that exceeds its budget is reported, but fails nothing, because machines differ.
  */
@@ -8,20 +8,18 @@ import { markdownTable } from './docs/table.ts';
 
 /** The first area that matches the path of a test file applies. */
 const areas = [
-  { name: 'clusters and sites', minutes: 8, paths: /^(src|test)\/(cluster|nodes|site|simulation\/nodes)\// },
-  { name: 'engines and failover', minutes: 11, paths: /engines|failover|hdfs|ceph|postgres|etcd|redis|memcached/ },
-  { name: 'clients and packages', minutes: 10, paths: /^test\/(clients|deploy)\// },
-  { name: 'faults and simulations', minutes: 21, paths: /durability|faults|disks|planted|simulation|overload/ },
-  { name: 'everything else', minutes: 30, paths: /^/ },
+  { name: 'clusters and sites', minutes: 22, paths: /^(src|test)\/(cluster|nodes|sites?|simulation\/nodes)\// },
+  { name: 'engines and failover', minutes: 10, paths: /engines|failover|hdfs|ceph|postgres|etcd|redis|memcached/ },
+  { name: 'clients and packages', minutes: 8, paths: /^test\/(clients|deploy)\// },
+  { name: 'faults and simulations', minutes: 19, paths: /durability|faults|disks|planted|simulation|overload/ },
+  { name: 'everything else', minutes: 31, paths: /^/ },
 ];
-const filesAtOnce = 3;
 
 /** `path` is relative to the project. */
 export function budgetTable(files: readonly { readonly path: string; readonly ms: number }[]): string {
   const byArea = Map.groupBy(files, ({ path }) => areas.find(({ paths }) => paths.test(path)));
   const rows = areas.map((area) => {
-    const costs = (byArea.get(area) ?? []).map(({ path, ms }) => (path.includes('.long.') ? filesAtOnce * ms : ms));
-    const minutes = costs.reduce((sum, ms) => sum + ms, 0) / 60_000;
+    const minutes = (byArea.get(area) ?? []).reduce((sum, { ms }) => sum + ms, 0) / 60_000;
     return [area.name, minutes.toFixed(1), `${area.minutes}${minutes > area.minutes ? ', exceeded' : ''}`];
   });
   return markdownTable(['area', 'minutes', 'budget'], rows);

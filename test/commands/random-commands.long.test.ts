@@ -1,6 +1,8 @@
 import { test } from 'vitest';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { seedsToRun } from '../support/seeds.ts';
 import { runRandomCommands } from './random-commands.ts';
 
-test.each(seedsToRun(100, shareOf(1000)))('random commands lose nothing (seed %d)', runRandomCommands);
+// random-commands.test.ts runs the first ten seeds.
+if (!isFullRun) test.skip('1000 runs of random commands: skipped: only in a full run');
+else test.each(seedsToRun(11, 1000))('random commands lose nothing (seed %d)', runRandomCommands);

@@ -6,7 +6,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { buildDebianPackage } from '../../deploy/debian/build.ts';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import type { Ready } from '../support/dev-process.ts';
@@ -28,7 +28,8 @@ describe.skipIf(reason !== undefined)(title, () => {
 
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'copyset-deb-'));
-    await execute('dpkg', ['-i', await buildDebianPackage(folder)]);
+    vi.stubEnv('DPKG_DEB_COMPRESSOR_LEVEL', '1'); // The default level takes much longer than the tests.
+    await execute('dpkg', ['--force-unsafe-io', '-i', await buildDebianPackage(folder)]);
   }, 600_000);
 
   afterAll(async () => {
@@ -71,7 +72,7 @@ describe.skipIf(reason !== undefined)(title, () => {
     await execute('dpkg', ['--remove', 'copyset']);
     expect([existsSync(program), existsSync('/etc/copyset.yaml')]).toEqual([false, true]);
     const [installed = ''] = (await execute('sh', ['-c', `ls ${folder}/*.deb`])).stdout.split('\n');
-    await execute('dpkg', ['-i', installed]);
+    await execute('dpkg', ['--force-unsafe-io', '-i', installed]);
     expect((await execute('/usr/bin/copyset', ['--version'])).stdout).toBe('0.2.0\n');
   });
 });

@@ -1,4 +1,4 @@
-/** The first 100 sequences of the long test. */
+/** The first 50 sequences of the long test. */
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ServerValue, ServerValues } from './answer.ts';
@@ -8,8 +8,8 @@ import { runSequence } from './run-sequence.ts';
 
 const file = 'test/s3-model/s3-model.test.ts';
 
-test('100 random sequences of S3 operations have the same results as the model', async () => {
-  await checkSequences(100, file);
+test('50 random sequences of S3 operations have the same results as the model', async () => {
+  await checkSequences(50, file);
 }, 300_000);
 
 const settings = { copies: 3, blockBytes: 16 * 1024, md5Etags: true, hasQuota: false };

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startHdfs, whyNoHdfs } from '../../../tools/engines/hdfs.ts';
-import { shareOf } from '../../../tools/long-share.ts';
+import { isFullRun, shareOf } from '../../../tools/long-share.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { StoreId } from '../../base/ids.ts';
 import { systemRandom } from '../../base/random.ts';
@@ -14,7 +14,8 @@ import { placeVolume } from './place.ts';
 const count = shareOf(1_000_000, 5_000);
 const atOnce = 4000;
 const storeId = '00000000000000aa' as StoreId;
-const missing = await whyNoHdfs();
+const missing = isFullRun ? await whyNoHdfs() : 'only in a full run';
+const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
 
 function blockOf(number: number): SealedBlock {
   const payload = Buffer.alloc(4096);
@@ -31,7 +32,7 @@ async function inParallel(total: number, work: (number: number) => Promise<unkno
 }
 
 test.skipIf(missing !== undefined)(
-  'a million small blocks need few files, also when half of them are deleted',
+  `a million small blocks need few files, also when half of them are deleted${skipped}`,
   async () => {
     const hdfs = await startHdfs();
     const client = () =>

@@ -7,7 +7,8 @@ import { seededRandom } from '../../../src/base/random.ts';
 import type { S3Client } from '../../support/client.ts';
 
 export const largeBytes = 64 * 2 ** 20;
-export const manyKeys = Array.from({ length: 2500 }, (_, at) => `many/${at % 7}/sample-${at}`);
+/** These keys need two pages of a listing. */
+export const manyKeys = Array.from({ length: 1100 }, (_, at) => `many/${at % 7}/sample-${at}`);
 
 /** Unusual names that a file system can store. */
 export const oddNames = [

@@ -1,5 +1,5 @@
 /**
- * The tests for clients that copy directories: create a bucket, upload 64 MiB in parts, keep unusual names, list 2,500
+ * The tests for clients that copy directories: create a bucket, upload 64 MiB in parts, keep unusual names, list 1,100
  * keys, read everything back and compare it, delete it.
  */
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
@@ -107,10 +107,10 @@ export function testFolderClient(name: string, { open, names = oddNames, further
     test(what, () => work(client, { ready: dev.ready, folder }));
   }
 
-  test('lists 2,500 keys', async () => {
+  test('lists 1,100 keys', async () => {
     await client.makeBucket('many');
     await putManyKeys(own, 'many');
-    const keys = await timed({ client: name, step: '2,500 keys listed' }, () => client.keys('many'));
+    const keys = await timed({ client: name, step: '1,100 keys listed' }, () => client.keys('many'));
     expect(inKeyOrder(keys)).toEqual(inKeyOrder(manyKeys));
   });
 

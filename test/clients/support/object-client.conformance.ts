@@ -1,5 +1,5 @@
 /**
- * The tests for libraries: create a bucket, upload buffers, streams and 64 MiB in parts, keep unusual keys, list 2,500
+ * The tests for libraries: create a bucket, upload buffers, streams and 64 MiB in parts, keep unusual keys, list 1,100
  * keys, read everything back and compare it, delete it.
  */
 
@@ -119,11 +119,11 @@ export function testObjectClient(name: string, { open, oddKeys }: ObjectTests): 
     expect(await client.keys('odd')).toEqual([]);
   });
 
-  test('lists 2,500 keys, deletes them and the bucket', async () => {
+  test('lists 1,100 keys, deletes them and the bucket', async () => {
     await putManyKeys(own, 'many');
-    const keys = await timed({ client: name, step: '2,500 keys listed' }, () => client.keys('many'));
+    const keys = await timed({ client: name, step: '1,100 keys listed' }, () => client.keys('many'));
     expect(keys).toEqual(inKeyOrder(manyKeys));
-    await timed({ client: name, step: '2,500 keys deleted' }, async () => {
+    await timed({ client: name, step: '1,100 keys deleted' }, async () => {
       for (let at = 0; at < keys.length; at += batchKeys) await client.delete('many', keys.slice(at, at + batchKeys));
     });
     await client.removeBucket('many');

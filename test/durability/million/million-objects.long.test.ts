@@ -6,17 +6,17 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { shareOf } from '../../../tools/long-share.ts';
+import { isFullRun, shareOf } from '../../../tools/long-share.ts';
 import { S3Client } from '../../support/client.ts';
 import { type DevProcess, startDev } from '../../support/dev-process.ts';
 import { bytesOf } from '../../support/load/content.ts';
 
-const objects = shareOf(1_000_000, 2_000);
+const objects = isFullRun ? 1_000_000 : 5_000;
 const bucket = 'small';
 const bytes = 4096;
 const writers = 64;
 const compared = 500;
-const startedAgain = 3;
+const startedAgain = shareOf(3);
 
 const contentOf = (number: number) => bytesOf({ seed: number, bytes });
 const secondsSince = (ms: number) => (performance.now() - ms) / 1000;
@@ -44,7 +44,7 @@ test('a million objects of 4 KiB: few files, and ready soon after kill -9', asyn
       `${objects} objects at ${perSecond}/s, at most ${files} files a volume; ready after kill -9 in ${ready} s`,
     );
     expect(files).toBeLessThan(2_000);
-    if (objects === 1_000_000) expect(Math.max(...readySeconds)).toBeLessThan(10); // CI may be busy with other tests
+    if (isFullRun) expect(Math.max(...readySeconds)).toBeLessThan(10); // CI may be busy with other tests
   } finally {
     await dev.end('SIGKILL');
     await rm(directory, { recursive: true });

@@ -2,10 +2,10 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { shareOf } from '../../../tools/long-share.ts';
+import { isFullRun, shareOf } from '../../../tools/long-share.ts';
 import { runTraced, whyNoStrace } from './traced-run.ts';
 
-const reason = whyNoStrace();
+const reason = isFullRun ? whyNoStrace() : 'only in a full run';
 
 test.skipIf(reason !== undefined)(
   `every 200 follows its syncs${reason === undefined ? '' : ` (${reason})`}`,

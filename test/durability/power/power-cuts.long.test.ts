@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest';
-import { shareOf } from '../../../tools/long-share.ts';
+import { isFullRun, shareOf } from '../../../tools/long-share.ts';
+import { expectMissingSyncFound } from './missing-sync.ts';
 import { type PlaceName, places } from './places.ts';
 import { runPowerCuts } from './power-cuts.ts';
 import { whyNoPowerDevice } from './power-device.ts';
 
-const reason = await whyNoPowerDevice();
+const reason = isFullRun ? await whyNoPowerDevice() : 'only in a full run';
 const names = Object.keys(places) as PlaceName[];
 const cuts = shareOf(50);
 
@@ -18,4 +19,9 @@ test.skipIf(reason !== undefined).each(names)(
     );
     expect(report.wrong).toEqual([]);
   },
+);
+
+test.skipIf(reason !== undefined).each(names)(
+  `%s: a program without fdatasync is found${reason === undefined ? '' : ` (${reason})`}`,
+  expectMissingSyncFound,
 );

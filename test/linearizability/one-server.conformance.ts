@@ -1,13 +1,12 @@
 /** Many clients collide on a few objects of one server, in buckets with random settings. */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../src/base/random.ts';
 import { type Kv, withCommit } from '../../src/kv/kv.ts';
 import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
 import { createBucketWith, randomBucketSettings } from '../support/bucket-settings.ts';
 import { S3Client } from '../support/client.ts';
 import { startTestS3Api, testKey } from '../support/s3-api.ts';
-import { seedsToRun } from '../support/seeds.ts';
 import { RecordedClients, recordedBuckets } from './recorded-clients.ts';
 
 /** Commits take a random time, as they do in a real database, so that other requests overtake them. */
@@ -19,7 +18,7 @@ function slowCatalog(random: Random): Kv {
   });
 }
 
-test.each(seedsToRun(1, 2))('concurrent requests are linearizable (seed %i)', async (seed) => {
+export async function expectLinearizable(seed: number): Promise<void> {
   const random = seededRandom(seed);
   await using api = await startTestS3Api({ kv: slowCatalog(random) });
   for (const bucket of recordedBuckets) await createBucketWith(api.storage, bucket, randomBucketSettings(random));
@@ -31,4 +30,4 @@ test.each(seedsToRun(1, 2))('concurrent requests are linearizable (seed %i)', as
   expect((await clients.end()).violations).toEqual([]);
   const failures = api.records.filter(({ status }) => ![200, 204, 412].includes(status));
   expect(failures.filter(({ code }) => code !== 'NoSuchKey')).toEqual([]);
-});
+}

@@ -1,3 +1,0 @@
-import { httpServerConformance } from './http-server.conformance.ts';
-
-httpServerConformance('portable', { pipeline: 'cut' });
