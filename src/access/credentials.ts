@@ -37,6 +37,9 @@ export const anonymous: Identity = { kind: 'anonymous' };
 
 export type AccessKey = { readonly accessKeyId: string; readonly secretAccessKey: string };
 
+/** The root key and the id of the account that owns all buckets. Both change when a site joins a group. */
+export type Account = { readonly key: AccessKey; readonly accountId: string };
+
 /** An access key and its user. The secret is only used for signatures; never log or send it. */
 type Credential = AccessKey & { readonly identity: Identity };
 

@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
-import { utf8 } from '../base/bytes.ts';
+import { hex, utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import { changeAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
@@ -59,6 +59,17 @@ export async function readDataKey(
 /** Whether a root key is being replaced, so that two different ones are valid. */
 export async function hasTwoRootKeys(kv: Kv, options: CallOptions = {}): Promise<boolean> {
   return ((await readRecord(kv, dataKeyCodec, dataKeyKey, options))?.record.encrypted.length ?? 0) > 1;
+}
+
+/** Whether a newer root key has been accepted in place of this one. */
+export async function isBeingReplaced(kv: Kv, rootSecret: string, options: CallOptions = {}): Promise<boolean> {
+  const stored = await readRecord(kv, dataKeyCodec, dataKeyKey, options);
+  return (stored && findKey(stored.record, rootSecret))?.isNewest === false;
+}
+
+/** Tells root keys apart without revealing them. */
+export function rootKeyIdOf(rootSecret: string): string {
+  return hex(deriveKey(rootSecret, 'copyset root key id v1').subarray(0, 8));
 }
 
 /**

@@ -1,36 +1,32 @@
 /** The admin operations on access keys. Policies are validated here, so that every stored policy can be parsed. */
-import { type AccessKey, SecretBox, userArn } from '../access/credentials.ts';
+import { SecretBox, userArn } from '../access/credentials.ts';
 import { acceptRootSecret } from '../access/data-key.ts';
 import { parseKeyPolicy } from '../access/policy.ts';
 import type { AccessKeyService, AccessKeyStatus } from '../admin/contract.ts';
+import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
-import { addAccessKey, changeAccessKey, listAccessKeys, removeAccessKey } from '../catalog/access-keys.ts';
+import { addAccessKey, changeAccessKey, isRefused, listAccessKeys, removeAccessKey } from '../catalog/access-keys.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import { newAccessKey } from '../storage/directory/root-key.ts';
-import type { Storage } from '../storage/storage.ts';
+import type { ServiceParts } from './service-parts.ts';
 
-export type AccessKeyServiceParts = {
-  readonly storage: Storage;
-  readonly accountId: string;
-  readonly rootKey: AccessKey;
-  readonly dataKey: Uint8Array | undefined;
-  /** Saves a new root key for the next start; undefined if the root key is in the configuration. */
-  readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
-};
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'sites'>;
 
-export function accessKeyService(parts: AccessKeyServiceParts): AccessKeyService {
-  const { storage, rootKey, dataKey, accountId } = parts;
-  const { kv, random, stamps } = storage.context;
-  const box = new SecretBox({ dataKey, rootSecret: rootKey.secretAccessKey });
-  const statusOf = ({ accessKeyId, name, createdAtMs, policy, parent, isDisabled }: AccessKeyRecord) => {
-    const state: AccessKeyStatus['state'] = isDisabled === true ? 'disabled' : 'active';
-    return { accessKeyId, name, arn: userArn(accountId, name), state, createdAtMs, policy, parent };
+export function accessKeyService(parts: Parts): AccessKeyService {
+  const { storage, account, dataKey, sites } = parts;
+  const { random, stamps } = storage.context;
+  const kv = sites.group.keyCatalog;
+  const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
+    const { accessKeyId, name, createdAtMs, policy, parent } = record;
+    const state = isRefused(record) ? 'disabled' : 'active';
+    return { accessKeyId, name, arn: userArn(account().accountId, name), state, createdAtMs, policy, parent };
   };
   return {
     createKey: async ({ name, policy, parent }, options) => {
       checkName(name);
       parseKeyPolicy(policy);
       const { accessKeyId, secretAccessKey } = newAccessKey(random);
+      const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
       const encryptedSecret = box.encrypt(accessKeyId, secretAccessKey, random);
       const { modifiedAtMs: createdAtMs } = stamps.next();
       const record = { accessKeyId, name, createdAtMs, encryptedSecret, policy, parent };
@@ -38,33 +34,55 @@ export function accessKeyService(parts: AccessKeyServiceParts): AccessKeyService
       return { ...statusOf(record), secretAccessKey };
     },
     listKeys: async (_, options) => (await listAccessKeys(kv, options)).map(statusOf),
-    setKey: async ({ accessKeyId, policy, enabled }, options) => {
-      if (policy !== undefined) parseKeyPolicy(policy);
-      const change = {
-        ...(policy === undefined ? {} : { policy }),
-        ...(enabled === undefined ? {} : { isDisabled: !enabled }),
-      };
-      return statusOf(await changeAccessKey(kv, accessKeyId, change, options));
-    },
-    replaceRootKey: async ({ secretAccessKey }, options) => {
-      const { saveRootKey } = parts;
-      if ((secretAccessKey === undefined) === (saveRootKey === undefined)) throw wrongRootKeySource(saveRootKey);
-      const key = secretAccessKey === undefined ? newAccessKey(random) : { ...rootKey, secretAccessKey };
-      await acceptRootSecret({ kv, random }, { dataKey, rootSecret: key.secretAccessKey }, options);
-      await saveRootKey?.(key);
-      return { accessKeyId: key.accessKeyId };
-    },
+    setKey: async (input, options = {}) => statusOf(await setKey(parts, input, options)),
+    replaceRootKey: (input, options = {}) => replaceRootKey(parts, input, options),
     removeKey: async ({ accessKeyId }, options) => (await removeAccessKey(kv, accessKeyId, options)).map(statusOf),
   };
 }
 
-function wrongRootKeySource(saveRootKey: AccessKeyServiceParts['saveRootKey']): CopysetError {
-  return new CopysetError(
-    'request.invalid',
-    saveRootKey === undefined
-      ? 'The root key is in the configuration: write a new secret to a file, and give it with --root-secret-key-file'
-      : 'The store creates its root key itself; leave out --root-secret-key-file',
-  );
+/** A site that is not the home of its group can only disable a key for itself, and undo that. */
+async function setKey(
+  { storage, sites: { group } }: Parts,
+  { accessKeyId, policy, enabled }: Parameters<AccessKeyService['setKey']>[0],
+  options: CallOptions,
+): Promise<AccessKeyRecord> {
+  if (policy !== undefined) parseKeyPolicy(policy);
+  const status = await group.status(options);
+  if (status !== undefined && status.self !== status.home && policy === undefined && enabled !== undefined) {
+    const isDisabledHere = enabled ? undefined : true;
+    const record = await changeAccessKey(storage.context.kv, accessKeyId, { isDisabledHere }, options);
+    if (!enabled || !isRefused(record)) return record;
+    throw new CopysetError('site.not_home', `The key is disabled in the whole group. Enable it at site ${status.home}`);
+  }
+  const change = {
+    ...(policy === undefined ? {} : { policy }),
+    ...(enabled === undefined ? {} : { isDisabled: !enabled, isDisabledHere: undefined }),
+  };
+  return changeAccessKey(group.keyCatalog, accessKeyId, change, options);
+}
+
+/** If the operator gives the new secret, it is not saved: the operator also puts it into the configuration. */
+async function replaceRootKey(
+  { storage, account, dataKey, saveRootKey, sites }: Parts,
+  { secretAccessKey }: { readonly secretAccessKey?: string },
+  options: CallOptions,
+): Promise<{ readonly accessKeyId: string }> {
+  const { kv, random } = storage.context;
+  if ((await sites.group.status(options)) !== undefined)
+    throw new CopysetError(
+      'precondition_failed',
+      'All sites of a group must have the same root key, so it cannot be replaced here. Dissolve the group with ' +
+        '`copyset site leave` at each site, replace the key everywhere, and connect the sites again',
+    );
+  if (secretAccessKey === undefined && saveRootKey === undefined)
+    throw new CopysetError(
+      'request.invalid',
+      'The root key is in the configuration: write a new secret to a file, and give it with --root-secret-key-file',
+    );
+  const key = secretAccessKey === undefined ? newAccessKey(random) : { ...account().key, secretAccessKey };
+  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: key.secretAccessKey }, options);
+  if (secretAccessKey === undefined) await saveRootKey?.(key);
+  return { accessKeyId: key.accessKeyId };
 }
 
 function checkName(name: string): void {

@@ -65,7 +65,8 @@ export function createAdminService(parts: ServiceParts): AdminService {
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
     ...bucketService(parts),
     ...replicationService(parts),
-    ...accessKeyService({ ...parts, accountId: parts.identity.accountId }),
+    ...accessKeyService(parts),
+    ...parts.sites.group.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
   };
@@ -111,6 +112,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
       sharesOneDisk: hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock)),
     }),
     ...parts.identity,
+    accountId: parts.account().accountId,
+    group: await parts.sites.group.status(options),
     ...facts,
     ...(await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options)),
     problems: problems.map((problem) => withVolumeNames(problem, volumes)),
@@ -118,7 +121,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
-    replication: (await parts.sites?.replication.status(options)) ?? [],
+    replication: (await parts.sites.replication?.status(options)) ?? [],
     jobs: siteJobs(parts, reports),
   };
 }

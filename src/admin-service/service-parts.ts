@@ -1,6 +1,6 @@
 /** The parts of a running server that the admin service uses. */
 
-import type { AccessKey } from '../access/credentials.ts';
+import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CatalogService, CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
@@ -9,14 +9,14 @@ import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
-import type { Replication } from '../site/replication.ts';
+import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
 
 export type ServiceParts = {
   readonly storage: Storage;
   /** Cache tiers on other servers. */
   readonly tiers: readonly CacheTier[];
-  readonly rootKey: AccessKey;
+  readonly account: () => Account;
   readonly dataKey: Uint8Array | undefined;
   readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
   readonly jobs: Jobs;
@@ -37,12 +37,12 @@ export type ServiceParts = {
   readonly scrubJournals: (job: JobControl) => Promise<void>;
   readonly identity: Pick<
     StoreStatus,
-    'storeId' | 'accountId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics'
+    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics'
   >;
   readonly endpoint: () => string;
   readonly front: () => StoreStatus['front'];
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
-  readonly sites?: { readonly replication: Replication };
+  readonly sites: Sites;
 };

@@ -13,6 +13,7 @@ const reads: readonly string[] = [
   'estimateNodeChange',
   'listBuckets',
   'listKeys',
+  'listSites',
   'lostObjects',
   'objectLocations',
   'verifyObject',
@@ -60,7 +61,7 @@ export class CallAudit {
   #write(outcome: Pick<AuditEntry, 'result' | 'created' | 'code' | 'reason'>): void {
     if (outcome.result === this.#lastResult) return;
     this.#lastResult = outcome.result;
-    const shown = Object.entries(this.input).filter(([name]) => !/secret|password|token/i.test(name));
+    const shown = Object.entries(this.input).filter(([name]) => !/secret|password|token|invitation/i.test(name));
     this.#log({
       who: this.#address === undefined ? 'operator' : 'anonymous',
       action: `admin:${this.#name}`,

@@ -1,6 +1,6 @@
 /**
  * The admin API, used by the command line and scripts. It is served on a Unix socket in the data directory (mode 0600);
- * `status` is also available on the loopback listener. Only `createKey` returns a secret.
+ * `status` is also available on the loopback listener. Only `createKey` and `inviteSite` return secrets.
  *
  * Guarantees
  * - Calling a job starts it, or joins it if it is already running. The stream reports progress at least once a second
@@ -10,6 +10,7 @@
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
+import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
@@ -152,6 +153,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly cacheTiers?: readonly CacheTierStatus[];
   /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
   readonly replication?: readonly BucketReplicationStatus[];
+  /** Undefined if this site is in no group. */
+  readonly group?: GroupStatus | undefined;
   readonly jobs: readonly JobProgress[];
 };
 
@@ -235,7 +238,7 @@ export type AccessKeyStatus = {
 export type NewAccessKey = { readonly name: string; readonly policy: string; readonly parent?: string };
 
 export type AccessKeyService = {
-  /** Creates an access key. This is the only operation whose reply contains a secret. */
+  /** Creates an access key. Its secret is returned only now. */
   createKey(
     input: NewAccessKey,
     options?: CallOptions,
@@ -269,6 +272,7 @@ export type CatalogService = {
 export type AdminService = CatalogService &
   BucketService &
   NodeService &
+  GroupService &
   ReplicationService &
   AccessKeyService & {
     status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;

@@ -57,6 +57,12 @@ export const operations = {
   setKey: { reply: 'value', input: { accessKeyId: 'string', policy: 'string?', enabled: 'boolean?' } },
   replaceRootKey: { reply: 'value', input: { secretAccessKey: 'string?' } },
   removeKey: { reply: 'value', input: { accessKeyId: 'string' } },
+  inviteSite: { reply: 'value', input: { name: 'string', as: 'string?', replace: 'boolean?' } },
+  joinSite: { reply: 'value', input: { invitation: 'string' } },
+  listSites: { reply: 'value', input: {} },
+  removeSite: { reply: 'value', input: { name: 'string' } },
+  leaveGroup: { reply: 'value', input: {} },
+  limitSite: { reply: 'value', input: { name: 'string', bytesPerSecond: 'number?' } },
   verifyCatalog: { reply: 'stream', input: {} },
   rebuildCatalog: { reply: 'stream', input: {} },
 } as const satisfies Record<OperationName, Operation>;

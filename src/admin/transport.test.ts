@@ -7,6 +7,7 @@ import { CopysetError } from '../base/errors.ts';
 import { silentLog } from '../observe/log.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
+import type { GroupService } from './group-service.ts';
 import type { NodeService } from './node-service.ts';
 import type { ReplicationService } from './replication-service.ts';
 import { type AdminServer, startAdmin } from './server.ts';
@@ -36,7 +37,7 @@ function farEnd(): FarEnd {
     throw new CopysetError('not_found', 'there is no such bucket');
   };
   const service: AdminService = {
-    ...({} as NodeService & ReplicationService),
+    ...({} as NodeService & GroupService & ReplicationService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

@@ -34,11 +34,15 @@ export async function findKeyChain(
 ): Promise<readonly AccessKeyRecord[]> {
   try {
     const chain = (await readChain(kv, accessKeyId, options)).map(({ record }) => record);
-    return chain.some(({ isDisabled }) => isDisabled === true) ? [] : chain;
+    return chain.some(isRefused) ? [] : chain;
   } catch (error) {
     if (error instanceof CopysetError && error.code === 'not_found') return [];
     throw error;
   }
+}
+
+export function isRefused({ isDisabled, isDisabledHere }: AccessKeyRecord): boolean {
+  return isDisabled === true || isDisabledHere === true;
 }
 
 async function readChain(
@@ -72,7 +76,7 @@ export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<Acces
 export async function changeAccessKey(
   kv: Kv,
   accessKeyId: string,
-  change: Partial<Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'encryptedSecret'>>,
+  change: Partial<Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret'>>,
   options: CallOptions = {},
 ): Promise<AccessKeyRecord> {
   return transact(

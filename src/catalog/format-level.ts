@@ -15,7 +15,10 @@ import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts'
 import { absent, readRecord, type Stored, unchanged } from './stored.ts';
 
 /** The highest level that this program can read and write. docs/formats/catalog.md says what each level allows. */
-export const supportedFormatLevel = 1;
+export const supportedFormatLevel = 2;
+
+/** The level that groups of sites and replicated buckets need. */
+export const groupFormatLevel = 2;
 
 export async function readFormatLevel(kv: Kv, options: CallOptions = {}): Promise<number> {
   return (await readStore(kv, options)).record.formatLevel ?? 1;
@@ -51,7 +54,7 @@ export async function raiseFormatLevel(kv: Kv, formatLevel: number, options: Cal
   throw new CopysetError('conflict', 'A node is joining the site. Try again when it is up.');
 }
 
-async function readStore(kv: Kv, options: CallOptions): Promise<Stored<StoreEntry>> {
+export async function readStore(kv: Kv, options: CallOptions): Promise<Stored<StoreEntry>> {
   const store = await readRecord(kv, storeCodec, storeKey, options);
   if (store === undefined) throw new CopysetError('catalog.damaged', 'the catalog has no record of the store');
   return store;

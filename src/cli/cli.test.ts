@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { accessKey, bucket, copies, draining, progress, status, volume } from '../../test/support/admin-data.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
+import type { GroupService } from '../admin/group-service.ts';
 import type { NodeService } from '../admin/node-service.ts';
 import type { ReplicationService } from '../admin/replication-service.ts';
 import { type AdminServer, startAdmin } from '../admin/server.ts';
@@ -35,7 +36,7 @@ function recordedJob(steps: readonly JobProgress[]) {
 }
 
 const service: AdminService = {
-  ...({} as NodeService & ReplicationService),
+  ...({} as NodeService & GroupService & ReplicationService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
   addVolume: async (input) => {
     calls.push(input);

@@ -30,6 +30,7 @@ import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
 import { s3Commands } from './commands/s3.ts';
 import { serve } from './commands/serve.ts';
+import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { warmup } from './commands/warmup.ts';
@@ -51,6 +52,7 @@ export const commands: readonly Command[] = [
   ...cacheValueCommands,
   ...volumeCommands,
   ...nodeCommands,
+  ...siteCommands,
   ...objectCommands,
   scrub,
   follow,
@@ -64,6 +66,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   key: 'create access keys and say what each is allowed',
   volume: 'manage the volumes (disks) that store the data',
   node: 'list, drain, replace and remove the nodes of a site',
+  site: 'connect sites to a group, in which buckets can be replicated',
   format: 'enable new storage formats after an upgrade',
   object: 'show and verify the copies of an object, and list lost objects',
   catalog: 'verify and rebuild the metadata',

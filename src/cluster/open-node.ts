@@ -4,6 +4,7 @@
  */
 import { hostname } from 'node:os';
 import type { AccessKey } from '../access/credentials.ts';
+import { rootKeyIdOf } from '../access/data-key.ts';
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, systemClock } from '../base/clock.ts';
@@ -29,7 +30,7 @@ import { type JoinedNode, joinSite } from './join.ts';
 import { defaultNodeLostAfterMs } from './lost-nodes.ts';
 import { isWildcard, ownHost } from './node-address.ts';
 import { Site } from './site.ts';
-import { openSiteKeys, rootKeyIdOf, type SiteKeys } from './site-secret.ts';
+import { openSiteKeys, type SiteKeys } from './site-secret.ts';
 
 /** The options of a server that matter only if its catalog is shared. */
 export type NodeSettings = NodeLabels & {

@@ -2,7 +2,7 @@
  * Nodes prove to each other that they know the site's secret. It is derived from the store's data key, which every
  * valid root key can decrypt. So a site needs no certificates, and its root key can be replaced one node at a time.
  */
-import { hasTwoRootKeys, openDataKey, readDataKey } from '../access/data-key.ts';
+import { hasTwoRootKeys, openDataKey, readDataKey, rootKeyIdOf } from '../access/data-key.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -17,11 +17,6 @@ export type SiteKeys = {
   readonly dataKey: Uint8Array | undefined;
   readonly secret: Uint8Array;
 };
-
-/** Tells root keys apart without revealing them. */
-export function rootKeyIdOf(rootSecret: string): string {
-  return hex(deriveKey(rootSecret, 'copyset root key id v1').subarray(0, 8));
-}
 
 type KeyOptions = Omit<LeaseOptions, 'keys'> & { readonly random: Random; readonly rootSecret: string };
 

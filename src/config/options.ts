@@ -118,6 +118,22 @@ export const options = {
     'auto',
     'encrypt large blocks between nodes; `auto` does so if the S3 API uses TLS. All else is always encrypted',
   ),
+  siteListen: optional(
+    address,
+    'address that other sites call once this site is in a group; by default a free port on the host of `listen`',
+  ),
+  siteAddress: optional(
+    address,
+    'address at which other sites reach this node, if it differs because of NAT or a proxy',
+  ),
+  maxLogChanges: optional(
+    integer(1, 1_000_000_000),
+    'most changes that a bucket keeps for a replica that is behind; by default 10 million, or 1 million in etcd',
+  ),
+  keepTombstonesMs: optional(
+    duration(0, 365 * day),
+    'how long a replicated bucket remembers deletes that all its replicas have; by default a day',
+  ),
   cache: option(
     cacheUrls,
     [],
@@ -298,6 +314,8 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
+  as: optional(nodeName, 'name of this site, if it founds the group; by default `home`'),
+  replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
   exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),
   include: option(patterns, [], 'copy names that match, although an earlier --exclude leaves them out'),

@@ -26,7 +26,7 @@ export type Server = AsyncDisposable & {
   /** The URL of the S3 API, such as `http://127.0.0.1:41234`. */
   readonly endpoint: string;
   readonly region: string;
-  /** The root key. */
+  /** The root key. It changes if the store joins a group of sites. */
   readonly credentials: { readonly accessKeyId: string; readonly secretAccessKey: string };
   /** The absolute path of the data directory, which commands take as `--dir`. */
   readonly directory: string;
@@ -57,7 +57,9 @@ export async function startServer({ directory, onLog, signal, ...settings }: Sta
   return {
     endpoint: server.endpoint,
     region: options.region,
-    credentials: { accessKeyId: server.accessKeyId, secretAccessKey: server.secretAccessKey },
+    get credentials() {
+      return { accessKeyId: server.accessKeyId, secretAccessKey: server.secretAccessKey };
+    },
     directory: options.directory,
     admin: connectAdmin(options.directory),
     stop,

@@ -58,6 +58,11 @@ export class Collection {
     this.#lastPass = { endedMs: options.storage.repair.clock.monotonicMs() - firstMs, tookMs: 0, wasUseful: false };
   }
 
+  /** Whether a volume was nearly full at the last check. */
+  get isSpaceNeeded(): boolean {
+    return this.#isSpaceNeeded;
+  }
+
   /** Why deleted data still occupies space that is needed; undefined if nothing prevents its deletion. */
   get obstacle(): string | undefined {
     if (!this.#isSpaceNeeded) return undefined;

@@ -3,9 +3,8 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { KeyStore } from '../access/credentials.ts';
 import { readDataKey } from '../access/data-key.ts';
-import { accountIdOf } from '../base/ids.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
-import { storeCodec, storeKey } from '../catalog/records/store-entry.ts';
+import { accountIdOfStore, storeCodec, storeKey } from '../catalog/records/store-entry.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { openConnection } from '../kv/sqlite/catalog-file.ts';
@@ -33,7 +32,7 @@ export async function openAccessKeys({ directory, catalog, rootSecret }: AccessK
   const kv = catalog === undefined ? openLocal(databasePath(join(directory, 'catalog'))) : await openCatalogAt(catalog);
   const store = kv && (await readRecord(kv, storeCodec, storeKey));
   return {
-    accountId: store === undefined ? '0'.repeat(12) : accountIdOf(store.record.id),
+    accountId: store === undefined ? '0'.repeat(12) : accountIdOfStore(store.record),
     dataKey: kv && (await readDataKey(kv, rootSecret)),
     findKeyChain: async (id, options) => (kv === undefined ? [] : await findKeyChain(kv, id, options)),
     close: async () => await kv?.close(),

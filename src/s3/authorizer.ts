@@ -30,8 +30,8 @@ import { isPresigned, isPresignedV2, withLiftedHeaders, withoutSignatureV2 } fro
 import type { Client } from './trusted-proxies.ts';
 
 export type AuthorizerOptions = AuthenticatorOptions & {
-  /** The account that owns all buckets. It is compared with the header `x-amz-expected-bucket-owner`. */
-  readonly accountId: string;
+  /** Returns the account that owns all buckets. It is compared with the header `x-amz-expected-bucket-owner`. */
+  readonly accountId: () => string;
   readonly store: ObjectStore;
   /** Reads the policy and ACL of a bucket. If this option is missing, bucket policies and ACLs have no effect. */
   readonly accessOf?: AccessOf | undefined;
@@ -73,7 +73,7 @@ export type AdmitOptions = CallOptions & { readonly client: Client };
 export class Authorizer {
   readonly #authenticator: Authenticator;
   readonly #routes: RouteTable;
-  readonly #accountId: string;
+  readonly #accountId: () => string;
   readonly #clock: Clock;
   readonly #domains: readonly string[];
   readonly #accessOf: AccessOf;
@@ -112,7 +112,7 @@ export class Authorizer {
       return { ...request, target, client, operation, limits: unlimited, may: always, mayList: always };
     }
     const input = { target, query: request.query, headers, store: this.#store, signal: options.signal };
-    const sender = { ...request, client, nowMs: this.#clock.wallMs(), accountId: this.#accountId };
+    const sender = { ...request, client, nowMs: this.#clock.wallMs(), accountId: this.#accountId() };
     const rights = new Rights(sender, policies, { resource, values: await conditionValuesOf(operation, input) });
     const limits = rights.require(permissions);
     if (operation.authorizesKeys) rights.requireForSomeKey(operation);
@@ -125,8 +125,8 @@ export class Authorizer {
     if (!headers.hasAny(ownerHeaders)) return;
     for (const name of ownerHeaders) {
       const expected = headers.get(name);
-      if (expected === undefined || expected === this.#accountId) continue;
-      throw s3Error('AccessDenied', `${name} is ${expected}, but the bucket belongs to account ${this.#accountId}`);
+      if (expected === undefined || expected === this.#accountId()) continue;
+      throw s3Error('AccessDenied', `${name} is ${expected}, but the bucket belongs to account ${this.#accountId()}`);
     }
   }
 

@@ -18,6 +18,13 @@ export type ServerOptions = NodeSettings & {
    * the catalog is in SQLite with journals.
    */
   readonly catalog: string | undefined;
+  /** The address that other sites call. By default, a free port on the host of `listen`, which survives restarts. */
+  readonly siteListen?: ListenAddress | undefined;
+  /** The address that other sites are told, if it differs from `siteListen`. */
+  readonly siteAddress?: ListenAddress | undefined;
+  /** These two are explained at `ReplicationLimits` in site/replication.ts. */
+  readonly maxLogChanges?: number | undefined;
+  readonly keepTombstonesMs?: number | undefined;
   /** URLs of cache tiers on other servers, in the order in which they are asked. */
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */
@@ -91,6 +98,7 @@ export type RunningServer = {
   readonly admin: string;
   /** The URL that serves metrics and health checks. */
   readonly metrics: string;
+  /** The root key. It changes if the site joins a group. */
   readonly accessKeyId: string;
   readonly secretAccessKey: string;
   /** The volumes on this machine's disks, and those in storage engines. */

@@ -1,7 +1,7 @@
 /** Serves the S3 API, either in the main thread or in several S3 threads. */
 import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
-import type { AccessKey } from '../access/credentials.ts';
+import type { AccessKey, Account } from '../access/credentials.ts';
 import type { StoreStatus } from '../admin/contract.ts';
 import { systemClock } from '../base/clock.ts';
 import { createObjectStore } from '../object/object-store.ts';
@@ -19,6 +19,7 @@ type RunningS3Server = {
   status(): StoreStatus['front'];
   /** Why no requests are served; undefined if they are. */
   problem(): string | undefined;
+  setAccount(account: Account): void;
   drain(deadlineMs: number): Promise<void>;
 };
 
@@ -68,6 +69,7 @@ async function serveInMainThread(parts: ServeS3Options, settings: S3Settings): P
   });
   return {
     setCertificate: server.setCertificate,
+    setAccount: (account) => server.setAccount(account),
     address: server.address,
     status: () => ({ ...server.status, threads: { serving: 0, wanted: 0 } }),
     problem: () => undefined,
@@ -94,6 +96,7 @@ async function serveInThreads(
   });
   return {
     setCertificate: (certificate) => server.setCertificate(certificate),
+    setAccount: (account) => server.setAccount(account),
     address: server.address,
     status: () => ({ ...server.status, threads: { serving: server.serving, wanted } }),
     problem: () => (server.serving === 0 ? 'no S3 thread is running; see the log' : undefined),

@@ -3,7 +3,7 @@
  * main thread and the S3 threads. Calls of the object API use a separate message port.
  */
 import type { MessagePort } from 'node:worker_threads';
-import { type AccessKey, storeCredentials } from '../access/credentials.ts';
+import { type AccessKey, type Account, storeCredentials } from '../access/credentials.ts';
 import { systemClock } from '../base/clock.ts';
 import { systemRandom } from '../base/random.ts';
 import type { ObjectStore } from '../object/store.ts';
@@ -30,20 +30,35 @@ export type S3Settings = {
 
 type ThreadOptions = Pick<S3Options, 'log' | 'listen' | 'waiting' | 'limits' | 'sharesBodies'>;
 
-export function startOnStore(
+export type StoreS3Server = S3Server & {
+  /** Makes later requests use another root key and account id. */
+  setAccount(account: Account): void;
+};
+
+export async function startOnStore(
   store: ObjectStore,
-  { key, dataKey, ...settings }: S3Settings,
+  { key, accountId, dataKey, ...settings }: S3Settings,
   threadOptions: ThreadOptions,
-): Promise<S3Server> {
-  return startS3({
+): Promise<StoreS3Server> {
+  const open = ({ key: root, accountId }: Account) => ({
+    accountId,
+    credentials: storeCredentials({ root, accountId, dataKey, store }),
+  });
+  let current = open({ key, accountId });
+  const server = await startS3({
     ...settings,
     ...threadOptions,
     ...bucketRules(store),
     store,
-    credentials: storeCredentials({ root: key, accountId: settings.accountId, dataKey, store }),
+    credentials: { find: (accessKeyId, options) => current.credentials.find(accessKeyId, options) },
+    accountId: () => current.accountId,
     clock: systemClock,
     random: systemRandom,
   });
+  const setAccount = (account: Account) => {
+    current = open(account);
+  };
+  return Object.assign(server, { setAccount });
 }
 
 /** The configuration of a thread. */
@@ -63,6 +78,7 @@ export type ThreadData = ThreadTask & {
 export type ThreadCommand =
   /** Completes running requests and cancels the rest at the deadline. */
   | { readonly kind: 'drain'; readonly deadlineMs: number }
+  | { readonly kind: 'account'; readonly account: Account }
   | { readonly kind: 'certificate'; readonly certificate: Certificate };
 
 export type ThreadReport =

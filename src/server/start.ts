@@ -8,7 +8,6 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash.ts';
-import { accountIdOf } from '../base/ids.ts';
 import { Md5Threads } from '../base/md5/md5-threads.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
@@ -22,10 +21,10 @@ import type { Site } from '../cluster/site.ts';
 import { placesOf } from '../config/initial-volumes.ts';
 import { isUrl } from '../config/volume-location.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
-import { Jobs } from '../jobs/jobs.ts';
+import { type JobControl, Jobs } from '../jobs/jobs.ts';
 import { type BackgroundJobs, startBackgroundJobs } from '../maintenance/background-jobs.ts';
 import { DiskErrors } from '../maintenance/disk-errors.ts';
-import { allDuties } from '../maintenance/duties.ts';
+import { allDuties, type Duties } from '../maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../maintenance/early-warnings.ts';
 import { defaultQuorum } from '../object/buckets.ts';
 import { defaultS3Limits } from '../s3/limits.ts';
@@ -38,6 +37,7 @@ import { openLocalStore } from '../storage/local-store.ts';
 import { Notices } from '../storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../storage/storage.ts';
+import { connectSites, ServerAccount } from './connect-sites.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -86,6 +86,14 @@ type Opened = OpenStore & {
   readonly site?: Site;
 };
 
+type Started = {
+  readonly storage: Storage;
+  readonly tiers: readonly CacheTier[];
+  readonly background: BackgroundJobs;
+  readonly warnings: EarlyWarningJobs;
+  readonly duties: Duties;
+};
+
 async function startInto(
   stack: AsyncDisposableStack,
   options: ServerOptions,
@@ -95,10 +103,14 @@ async function startInto(
   refuseDevSite(options);
   const startedAtMs = systemClock.wallMs();
   const opened = await openStore(stack, options, call);
-  const { catalog, jobs, key, dataKey, shares, store, monitoring, site } = opened;
-  const { storage, tiers, background, warnings } = await startStorage(stack, opened, { ...options, ...call });
-  const accountId = accountIdOf(store.id);
-  const s3 = await serveS3({ key, dataKey, accountId, monitoring, storage, options, limits: shares.s3Api });
+  const { dataKey, shares, store, monitoring, site, catalog } = opened;
+  const started = await startStorage(stack, opened, { ...options, ...call });
+  const { storage } = started;
+  const account = new ServerAccount(opened, options, monitoring.log);
+  const sites = await connectSites({ ...opened, ...started, account, options, log: monitoring.log }, call);
+  stack.defer(() => sites.stop());
+  const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, options, limits: shares.s3Api });
+  account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const scheme = options.tls === undefined ? 'http' : 'https';
   const endpoint = urlOf(s3.address, scheme);
@@ -106,28 +118,15 @@ async function startInto(
   warnAboutConfiguration(opened, storage, options);
   const writeQuorum = defaultQuorum(store.copies);
   const service = createAdminService({
-    storage,
-    tiers,
-    rootKey: key,
-    dataKey,
+    ...storageParts(opened, started),
+    account: () => account.current,
     saveRootKey: rootKeySaver(options),
-    jobs,
-    catalog,
-    volumeMonitor: background.volumeMonitor,
-    positions: background.positions,
-    adopt: background.adopt,
-    garbageObstacle: () => background.collection.obstacle,
-    observations: () => warnings.observations(),
-    remove: background.remove,
-    compareVolumes: background.compareVolumes,
-    wakeRepair: () => background.wakeRepair(),
     repairRate: options.repairRate,
-    scrubJournals: (job) => background.scrubJournals(job),
     identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url },
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    site,
+    sites,
   });
   const admin = await serveAdmin(stack, service, { options, monitoring });
   monitoring.show(service);
@@ -140,7 +139,12 @@ async function startInto(
     node: site?.name,
     admin,
     metrics: monitoring.url,
-    ...key,
+    get accessKeyId() {
+      return account.current.key.accessKeyId;
+    },
+    get secretAccessKey() {
+      return account.current.key.secretAccessKey;
+    },
     volumes: storage.registry
       .all()
       .flatMap(({ entry: { id, path }, node }) => (node === site?.name || isUrl(path) ? { id, path } : [])),
@@ -150,6 +154,18 @@ async function startInto(
       monitoring.readiness.drain();
       await stack.disposeAsync();
     },
+  };
+}
+
+/** Returns the parts of the admin service that come from the store and its background jobs. */
+function storageParts({ dataKey, jobs, catalog, site }: Opened, { storage, tiers, background, warnings }: Started) {
+  const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
+  return {
+    ...{ storage, tiers, dataKey, jobs, catalog, site, volumeMonitor, positions, adopt, remove, compareVolumes },
+    garbageObstacle: () => background.collection.obstacle,
+    observations: () => warnings.observations(),
+    wakeRepair: () => background.wakeRepair(),
+    scrubJournals: (job: JobControl) => background.scrubJournals(job),
   };
 }
 
@@ -164,7 +180,6 @@ function identityOf(store: StoreEntry, writeQuorum: number) {
   const engine = names === 'blake3' ? blake3Engine : 'native';
   return {
     storeId: store.id,
-    accountId: accountIdOf(store.id),
     copies: store.copies,
     writeQuorum,
     nameHash: { names, engine },
@@ -246,7 +261,7 @@ async function startStorage(
   stack: AsyncDisposableStack,
   opened: Opened,
   options: ServerOptions & CallOptions,
-): Promise<{ storage: Storage; tiers: readonly CacheTier[]; background: BackgroundJobs; warnings: EarlyWarningJobs }> {
+): Promise<Started> {
   const { catalog, directory, jobs, notices, shares, store, monitoring, site } = opened;
   const { log, metrics } = monitoring;
   const tiers = await openCacheTiers(options.cache, { clock: systemClock, log, secret: opened.key.secretAccessKey });
@@ -307,7 +322,7 @@ async function startStorage(
   storeMetrics(metrics, storage);
   const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
-  return { storage, tiers, background, warnings };
+  return { storage, tiers, background, warnings, duties };
 }
 
 async function serveAdmin(

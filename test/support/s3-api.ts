@@ -176,7 +176,7 @@ function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: T
   return startS3({
     ...parts,
     credentials: storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store: parts.store }),
-    accountId: testAccountId,
+    accountId: () => testAccountId,
     random: seededRandom(1),
     sharesBodies: runsInThread(),
     ...bucketRules(parts.store),

@@ -10,7 +10,7 @@ export async function startCopysetReceiver({ host, port, ...key }: HttpEndpoint)
   await startS3({
     store: droppingStore(),
     credentials: rootCredentials(key),
-    accountId: '000000000000',
+    accountId: () => '000000000000',
     clock: systemClock,
     random: systemRandom,
     log: () => undefined,

@@ -15,6 +15,10 @@ const fields = {
   /** The id of the parent key, whose permissions limit this key. */
   parent: optional(6, textField),
   isDisabled: optional(7, flagField),
+  /** The key was disabled at this site only, which is not the home of its group. */
+  isDisabledHere: optional(8, flagField),
+  /** The key was copied from the home of a group. */
+  isCopy: optional(9, flagField),
 };
 
 export type AccessKeyRecord = RecordOf<typeof fields>;

@@ -1,7 +1,7 @@
 /** The store: its id, its format level, and the settings that cannot change after its creation. */
 import { hashAlgorithms } from '../../base/hash.ts';
-import type { StoreId } from '../../base/ids.ts';
-import { idField, uintField } from '../codec/fields.ts';
+import { accountIdOf, type StoreId } from '../../base/ids.ts';
+import { idField, textField, uintField } from '../codec/fields.ts';
 import { keyOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordCodec, type RecordOf, required } from '../codec/record.ts';
 
@@ -14,6 +14,8 @@ const fields = {
   copies: required(4, uintField),
   /** The storage formats that may be written; see catalog/format-level.ts. The default is 1. */
   formatLevel: optional(5, uintField),
+  /** The account id that the store took over when it joined a group. It needs format level 2. */
+  accountId: optional(6, textField),
 };
 
 export type StoreEntry = RecordOf<typeof fields>;
@@ -37,3 +39,7 @@ export const storeCodec: RecordCodec<StoreEntry> = {
   decode: (bytes) => version3.decode(bytes),
 };
 export const storeKey = keyOf('store');
+
+export function accountIdOfStore({ id, accountId }: StoreEntry): string {
+  return accountId ?? accountIdOf(id);
+}

@@ -30,6 +30,8 @@ export function optionsOfNodes(site: ServerOptions, count: number): NodeOptions[
     adminListen: shifted(site.adminListen, at),
     metricsListen: shifted(site.metricsListen, at),
     nodeListen: shifted(site.nodeListen ?? { host: '127.0.0.1', port: 0 }, at),
+    siteListen: site.siteListen && shifted(site.siteListen, at),
+    siteAddress: site.siteAddress && shifted(site.siteAddress, at),
   }));
 }
 

@@ -3,6 +3,7 @@
  * distributes the connections. A thread that ends unexpectedly is replaced.
  */
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
+import type { Account } from '../../access/credentials.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { ObjectStore } from '../../object/store.ts';
@@ -71,6 +72,7 @@ export class S3Threads implements HttpServer {
   #status: HttpServerStatus = { kind: 'portable', reason: 'no thread is listening' };
   #serving = 0;
   #certificate: Certificate | undefined;
+  #account: Account | undefined;
 
   constructor(options: S3ThreadsOptions, address: Address) {
     this.#options = options;
@@ -99,6 +101,11 @@ export class S3Threads implements HttpServer {
     for (const thread of this.threads) thread.setCertificate(certificate);
   }
 
+  setAccount(account: Account): void {
+    this.#account = account;
+    for (const thread of this.threads) thread.setAccount(account);
+  }
+
   async drain(deadlineMs: number): Promise<void> {
     this.#stopping.abort();
     const { clock } = this.#options;
@@ -120,7 +127,7 @@ export class S3Threads implements HttpServer {
     const { store, record, threads, settings } = this.#options;
     const limits = divideLimits({ ...defaultS3Limits, ...this.#options.limits }, threads);
     const waiting = this.#waiting.buffer;
-    const task = { ...settings, tls: this.#certificate, limits, waiting, listen: this.address };
+    const task = { ...settings, ...this.#account, tls: this.#certificate, limits, waiting, listen: this.address };
     const thread = new S3Thread(task, { store, log: record });
     this.threads.add(thread);
     void thread.ended.then(() => this.threads.delete(thread));
@@ -230,6 +237,10 @@ export class S3Thread {
 
   setCertificate(certificate: Certificate): void {
     this.#commands.add({ kind: 'certificate', certificate });
+  }
+
+  setAccount(account: Account): void {
+    this.#commands.add({ kind: 'account', account });
   }
 
   /** Stops accepting connections and completes running requests. */

@@ -5,6 +5,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import type { S3Server } from '../../s3/server.ts';
 import {
+  type StoreS3Server,
   serializeRecord,
   startOnStore,
   type ThreadCommand,
@@ -21,6 +22,7 @@ try {
   const server = await open(workerData as ThreadData);
   receiveAll<ThreadCommand>(owner, (command) => {
     if (command.kind === 'certificate') server.setCertificate?.(command.certificate);
+    else if (command.kind === 'account') server.setAccount(command.account);
     else void drain(server, command.deadlineMs);
   });
   reports.add({ kind: 'listening', address: server.address, status: server.status });
@@ -28,7 +30,7 @@ try {
   reports.add({ kind: 'failed', error: serializeError(error) });
 }
 
-function open({ store: port, waiting, listen, limits, ...settings }: ThreadData): Promise<S3Server> {
+function open({ store: port, waiting, listen, limits, ...settings }: ThreadData): Promise<StoreS3Server> {
   const waitingHere = new Int32Array(waiting);
   return startOnStore(connectStore(port).store, settings, {
     log: (record) => reports.add({ kind: 'answered', record: serializeRecord(record) }),

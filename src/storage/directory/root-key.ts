@@ -95,6 +95,13 @@ export async function loadRootKey({ home, volumes, random, log }: RootKeyOptions
   return key;
 }
 
+/** Replaces the root key in the data directory and on the volumes. Does nothing if the directory has this key. */
+export async function replaceRootKey({ home, volumes, log }: Omit<RootKeyOptions, 'random'>, key: AccessKey) {
+  if ((await readRootKey(home))?.secretAccessKey === key.secretAccessKey) return;
+  await Promise.all(volumes.map((volume) => onVolume(volume, (disk) => writeRootKey(disk, key), log)));
+  await writeRootKey(home, key);
+}
+
 /** Runs `work` on a volume's disk. Returns undefined if the volume is missing, does not answer or fails. */
 async function onVolume<T>(
   { id, path }: KnownVolume,

@@ -1,0 +1,75 @@
+/** The part of the admin API that connects sites to a group. The guarantees of contract.ts apply. */
+import type { CallOptions } from '../base/async/abort.ts';
+
+/** A site of the group, as the node that was asked sees it. */
+export type GroupSiteStatus = {
+  readonly name: string;
+  /** A number from 1 to 255. A site that is rebuilt keeps its name and gets a new number. */
+  readonly number: number;
+  /** `connecting`: the first attempt to reach the site has not ended yet. */
+  readonly state: 'this-site' | 'connected' | 'connecting' | 'unreachable';
+  /** The host and port of each of its nodes. */
+  readonly addresses: readonly string[];
+  /** When the site last answered. Undefined for this site, and if it has not answered since this node started. */
+  readonly lastContactMs?: number | undefined;
+  /** How far its clock is ahead of this node's clock. The value is negative if it is behind. */
+  readonly clockSkewMs?: number | undefined;
+  /** The bandwidth limit that was set at this site. The other site may have set a lower one. */
+  readonly limitBytesPerSecond?: number | undefined;
+};
+
+export type GroupStatus = {
+  /** The name of this site. */
+  readonly self: string;
+  /** The name of the site that decides about the list of sites and the access keys. */
+  readonly home: string;
+  /** Whether this site has learned that it was removed from the group. */
+  readonly isRemoved: boolean;
+  /** All sites, including this one, in the order in which they joined. */
+  readonly sites: readonly GroupSiteStatus[];
+  /** The invitations that can still be used. Only the home has any. */
+  readonly invitations: readonly { readonly name: string; readonly expiresAtMs: number }[];
+  /** Full sentences that say what is wrong and what to do. */
+  readonly problems: readonly string[];
+};
+
+export type SiteInvitation = {
+  /** The text for `joinSite`. It is a secret: whoever has it can join the group and learn its root key. */
+  readonly invitation: string;
+  readonly expiresAtMs: number;
+};
+
+export type JoinedGroup = GroupStatus & {
+  /** Whether the group's root key has replaced the one that this site had. */
+  readonly tookRootKey: boolean;
+};
+
+type Nothing = Readonly<Record<never, never>>;
+
+/** An operation that only the group's home can do rejects elsewhere with `site.not_home`, and names the home. */
+export type GroupService = {
+  /**
+   * Invites a site, which gets the given name. A site that is in no group founds one, with `as` as its own name. With
+   * `replace`, the new site takes the place of the site with that name when it joins.
+   */
+  inviteSite(
+    input: { readonly name: string; readonly as?: string; readonly replace?: boolean },
+    options?: CallOptions,
+  ): Promise<SiteInvitation>;
+  /** Joins the group. If the sites are incompatible, neither changes. A call that was interrupted can be repeated. */
+  joinSite(input: { readonly invitation: string }, options?: CallOptions): Promise<JoinedGroup>;
+  /** Rejects with `precondition_failed` if this site is in no group. */
+  listSites(input: Nothing, options?: CallOptions): Promise<GroupStatus>;
+  /** Removes a site, which need not be reachable, or withdraws its invitation. */
+  removeSite(input: { readonly name: string }, options?: CallOptions): Promise<GroupStatus>;
+  /** Leaves the group and keeps all buckets and keys. `isHomeInformed` is false if the home did not answer. */
+  leaveGroup(
+    input: Nothing,
+    options?: CallOptions,
+  ): Promise<{ readonly self: string; readonly home: string; readonly isHomeInformed: boolean }>;
+  /** Limits the data that this site sends to and receives from a site. Without a rate, removes the limit. */
+  limitSite(
+    input: { readonly name: string; readonly bytesPerSecond?: number },
+    options?: CallOptions,
+  ): Promise<GroupStatus>;
+};

@@ -1,0 +1,120 @@
+/** The records of a site that belongs to a group of sites. site/group/README.md explains how they are used. */
+import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const id = idField<string>();
+
+const siteFields = {
+  /** A random id, from which the site's pair keys are derived. */
+  id: required(1, id),
+  name: required(2, textField),
+  /** A number from 1 to 255. */
+  number: required(3, uintField),
+  /** The host and port of each node. */
+  addresses: required(4, listField(textField)),
+  joinedAtMs: required(5, uintField),
+  /** A removed site stays in the list, so that its number is not used again and it cannot return. */
+  isRemoved: optional(6, flagField),
+};
+
+export type SiteEntry = RecordOf<typeof siteFields>;
+export const siteEntryCodec = defineRecord('site', 1, siteFields);
+
+const invitationFields = {
+  id: required(1, id),
+  /** The name that the joining site gets. */
+  name: required(2, textField),
+  expiresAtMs: required(3, uintField),
+  /** The id of the site that is removed when the invitation is used. */
+  replaces: optional(4, id),
+  /** The id of the site that has used the invitation. That site can use it again until its join is complete. */
+  usedBy: optional(5, id),
+};
+
+const limitFields = { site: required(1, textField), bytesPerSecond: required(2, uintField) };
+
+const groupFields = {
+  id: required(1, id),
+  /** The ids of this site and of the group's home. */
+  self: required(2, id),
+  home: required(3, id),
+  sites: required(4, listField(recordField(siteEntryCodec))),
+  /** The `GroupSecrets`, encrypted with this site's data key. */
+  encryptedSecrets: required(5, bytesField),
+  /** The open invitations. Only the home has any. */
+  invitations: required(6, listField(recordField(defineRecord('invitation', 1, invitationFields)))),
+  /** The bandwidth limits that were set at this site. */
+  limits: required(7, listField(recordField(defineRecord('bandwidth limit', 1, limitFields)))),
+};
+
+export type GroupRecord = RecordOf<typeof groupFields>;
+export const groupCodec = defineRecord('group', 1, groupFields);
+export const groupKey = keyOf('group', textKey('g'));
+
+export const pairKeysField = listField(
+  recordField(defineRecord('pair key', 1, { site: required(1, id), key: required(2, bytesField) })),
+);
+
+const secretFields = {
+  /** The root key of all sites. */
+  accessKeyId: required(1, textField),
+  secretAccessKey: required(2, textField),
+  /** The home derives all pair keys and invitation keys from this secret. No other site has it. */
+  groupSecret: optional(3, textField),
+  /** The keys that this site shares with the other sites, unless it is the home. */
+  pairKeys: required(4, pairKeysField),
+};
+
+export type GroupSecrets = RecordOf<typeof secretFields>;
+export const groupSecretsCodec = defineRecord('group secrets', 1, secretFields);
+
+const changeFields = {
+  /** The home counts its changes of the site list and of the access keys. */
+  counter: required(1, uintField),
+  /** The nonce tells apart two changes with the same counter, which a restored home produces. */
+  nonce: required(2, id),
+  atMs: required(3, uintField),
+  /** The ids of the access keys that were created, changed or deleted. */
+  accessKeyIds: optional(4, listField(textField)),
+};
+
+export type GroupChange = RecordOf<typeof changeFields>;
+export const groupChangeCodec = defineRecord('group change', 1, changeFields);
+
+export function groupChangeKey(groupId: string, counter: number): Uint8Array {
+  return keyOf('group', textKey('h'), idKey(groupId), descendingKey(counter));
+}
+
+export function groupChangeRange(groupId: string) {
+  return rangeOf('group', textKey('h'), idKey(groupId));
+}
+
+const positionFields = {
+  /** The home's latest change. At another site, it is the latest change of which the site may have a part. */
+  latest: required(1, recordField(groupChangeCodec)),
+  /** The latest change up to which this site has everything. It is absent at the home and before the first copy. */
+  copied: optional(2, recordField(groupChangeCodec)),
+  /** A restored home has taken back the changes up to this counter from another site. */
+  recoveredTo: optional(3, uintField),
+};
+
+export type GroupPosition = RecordOf<typeof positionFields>;
+export const groupPositionCodec = defineRecord('group position', 1, positionFields);
+export const groupPositionKey = keyOf('group', textKey('p'));
+
+const listenerFields = {
+  /** The name of the node, or the empty text for a store on one machine. */
+  node: required(1, textField),
+  /** The host and port that other sites call. */
+  address: required(2, textField),
+  /** The port at which the node listens. The node tries to get it again after a restart. */
+  port: required(3, uintField),
+};
+
+export const siteListenerCodec = defineRecord('site listener', 1, listenerFields);
+export const siteListenerRange = rangeOf('group', textKey('n'));
+
+export function siteListenerKey(node: string): Uint8Array {
+  return keyOf('group', textKey('n'), textKey(node));
+}

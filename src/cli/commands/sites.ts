@@ -1,0 +1,135 @@
+/** The `copyset site` commands, which connect sites to a group and change that group. */
+import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
+import { systemClock } from '../../base/clock.ts';
+import { KiB } from '../../base/units.ts';
+import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { printBytes, printDuration, printTable } from '../../command/print.ts';
+import { bytes, readValue } from '../../config/value.ts';
+
+const siteArgument = { name: 'name', text: 'name of the site' };
+
+const invite = defineCommand({
+  name: 'site invite',
+  text: 'print a one-time invitation with which another site joins the group of this one',
+  arguments: [{ name: 'name', text: 'name that the other site gets' }],
+  options: ['as', 'replace', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { as, replace, dir } }, { connect, output }) => {
+    const admin = connect(dir);
+    const invited = await admin.inviteSite({ name, replace, ...(as !== undefined && { as }) });
+    const own = (await admin.listSites({})).sites.find(({ state }) => state === 'this-site')?.addresses ?? [];
+    const isLocal = own.length > 0 && own.every((address) => /^(127\.|\[::1\]|localhost:)/.test(address));
+    output.value(
+      invited,
+      () =>
+        `Run this at site ${name} within ${printDuration(invited.expiresAtMs - systemClock.wallMs())}:\n\n` +
+        `  copyset site join ${invited.invitation}\n\n` +
+        'Keep it secret: whoever uses it first gets the root key and all access keys of this group.\n' +
+        (isLocal ? `This site listens at ${own.join(', ')}. For other machines, restart it with --site-listen.\n` : ''),
+    );
+    return exitCodes.ok;
+  },
+});
+
+const join = defineCommand({
+  name: 'site join',
+  text: 'join the group that has invited this site; an empty site takes over its root key',
+  arguments: [{ name: 'invitation', text: 'what `copyset site invite` printed' }],
+  options: ['dir', 'json'],
+  run: async ({ args: [invitation = ''], options: { dir } }, { connect, output }) => {
+    const group = await connect(dir).joinSite({ invitation });
+    output.value(
+      group,
+      () =>
+        `This site has joined the group as ${group.self}.\n` +
+        (group.tookRootKey ? `It now has the root key of site ${group.home}; its own no longer works.\n` : '') +
+        `\n${printGroup(group)}\n` +
+        'To replicate a bucket, run this at the site that has it:\n\n' +
+        `  copyset bucket replicate BUCKET --sites ${group.home},${group.self}\n`,
+    );
+    return exitCodes.ok;
+  },
+});
+
+const list = defineCommand({
+  name: 'site ls',
+  text: 'list the sites of the group',
+  arguments: [],
+  options: ['dir', 'json'],
+  run: async ({ options: { dir } }, { connect, output }) => {
+    const group = await connect(dir).listSites({});
+    output.value(group, () => printGroup(group));
+    return exitCodes.ok;
+  },
+});
+
+const remove = defineCommand({
+  name: 'site remove',
+  text: 'remove a site from the group, even if it is unreachable, or withdraw its invitation',
+  arguments: [siteArgument],
+  options: ['dir', 'json'],
+  run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
+    const group = await connect(dir).removeSite({ name });
+    output.value(
+      group,
+      () =>
+        `Site ${name} is no longer part of the group. If it had joined, it keeps its data and still knows the root ` +
+        `key and the access keys.\n\n${printGroup(group)}`,
+    );
+    return exitCodes.ok;
+  },
+});
+
+const leave = defineCommand({
+  name: 'site leave',
+  text: 'take this site out of its group; it keeps its buckets and keys',
+  arguments: [],
+  options: ['dir', 'json'],
+  run: async ({ options: { dir } }, { connect, output }) => {
+    const left = await connect(dir).leaveGroup({});
+    const advice = `Site ${left.home} did not answer. Run \`copyset site remove ${left.self}\` there.\n`;
+    output.value(
+      left,
+      () => `This site has left its group. Its buckets are independent now.\n${left.isHomeInformed ? '' : advice}`,
+    );
+    return exitCodes.ok;
+  },
+});
+
+const limit = defineCommand({
+  name: 'site limit',
+  text: 'limit the bandwidth of replication between this site and another, in each direction',
+  arguments: [siteArgument, { name: 'rate', text: 'bytes per second, such as 100MiB, or `off`' }],
+  options: ['dir', 'json'],
+  run: async ({ args: [name = '', rate = ''], options: { dir } }, { connect, output }) => {
+    const given = rate !== 'off' && {
+      bytesPerSecond: readValue(bytes(KiB, 2 ** 40), rate.replace(/\/s$/, ''), 'rate'),
+    };
+    const group = await connect(dir).limitSite({ name, ...given });
+    output.value(group, () => printGroup(group));
+    return exitCodes.ok;
+  },
+});
+
+function printGroup({ home, sites, invitations, problems }: GroupStatus): string {
+  const nowMs = systemClock.wallMs();
+  const table = printTable<GroupSiteStatus>(
+    [
+      { head: 'SITE', cell: ({ name }) => (name === home ? `${name} (home)` : name) },
+      { head: 'STATE', cell: ({ state }) => state.replace('-', ' ') },
+      {
+        head: 'LAST CONTACT',
+        cell: ({ lastContactMs: ms }) => (ms ? `${printDuration(Math.max(0, nowMs - ms))} ago` : ''),
+      },
+      { head: 'LIMIT', cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? '' : `${printBytes(rate)}/s`) },
+      { head: 'ADDRESSES', cell: ({ addresses }) => addresses.join(', ') },
+    ],
+    sites,
+  );
+  const notes = [
+    ...invitations.map(({ name, expiresAtMs }) => `${name} is invited for ${printDuration(expiresAtMs - nowMs)} more.`),
+    ...problems,
+  ];
+  return table + notes.map((note) => `\n${note}\n`).join('');
+}
+
+export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, limit];

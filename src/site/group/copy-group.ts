@@ -1,0 +1,220 @@
+/**
+ * Copies the site list and the access keys from one site to another, in pages that are sorted by access key id.
+ *
+ * Normally a site copies from the group's home, and makes its own keys equal. It tells the home the latest change that
+ * it has seen. A home that does not know this change was restored from an old copy, and refuses to answer: it would
+ * hand out keys that were revoked. That home then copies in the other direction, from the site that is ahead, and
+ * keeps only those of its own changes that it made after the restore.
+ */
+import type { SecretBox } from '../../access/credentials.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { MiB } from '../../base/units.ts';
+import {
+  type AccessKeyRecord,
+  accessKeyCodec,
+  accessKeyKey,
+  accessKeyRange,
+} from '../../catalog/records/access-key.ts';
+import { type GroupPosition, groupCodec, groupKey, groupPositionCodec } from '../../catalog/records/group.ts';
+import { absent, type Stored, scanRecords, transact, unchanged } from '../../catalog/stored.ts';
+import type { Commit, Expectation, Put } from '../../kv/kv.ts';
+import { ask, type Peer, type Peers } from '../peers.ts';
+import type { GroupRecords } from './group-records.ts';
+import { includesChange, readKeyChanges } from './history.ts';
+import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
+import { idOfCaller, pairKeysFor } from './pair-keys.ts';
+import { homeOf, isHome, mergeSites } from './site-list.ts';
+
+/** A page, and a commit, ends when its keys have this size. */
+const pageBytes = MiB / 4;
+const keysPerCommit = 40;
+
+type Source = { readonly peers: Peers; readonly site: string };
+
+/** Returns the key as other sites get it, or undefined if its secret was encrypted with a root key that is lost. */
+export function shareKey(box: SecretBox, own: AccessKeyRecord): SharedKey | undefined {
+  const { accessKeyId, encryptedSecret } = own;
+  if (!box.canDecrypt(accessKeyId, encryptedSecret)) return undefined;
+  const record = { ...own, encryptedSecret: new Uint8Array(), isDisabledHere: undefined, isCopy: undefined };
+  return { record, secret: box.decrypt(accessKeyId, encryptedSecret) };
+}
+
+export async function answerCopy(
+  records: GroupRecords,
+  { latest, after }: PageRequest,
+  peer: Peer,
+  options: CallOptions,
+): Promise<Page> {
+  const { kv } = records.parts;
+  const attempt = async () => {
+    const state = await records.require(options);
+    const { group, position } = state;
+    const caller = idOfCaller(group, peer);
+    if (caller === undefined || (!isHome(group) && caller !== group.home))
+      throw new CopysetError('site.refused', `Site ${peer.name} must copy the group from its home`);
+    if (isHome(group) && !(await includesChange({ kv, groupId: group.id }, latest, options)))
+      throw new CopysetError(
+        'site.refused',
+        `The group's home, site ${homeOf(group).name}, was restored from an old copy. It takes the sites and access ` +
+          `keys back from site ${peer.name} as soon as it can call it; \`copyset site ls\` there shows why it cannot`,
+      );
+    const pairKeys = isHome(group) ? pairKeysFor(state, caller) : [];
+    const page = {
+      position: position.record,
+      sites: group.sites,
+      pairKeys,
+      ...(await readKeys(records, after, options)),
+    };
+    // The commit changes nothing. It only checks that the page belongs to this position.
+    return { commit: { expect: [unchanged(position)] }, value: page };
+  };
+  return transact(kv, attempt, options);
+}
+
+async function readKeys({ parts, box }: GroupRecords, after: string, options: CallOptions) {
+  const keys: SharedKey[] = [];
+  let bytes = 0;
+  for await (const { record, value } of scanRecords(parts.kv, accessKeyCodec, rangeAfter(after), options)) {
+    const shared = shareKey(box, record);
+    if (shared !== undefined) keys.push(shared);
+    bytes += value.byteLength;
+    if (bytes >= pageBytes) return { keys, last: record.accessKeyId };
+  }
+  return { keys };
+}
+
+/** Makes the site list and the access keys of this site equal to those of the group's home. */
+export async function copyFromHome(records: GroupRecords, home: Source, options: CallOptions): Promise<void> {
+  let { position } = await records.require(options);
+  let first: Page | undefined;
+  for (let after: string | undefined = ''; after !== undefined; ) {
+    const page: Page = await ask(home, copying, { latest: position.record.latest, after }, options);
+    first ??= page;
+    // The position is stored before the keys, so that it never understates what this site has seen.
+    position = await storeSites(records, position, page, options);
+    const choose: Choice = (_, theirs) => theirs && { ...theirs, record: { ...theirs.record, isCopy: true } };
+    await storeKeys(records, { page, after, position, choose }, options);
+    after = page.last;
+  }
+  const value = groupPositionCodec.encode({ ...position.record, copied: first?.position.latest });
+  await commitAt(records, position, { put: [{ key: position.key, value }] }, options);
+}
+
+async function storeSites(
+  records: GroupRecords,
+  position: Stored<GroupPosition>,
+  { sites, pairKeys, position: { latest } }: Page,
+  options: CallOptions,
+): Promise<Stored<GroupPosition>> {
+  const { group, secrets, stored } = await records.require(options);
+  if (![group.self, group.home].every((id) => sites.some((site) => site.id === id)))
+    throw new CopysetError('site.refused', "The group's home sent a list of sites that lacks this site or the home");
+  const changed = { ...group, sites, encryptedSecrets: records.encrypt({ ...secrets, pairKeys }) };
+  const record = { ...position.record, latest };
+  const next = { key: position.key, value: groupPositionCodec.encode(record), record };
+  const put = [
+    { key: groupKey, value: groupCodec.encode(changed) },
+    { key: next.key, value: next.value },
+  ];
+  await commitAt(records, position, { expect: [unchanged(stored)], put }, options);
+  await records.read(options);
+  return next;
+}
+
+/** At a restored home, takes back the changes that another site still has. */
+export async function recoverFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
+  const { group, position } = await records.require(options);
+  const changedAtMs = await readKeyChanges(records.parts.kv, group.id, options);
+  let first: Page | undefined;
+  for (let after: string | undefined = ''; after !== undefined; ) {
+    const page: Page = await ask(source, copying, { latest: position.record.latest, after }, options);
+    first ??= page;
+    const choose = recovery(page.position, changedAtMs);
+    await storeKeys(records, { page, after, position, choose }, options);
+    after = page.last;
+  }
+  if (first === undefined) return;
+  const { sites, position: theirs } = first;
+  await records.change((state) => ({ ...state.group, sites: mergeSites(state.group.sites, sites) }), {
+    ...options,
+    recovered: theirs.latest,
+  });
+}
+
+/** Decides what becomes of a key, given this site's and the other site's version. Undefined deletes the key. */
+type Choice = (own: SharedKey | undefined, theirs: SharedKey | undefined) => SharedKey | undefined;
+
+/**
+ * All times were read from the home's clock, so a change that is later than the other site's came after the restore.
+ */
+function recovery({ latest, copied }: GroupPosition, changedAtMs: ReadonlyMap<string, number>): Choice {
+  return (own, theirs) => {
+    // A key that the home has changed and no longer has was revoked there.
+    if (own === undefined) return theirs && !changedAtMs.has(theirs.record.accessKeyId) ? theirs : undefined;
+    const { accessKeyId, createdAtMs, isDisabled } = own.record;
+    if (theirs === undefined) return createdAtMs > (copied?.atMs ?? 0) ? own : undefined;
+    if ((changedAtMs.get(accessKeyId) ?? 0) <= latest.atMs) return theirs;
+    return { ...own, record: { ...own.record, isDisabled: theirs.record.isDisabled === true || isDisabled } };
+  };
+}
+
+type PageToStore = {
+  readonly page: Page;
+  readonly after: string;
+  readonly position: Stored<GroupPosition>;
+  readonly choose: Choice;
+};
+
+/** Commits the differences between the page and this site's keys in the range that the page covers. */
+async function storeKeys(records: GroupRecords, given: PageToStore, options: CallOptions): Promise<void> {
+  const { page, after, position, choose } = given;
+  const { parts, box } = records;
+  const range = { ...rangeAfter(after), ...(page.last !== undefined && { to: rangeAfter(page.last).from }) };
+  const own = new Map<string, Stored<AccessKeyRecord>>();
+  for await (const each of scanRecords(parts.kv, accessKeyCodec, range, options))
+    own.set(each.record.accessKeyId, each);
+  const theirs = new Map(page.keys.map((shared) => [shared.record.accessKeyId, shared]));
+  let batch = emptyBatch();
+  for (const id of new Set([...own.keys(), ...theirs.keys()])) {
+    const [stored, key] = [own.get(id), accessKeyKey(id)];
+    const before = stored && shareKey(box, stored.record);
+    const chosen = choose(before, theirs.get(id));
+    const encode = ({ record, secret }: SharedKey) => {
+      const kept = before?.secret === secret ? stored?.record.encryptedSecret : undefined;
+      const encryptedSecret = kept ?? box.encrypt(id, secret, parts.random);
+      return accessKeyCodec.encode({ ...record, encryptedSecret, isDisabledHere: stored?.record.isDisabledHere });
+    };
+    const [oldValue, value] = [stored?.value ?? new Uint8Array(), chosen ? encode(chosen) : new Uint8Array()];
+    if (equalBytes(oldValue, value)) continue;
+    batch.expect.push(stored === undefined ? absent(key) : unchanged(stored));
+    if (chosen === undefined) batch.delete.push(key);
+    else batch.put.push({ key, value });
+    batch.bytes += oldValue.byteLength + value.byteLength;
+    if (batch.expect.length < keysPerCommit && batch.bytes < pageBytes) continue;
+    await commitAt(records, position, batch, options);
+    batch = emptyBatch();
+  }
+  if (batch.expect.length > 0) await commitAt(records, position, batch, options);
+}
+
+function emptyBatch(): { expect: Expectation[]; put: Put[]; delete: Uint8Array[]; bytes: number } {
+  return { expect: [], put: [], delete: [], bytes: 0 };
+}
+
+/** Rejects with `conflict` if the site has left the group, or if another node copies at the same time. */
+async function commitAt(
+  { parts }: GroupRecords,
+  position: Stored<GroupPosition>,
+  { expect = [], put = [], delete: deletes = [] }: Commit,
+  options: CallOptions,
+): Promise<void> {
+  const commit = { expect: [...expect, unchanged(position)], put, delete: deletes };
+  if ((await parts.kv.commit(commit, options)).committed) return;
+  throw new CopysetError('conflict', 'The sites or access keys changed while they were copied');
+}
+
+function rangeAfter(accessKeyId: string) {
+  return { from: successor(accessKeyKey(accessKeyId)), to: accessKeyRange.to };
+}

@@ -1,0 +1,165 @@
+/**
+ * Every site greets every other site about once a second. The caller tells its addresses, and gets the time and the
+ * position of the other site. From the answer, the caller learns whether the other site is reachable, whether it
+ * must copy the site list and the access keys, and whether it was removed.
+ */
+import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import type { SiteEntry } from '../../catalog/records/group.ts';
+import { ask, type Peer, type Peers } from '../peers.ts';
+import { copyFromHome, recoverFromSite } from './copy-group.ts';
+import type { GroupRecords } from './group-records.ts';
+import { includesChange } from './history.ts';
+import { type Greeting, type GreetingAnswer, greeting } from './messages.ts';
+import { idOfCaller } from './pair-keys.ts';
+import { isHome, mergeSites, selfOf, withoutSite, withSite } from './site-list.ts';
+
+/** What this node knows from its greetings of one site. */
+export type Contact = {
+  readonly lastContactMs?: number | undefined;
+  readonly clockSkewMs?: number | undefined;
+  /** Why the last greeting failed. */
+  readonly failure?: CopysetError | undefined;
+  /** Why the site list and the access keys could not be copied from the site, although it answers. */
+  readonly copyFailure?: CopysetError | undefined;
+};
+
+export type GreetingParts = {
+  readonly records: GroupRecords;
+  readonly peers: Peers;
+  /** Reads the addresses of all nodes of this site. */
+  readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
+  /** Makes this node greet all sites now. */
+  readonly wake: () => void;
+};
+
+const answerWithinMs = 10_000;
+
+export class Greetings {
+  readonly #parts: GreetingParts;
+  readonly #stopping = new AbortController();
+  /** Both maps are keyed by the id of the site. */
+  readonly #contacts = new Map<string, Contact>();
+  readonly #running = new Map<string, Promise<void>>();
+
+  constructor(parts: GreetingParts) {
+    this.#parts = parts;
+  }
+
+  contactWith(site: SiteEntry): Contact {
+    return this.#contacts.get(site.id) ?? {};
+  }
+
+  /**
+   * Greets the site unless a greeting is running already, and resolves when that one has ended. It never rejects; the
+   * outcome is in `contactWith`. Only the coordinator copies, unless `mustCopy` is set.
+   */
+  greet(site: SiteEntry, { mustCopy = false } = {}): Promise<void> {
+    const running =
+      this.#running.get(site.id) ?? this.#run(site, mustCopy).finally(() => this.#running.delete(site.id));
+    this.#running.set(site.id, running);
+    return running;
+  }
+
+  /** Greets the site after the greeting that is running, so that both sites see what has been committed so far. */
+  async greetAgain(site: SiteEntry, options: CallOptions): Promise<void> {
+    await raceAbort(this.#running.get(site.id) ?? Promise.resolve(), options.signal);
+    await raceAbort(this.greet(site, { mustCopy: true }), options.signal);
+  }
+
+  /** Tells the home that this site leaves the group. */
+  async sayGoodbye(home: SiteEntry, options: CallOptions): Promise<void> {
+    await this.#ask(home, { isLeaving: true }, options);
+  }
+
+  async answer(request: Greeting, peer: Peer, options: CallOptions): Promise<GreetingAnswer> {
+    const { records, wake } = this.#parts;
+    const before = await records.require(options);
+    const id = idOfCaller(before.group, peer);
+    if (id !== request.site.id) throw new CopysetError('site.refused', 'The greeting names another site than its key');
+    await records.change(({ group }) => {
+      if (!isHome(group)) return withSite(group, id, { addresses: request.addresses });
+      // A site that the home does not know has joined before the home was restored.
+      const isKnown = group.sites.some((site) => site.id === id);
+      const sites = isKnown ? group.sites : mergeSites(group.sites, [request.site]);
+      const known = { ...group, sites, invitations: group.invitations.filter(({ usedBy }) => usedBy !== id) };
+      const isGone = request.isLeaving === true || sites.some((site) => site.id === id && site.isRemoved === true);
+      return isGone ? withoutSite(known, id) : withSite(known, id, { addresses: request.addresses });
+    }, options);
+    const { group, position } = await records.require(options);
+    const isBehindHome = id === group.home && request.nonce !== position.record.latest.nonce;
+    if (isBehindHome || (isHome(group) && position.record.latest.nonce !== before.position.record.latest.nonce)) wake();
+    const isRemoved = isHome(group) && group.sites.some((site) => site.id === id && site.isRemoved === true);
+    return { wallMs: Math.round(records.parts.clock.wallMs()), position: position.record, isRemoved };
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
+    await Promise.all(this.#running.values());
+  }
+
+  async #run(site: SiteEntry, mustCopy: boolean): Promise<void> {
+    const { clock, log, isCoordinator } = this.#parts.records.parts;
+    const { signal } = this.#stopping;
+    const before = this.contactWith(site);
+    const note = (change: Contact) => this.#contacts.set(site.id, { ...this.contactWith(site), ...change });
+    let hasAnswered = false;
+    try {
+      const { answer, clockSkewMs } = await this.#ask(site, {}, { signal });
+      hasAnswered = true;
+      note({ lastContactMs: clock.wallMs(), clockSkewMs, failure: undefined });
+      if (before.failure !== undefined) log.info('Site answers again.', { site: site.name });
+      if (mustCopy || isCoordinator()) await this.#follow(site, answer, { signal });
+      note({ copyFailure: undefined });
+    } catch (thrown) {
+      if (signal.aborted || isCopysetError(thrown, 'conflict')) return;
+      const error = toCopysetError(thrown);
+      note(hasAnswered ? { copyFailure: error } : { failure: error });
+      const fields = { site: site.name, error };
+      if (!hasAnswered && before.failure === undefined) log.warn('Site does not answer.', fields);
+      if (hasAnswered && before.copyFailure === undefined) log.warn('Access keys could not be copied.', fields);
+    }
+  }
+
+  async #ask(site: SiteEntry, { isLeaving }: Pick<Greeting, 'isLeaving'>, options: CallOptions) {
+    const { records, peers, readAddresses } = this.#parts;
+    const { clock } = records.parts;
+    const { group, position } = await records.require(options);
+    const addresses = await readAddresses(options);
+    const request = {
+      site: { ...selfOf(group), addresses },
+      addresses,
+      nonce: position.record.latest.nonce,
+      isLeaving,
+    };
+    const signal = anySignal(options.signal, this.#stopping.signal);
+    using limit = deadline(clock, answerWithinMs, `the greeting of site ${site.name}`, { signal });
+    const sentAtMs = clock.wallMs();
+    const answer = await ask({ peers, site: site.name }, greeting, request, limit);
+    // The other site read its clock at some time during the call. Only what lies outside that time is skew.
+    const clockSkewMs = Math.round(Math.min(0, answer.wallMs - sentAtMs) + Math.max(0, answer.wallMs - clock.wallMs()));
+    return { answer, clockSkewMs };
+  }
+
+  /** Acts on the answer to a greeting. */
+  async #follow(site: SiteEntry, answer: GreetingAnswer, options: CallOptions): Promise<void> {
+    const { records, peers, wake } = this.#parts;
+    const { kv, log } = records.parts;
+    const { group, position } = await records.require(options);
+    const { latest } = answer.position;
+    const source = { peers, site: site.name };
+    if (site.id === group.home && answer.isRemoved === true) {
+      await records.change((state) => withoutSite(state.group, group.self), options);
+      log.warn('This site was removed from its group. Run `copyset site leave` to make it independent.');
+    } else if (site.id === group.home && latest.nonce !== position.record.copied?.nonce) {
+      await copyFromHome(records, source, options);
+    } else if (isHome(group) && !(await includesChange({ kv, groupId: group.id }, latest, options))) {
+      await recoverFromSite(records, source, options);
+      log.warn('This site was restored from an old copy. It has taken back the newer sites and access keys.', {
+        from: site.name,
+      });
+      wake();
+    }
+  }
+}

@@ -1,0 +1,68 @@
+/** Describes the group and its problems for `status`. */
+import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
+import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
+import type { Contact } from './greetings.ts';
+import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
+
+/** Watermarks are times of another site's clock, so they mislead if the clocks differ by more than this. */
+const maxSkewMs = 5_000;
+
+export type GroupFacts = {
+  readonly contactWith: (site: SiteEntry) => Contact;
+  readonly nowMs: number;
+  /** Why this node cannot do its part, for example because its port is taken. */
+  readonly ownFailure: string | undefined;
+};
+
+export function describeGroup(group: GroupRecord, { contactWith, nowMs, ownFailure }: GroupFacts): GroupStatus {
+  const isRemoved = selfOf(group).isRemoved === true;
+  const describe = (site: SiteEntry): GroupSiteStatus => {
+    const { name, number, addresses } = site;
+    if (site.id === group.self) return { name, number, addresses, state: 'this-site' };
+    const { lastContactMs, clockSkewMs, failure } = contactWith(site);
+    const reachable = lastContactMs === undefined ? 'connecting' : 'connected';
+    const state = isRemoved || failure !== undefined ? 'unreachable' : reachable;
+    const limitBytesPerSecond = group.limits.find((limit) => limit.site === name)?.bytesPerSecond;
+    return { name, number, addresses, state, lastContactMs, clockSkewMs, limitBytesPerSecond };
+  };
+  const problems = [
+    ...(isRemoved ? [removedError(group).message] : []),
+    ...(ownFailure === undefined ? [] : [ownFailure]),
+    ...peersOf(group).flatMap((site) => problemsWith(group, site, contactWith(site))),
+  ];
+  return {
+    self: selfOf(group).name,
+    home: homeOf(group).name,
+    isRemoved,
+    sites: membersOf(group).map(describe),
+    invitations: group.invitations
+      .filter(({ usedBy, expiresAtMs }) => usedBy === undefined && expiresAtMs > nowMs)
+      .map(({ name, expiresAtMs }) => ({ name, expiresAtMs })),
+    problems: problems.map(sentence),
+  };
+}
+
+function problemsWith(group: GroupRecord, site: SiteEntry, { failure, copyFailure, clockSkewMs = 0 }: Contact) {
+  const { name } = site;
+  if (failure !== undefined) {
+    const where = group.self === group.home ? '' : ` at site ${homeOf(group).name}`;
+    const advice =
+      site.id === group.home
+        ? "It is the group's home, so this site does not learn about changes of access keys. `copyset key disable` " +
+          'still works here. If the home is gone for good, run `copyset site leave`'
+        : `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
+          `\`copyset site remove ${name}\`${where}`;
+    return [`No contact with site ${name}: ${sentence(failure.message)} ${advice}`];
+  }
+  const skew = `${Math.round(Math.abs(clockSkewMs) / 1000)} s ${clockSkewMs > 0 ? 'ahead of' : 'behind'}`;
+  return [
+    ...(copyFailure ? [`The access keys cannot be copied from site ${name}: ${copyFailure.message}`] : []),
+    ...(Math.abs(clockSkewMs) > maxSkewMs
+      ? [`The clock of site ${name} is ${skew} the clock of this site. Synchronize both with NTP`]
+      : []),
+  ];
+}
+
+function sentence(text: string): string {
+  return text.endsWith('.') ? text : `${text}.`;
+}

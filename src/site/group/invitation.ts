@@ -1,0 +1,43 @@
+/** The text of an invitation. It has everything that a site needs to call the group's home once. */
+import { concatBytes, equalBytes } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { bytesField, idField, textField } from '../../catalog/codec/fields.ts';
+import { defineRecord, type RecordOf, required } from '../../catalog/codec/record.ts';
+import { deriveKey } from '../../encryption/cipher.ts';
+import { addressesField } from './messages.ts';
+
+const fields = {
+  groupId: required(1, idField<string>()),
+  id: required(2, idField<string>()),
+  key: required(3, bytesField),
+  /** The name and some addresses of the group's home. */
+  home: required(4, textField),
+  addresses: required(5, addressesField),
+};
+
+export type Invitation = RecordOf<typeof fields>;
+
+const codec = defineRecord('invitation', 1, fields);
+const prefix = 'copyset-invitation-';
+const checksumBytes = 4;
+
+export function printInvitation(invitation: Invitation): string {
+  const bytes = codec.encode(invitation);
+  return prefix + Buffer.from(concatBytes(bytes, checksumOf(bytes))).toString('base64url');
+}
+
+/** Ignores white space, which terminals and mail programs add. Throws `request.invalid` if the text is damaged. */
+export function parseInvitation(given: string): Invitation {
+  const text = given.replaceAll(/\s/g, '');
+  const all = new Uint8Array(Buffer.from(text.slice(prefix.length), 'base64url'));
+  const bytes = all.slice(0, -checksumBytes);
+  if (text.startsWith(prefix) && equalBytes(all.slice(-checksumBytes), checksumOf(bytes))) return codec.decode(bytes);
+  throw new CopysetError(
+    'request.invalid',
+    `This is not a complete invitation. Copy the whole text that \`copyset site invite\` prints, from "${prefix}" on`,
+  );
+}
+
+function checksumOf(bytes: Uint8Array): Uint8Array {
+  return deriveKey(Buffer.from(bytes).toString('hex'), 'copyset invitation checksum v1').slice(0, checksumBytes);
+}

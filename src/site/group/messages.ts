@@ -1,0 +1,122 @@
+/** The messages with which sites keep their group together. Secrets in them are protected only by TLS. */
+import { CopysetError } from '../../base/errors.ts';
+import {
+  type FieldCodec,
+  flagField,
+  idField,
+  listField,
+  recordField,
+  textField,
+  uintField,
+} from '../../catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
+import { maxNodes } from '../../catalog/nodes.ts';
+import { accessKeyCodec } from '../../catalog/records/access-key.ts';
+import { groupChangeCodec, groupPositionCodec, pairKeysField, siteEntryCodec } from '../../catalog/records/group.ts';
+import { address } from '../../config/value.ts';
+
+const texts = listField(textField);
+
+export const addressesField: FieldCodec<readonly string[]> = {
+  write: (writer, addresses) => texts.write(writer, addresses),
+  decode: (bytes) => {
+    const addresses = texts.decode(bytes);
+    const isValid = (text: string) => text.length <= 260 && address.read(text) !== undefined;
+    if (addresses.length <= maxNodes && addresses.every(isValid)) return addresses;
+    throw new CopysetError('format.damaged', 'its list of addresses is invalid');
+  },
+};
+
+const sharedKeyFields = {
+  /** The record without its encrypted secret and without the fields that are local to a site. */
+  record: required(1, recordField(accessKeyCodec)),
+  secret: required(2, textField),
+};
+
+export type SharedKey = RecordOf<typeof sharedKeyFields>;
+const sharedKeysField = listField(recordField(defineRecord('shared key', 1, sharedKeyFields)));
+const sitesField = listField(recordField(siteEntryCodec));
+
+const greetingFields = {
+  /** The caller's own entry, from which a restored home learns about a site that it has forgotten. */
+  site: required(1, recordField(siteEntryCodec)),
+  addresses: required(2, addressesField),
+  /** The nonce of the latest change of the group that the caller knows. */
+  nonce: required(3, idField<string>()),
+  isLeaving: optional(4, flagField),
+};
+
+const greetingAnswerFields = {
+  wallMs: required(1, uintField),
+  position: required(2, recordField(groupPositionCodec)),
+  /** The home sets this flag if the caller is no longer a member. */
+  isRemoved: optional(3, flagField),
+};
+
+export type Greeting = RecordOf<typeof greetingFields>;
+export type GreetingAnswer = RecordOf<typeof greetingAnswerFields>;
+
+export const greeting = {
+  name: 'greet',
+  request: defineRecord('greeting', 1, greetingFields),
+  answer: defineRecord('answer to a greeting', 1, greetingAnswerFields),
+};
+
+const pageRequestFields = {
+  /** The latest change that the caller has a part of. */
+  latest: required(1, recordField(groupChangeCodec)),
+  /** The page begins after this access key id. */
+  after: required(2, textField),
+};
+
+const pageFields = {
+  /** The position at which the page was read. */
+  position: required(1, recordField(groupPositionCodec)),
+  sites: required(2, sitesField),
+  /** The caller's pair keys, if the home answers. */
+  pairKeys: required(3, pairKeysField),
+  keys: required(4, sharedKeysField),
+  /** The last access key id that the page covers. It is absent in the last page. */
+  last: optional(5, textField),
+};
+
+export type PageRequest = RecordOf<typeof pageRequestFields>;
+export type Page = RecordOf<typeof pageFields>;
+
+export const copying = {
+  name: 'copy-group',
+  request: defineRecord('request for a page of the group', 1, pageRequestFields),
+  answer: defineRecord('page of the group', 1, pageFields),
+};
+
+const joinFields = {
+  siteId: required(1, idField<string>()),
+  addresses: required(2, addressesField),
+  /** The access keys that the joining site brings into the group. */
+  keys: required(3, sharedKeysField),
+  /** If this flag is set, the home checks the request and answers it, but changes nothing. */
+  onlyChecks: optional(4, flagField),
+};
+
+const welcomeFields = {
+  home: required(1, idField<string>()),
+  sites: required(2, sitesField),
+  pairKeys: required(3, pairKeysField),
+  latest: required(4, recordField(groupChangeCodec)),
+  hashAlgorithm: required(5, uintField),
+  accountId: required(6, textField),
+  accessKeyId: required(7, textField),
+  /** A fingerprint of the root key's secret. */
+  rootKeyId: required(8, textField),
+  /** The secret of the root key. It is absent, like the pair keys, if the request was only checked. */
+  secretAccessKey: optional(9, textField),
+};
+
+export type JoinRequest = RecordOf<typeof joinFields>;
+export type Welcome = RecordOf<typeof welcomeFields>;
+
+export const joining = {
+  name: 'join',
+  request: defineRecord('request to join', 1, joinFields),
+  answer: defineRecord('welcome', 1, welcomeFields),
+};

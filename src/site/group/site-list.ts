@@ -1,0 +1,93 @@
+/** Pure functions on the list of a group's sites. */
+import { present } from '../../base/assert.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
+
+const maxSiteNumber = 255;
+
+export function selfOf({ sites, self }: GroupRecord): SiteEntry {
+  return present(
+    sites.find(({ id }) => id === self),
+    'this site in its group',
+  );
+}
+
+export function homeOf({ sites, home }: GroupRecord): SiteEntry {
+  return present(
+    sites.find(({ id }) => id === home),
+    'the home of the group',
+  );
+}
+
+export function isHome({ self, home }: GroupRecord): boolean {
+  return self === home;
+}
+
+/** Returns this site and all others that have not been removed. */
+export function membersOf({ sites, self }: GroupRecord): SiteEntry[] {
+  return sites.filter(({ id, isRemoved }) => isRemoved !== true || id === self);
+}
+
+/** Returns the sites that this site talks to. A removed site talks to none. */
+export function peersOf(group: GroupRecord): SiteEntry[] {
+  return selfOf(group).isRemoved === true ? [] : membersOf(group).filter(({ id }) => id !== group.self);
+}
+
+/** Throws `not_found` unless another site of the group has this name. */
+export function findPeer(group: GroupRecord, name: string): SiteEntry {
+  const found = membersOf(group).find((site) => site.name === name);
+  if (found?.id === group.self) throw new CopysetError('request.invalid', `${name} is this site; name another one`);
+  if (found !== undefined) return found;
+  throw new CopysetError('not_found', `The group has no site ${name}; \`copyset site ls\` shows the names`, {
+    details: { what: 'site' },
+  });
+}
+
+/** Throws unless this site is the group's home. `action` is the subject of a sentence, such as "Inviting a site". */
+export function requireHome(group: GroupRecord, action: string): void {
+  if (isHome(group)) return;
+  if (selfOf(group).isRemoved === true) throw removedError(group);
+  const { name } = homeOf(group);
+  throw new CopysetError('site.not_home', `${action} is up to the group's home. Run the command at site ${name}`);
+}
+
+export function removedError(group: GroupRecord): CopysetError {
+  return new CopysetError(
+    'precondition_failed',
+    `This site (${selfOf(group).name}) was removed from its group, or replaced by another site. It receives no more ` +
+      'objects, and does not learn when access keys are revoked. Run `copyset site leave` to make it independent',
+  );
+}
+
+export function nextNumber({ sites }: GroupRecord): number {
+  const number = Math.max(...sites.map((site) => site.number)) + 1;
+  if (number <= maxSiteNumber) return number;
+  const problem = `${maxSiteNumber} sites have joined this group, and their numbers are never used again`;
+  throw new CopysetError('precondition_failed', `${problem}. Found a new group`);
+}
+
+export function withSite(group: GroupRecord, id: string, change: Partial<SiteEntry>): GroupRecord {
+  return { ...group, sites: group.sites.map((site) => (site.id === id ? { ...site, ...change } : site)) };
+}
+
+export function withoutSite(group: GroupRecord, id: string): GroupRecord {
+  return withSite(group, id, { isRemoved: true, addresses: [] });
+}
+
+/**
+ * Merges the list of a restored home with entries that it has forgotten. A site that is removed in either list stays
+ * removed. The restored home may have given away a number or a name again: the number stays with the site that joined
+ * first, and the name goes to the site that joined last, as if it had replaced the other.
+ */
+export function mergeSites(own: readonly SiteEntry[], others: readonly SiteEntry[]): SiteEntry[] {
+  const all = [...own, ...others];
+  const sites = all
+    .filter(({ id }, at) => all.findIndex((site) => site.id === id) === at)
+    .sort((left, right) => left.joinedAtMs - right.joinedAtMs);
+  const removed = new Set(all.filter(({ isRemoved }) => isRemoved === true).map(({ id }) => id));
+  for (const [at, { id, number }] of sites.entries())
+    if (sites.slice(0, at).some((earlier) => earlier.number === number)) removed.add(id);
+  for (const [at, { id, name }] of sites.entries())
+    if (sites.slice(at + 1).some((later) => later.name === name && !removed.has(later.id))) removed.add(id);
+  return sites.map((site) => (removed.has(site.id) ? { ...site, isRemoved: true, addresses: [] } : site));
+}
