@@ -8,6 +8,7 @@ import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from './record
 import { movePut } from './records/move.ts';
 import { quotaShareKeys } from './records/quota-share.ts';
 import { versionsIn } from './records/version.ts';
+import { isReplicated } from './replicated.ts';
 import { absent, collectRecords, emptyRange, readRecord, type Stored, transact, unchanged } from './stored.ts';
 import { removeUploadsOf } from './uploads.ts';
 
@@ -73,6 +74,11 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
     kv,
     async () => {
       const bucket = await findBucket(kv, name, options);
+      if (isReplicated(bucket.record))
+        throw new CopysetError(
+          'not_empty',
+          `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it`,
+        );
       const versions = versionsIn(bucket.record.id);
       const { entries } = await kv.range({ ...versions, limit: 1 }, options);
       if (entries.length > 0)

@@ -7,7 +7,8 @@ import { Semaphore } from '../base/async/semaphore.ts';
 import { compareBytes, equalBytes, successor } from '../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
 import type { Commit, Entry, Kv, Put } from '../kv/kv.ts';
-import { rangeOf } from './codec/keys.ts';
+import { keyPrefixes } from './codec/keys.ts';
+import { logCursorKey } from './records/bucket-log.ts';
 
 export type CopyOptions = CallOptions & {
   /** Called with the number of entries that were compared since the last call. */
@@ -21,7 +22,7 @@ const entriesPerPage = 1_000;
 const bytesPerCommit = 512 * 1024;
 const parallelCommits = 32;
 
-/** Copies all entries except those of the lease. Resolves with the number of entries that were different. */
+/** Copies all entries that `isCopied` accepts. Resolves with the number of entries that were different. */
 export async function copyCatalog(from: Kv, to: Kv, options: CopyOptions = {}): Promise<number> {
   const writer = new BatchWriter(to, options);
   const [left, right] = [new EntryReader(from, options), new EntryReader(to, options)];
@@ -45,11 +46,19 @@ function compareKeys(left: Entry | undefined, right: Entry | undefined): number 
   return right === undefined ? -1 : compareBytes(left.key, right.key);
 }
 
-/** Reads all entries in key order, except those of the lease. */
+/**
+ * Leases belong to one database. So do the revisions in the records of replication; without those records, the
+ * replicas of this site's buckets scan once.
+ */
+function isCopied({ key }: Entry): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  return prefix !== keyPrefixes.lease && prefix !== keyPrefixes.linkReport && !equalBytes(key, logCursorKey);
+}
+
+/** Reads the entries that are copied, in key order. */
 class EntryReader {
   readonly #kv: Kv;
   readonly #options: CopyOptions;
-  readonly #excluded = rangeOf('lease');
   #from: Uint8Array = new Uint8Array(0);
   #page: readonly Entry[] = [];
   #at = 0;
@@ -68,8 +77,7 @@ class EntryReader {
   async next(): Promise<Entry | undefined> {
     while (!this.#isEnd) {
       const { entries, more } = await this.#kv.range({ from: this.#from, limit: entriesPerPage }, this.#options);
-      const { from, to } = this.#excluded;
-      this.#page = entries.filter(({ key }) => compareBytes(key, from) < 0 || compareBytes(key, to) >= 0);
+      this.#page = entries.filter(isCopied);
       this.#at = 0;
       this.#isEnd = !more;
       const last = entries.at(-1);

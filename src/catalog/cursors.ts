@@ -6,15 +6,20 @@ import { allCursors, cursorCodec, cursorKey } from './records/cursor.ts';
 import { scanRecords } from './stored.ts';
 
 /**
- * Resolves with the current revision. The log retains all later changes until the cursor is removed or opened again.
+ * Resolves with the current revision, or with `from` if that is given. The log retains all later changes until the
+ * cursor is removed or opened again.
  */
-export async function openCursor(kv: Kv, reader: string, options: CallOptions = {}): Promise<Revision> {
-  const { revision } = await kv.status(options);
+export async function openCursor(
+  kv: Kv,
+  reader: string,
+  { from, ...options }: CallOptions & { readonly from?: Revision | undefined } = {},
+): Promise<Revision> {
+  const revision = from ?? (await kv.status(options)).revision;
   const put = [{ key: cursorKey(reader), value: cursorCodec.encode({ revision }) }];
   // The commit is essential because garbage collection needs its cursor to free space in a full catalog.
   const result = await kv.commit({ put, isEssential: true }, options);
   assert(result.committed, 'a commit without expectations succeeds');
-  return result.revision;
+  return from ?? result.revision;
 }
 
 export async function removeCursor(kv: Kv, reader: string, options: CallOptions = {}): Promise<void> {

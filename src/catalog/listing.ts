@@ -9,6 +9,7 @@ import type { UploadId } from '../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { idKey, keyOf } from './codec/keys.ts';
 import type { RecordDecoder } from './codec/record.ts';
+import { findVersion } from './find-version.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { type UploadRecord, uploadCodec, uploadKey } from './records/upload.ts';
 import {
@@ -19,7 +20,6 @@ import {
   versionCodec,
 } from './records/version.ts';
 import { parseVersionId } from './stamps.ts';
-import { findVersion } from './versions.ts';
 
 type Grouping = { readonly prefix: string; readonly delimiter: string };
 

@@ -33,8 +33,10 @@ type QuotaUpdate = { readonly expect: readonly Expectation[]; readonly put: read
 const noUpdate: QuotaUpdate = { expect: [], put: [] };
 
 type UsageChange = {
-  readonly added?: VersionRecord | undefined;
-  readonly removed?: VersionRecord | undefined;
+  readonly added?: readonly VersionRecord[];
+  readonly removed?: readonly VersionRecord[];
+  /** Versions from another site are counted, but never refused. */
+  readonly isReceived?: boolean;
   /** The change in the total size of the parts of unfinished uploads. It is negative if parts are removed. */
   readonly partBytes?: number;
   /**
@@ -48,30 +50,39 @@ type UsageChange = {
 export async function planUsage(
   kv: Kv,
   bucket: BucketRecord,
-  { added, removed, partBytes = 0, spread = 0 }: UsageChange,
+  { added = [], removed = [], partBytes = 0, spread = 0, isReceived = false }: UsageChange,
   options: CallOptions = {},
 ): Promise<QuotaUpdate> {
   if (bucket.quotaBytes === undefined) return noUpdate;
-  const change = {
-    bytes: (added?.bytes ?? 0) - (removed?.bytes ?? 0) + partBytes,
-    objects: countOf(added) - countOf(removed),
-  };
+  const [plus, minus] = [usageOf(added), usageOf(removed)];
+  const change = { bytes: plus.bytes - minus.bytes + partBytes, objects: plus.objects - minus.objects };
   if (change.bytes === 0 && change.objects === 0) return noUpdate;
   const shares = await readShares(kv, bucket, options);
-  const stamp = (added ?? removed)?.stamp ?? spread;
+  const stamp = (added[0] ?? removed[0])?.stamp ?? spread;
   // Concurrent writers begin with different shares, so that they rarely conflict.
   const first = Math.floor(stamp / stampsPerMs) + stamp;
-  const changed = applyChange(
-    shares.map(({ record }) => record),
-    change,
-    first % shares.length,
-  );
+  const records = shares.map(({ record }) => record);
+  const changed =
+    applyChange(records, change, first % shares.length) ?? (isReceived ? exceed(records, change) : undefined);
   if (changed === undefined) throw quotaExceeded(bucket);
   const stored = [...changed].map(([at, record]) => ({ before: shares[at] as Stored<QuotaShare>, record }));
   return {
     expect: stored.map(({ before }) => unchanged(before)),
     put: stored.map(({ before: { key }, record }) => ({ key, value: quotaShareCodec.encode(record) })),
   };
+}
+
+function usageOf(versions: readonly VersionRecord[]): Usage {
+  const bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
+  return { bytes, objects: versions.reduce((sum, version) => sum + countOf(version), 0) };
+}
+
+/** Applies a change that does not fit into the quota: it takes all free space, and the rest is recorded as excess. */
+function exceed(shares: readonly QuotaShare[], { bytes, objects }: Usage): ReadonlyMap<number, QuotaShare> {
+  const freeBytes = shares.reduce((sum, share) => sum + share.freeBytes, 0);
+  const changed = new Map(applyChange(shares, { bytes: freeBytes, objects }, 0));
+  const first = changed.get(0) ?? (shares[0] as QuotaShare);
+  return changed.set(0, { ...first, excessBytes: (first.excessBytes ?? 0) + bytes - freeBytes });
 }
 
 function countOf(version: Pick<VersionRecord, 'isDeleteMarker'> | undefined): number {

@@ -20,12 +20,12 @@ const scanPageSize = 500;
 
 export async function readRecord<R>(
   kv: Pick<Kv, 'get'>,
-  codec: RecordCodec<R>,
+  codec: RecordDecoder<R>,
   key: Uint8Array,
   options: CallOptions = {},
-): Promise<Stored<R> | undefined> {
+): Promise<Scanned<R> | undefined> {
   const entry = await kv.get(key, options);
-  return entry === undefined ? undefined : { key, value: entry.value, record: codec.decode(entry.value) };
+  return entry && { key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
 }
 
 /** The first record of the range. */
@@ -34,10 +34,10 @@ export async function firstRecord<R>(
   codec: RecordCodec<R>,
   { from, to, suffixBytes }: FirstRecordQuery,
   options: CallOptions = {},
-): Promise<Stored<R> | undefined> {
+): Promise<Scanned<R> | undefined> {
   const { entries } = await kv.range({ from, to, suffixBytes, limit: 1 }, options);
   const entry = entries[0];
-  return entry === undefined ? undefined : { key: entry.key, value: entry.value, record: codec.decode(entry.value) };
+  return entry && { key: entry.key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
 }
 
 /** All records of a range, read in pages. Records that change during the scan may or may not appear. */
@@ -73,6 +73,11 @@ export function unchanged(stored: Stored<unknown>): Expectation {
 
 export function absent(key: Uint8Array): Expectation {
   return { kind: 'absent', key };
+}
+
+/** Expects that the record with this key is as it was read: unchanged, or still absent. */
+export function asRead(key: Uint8Array, stored: Stored<unknown> | undefined): Expectation {
+  return stored === undefined ? absent(key) : unchanged(stored);
 }
 
 export function emptyRange(range: KeyRange): Expectation {

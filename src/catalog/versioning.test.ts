@@ -6,13 +6,14 @@ import { seededRandom } from '../base/random.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, changeBucket, findBucket } from './buckets.ts';
+import { findCurrent, findVersion } from './find-version.ts';
 import { listKeys, listVersions, type VersionListing } from './listing.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
 import type { VersionRecord } from './records/version.ts';
 import { continueStamps, parseVersionId, Stamps, versionIdOf } from './stamps.ts';
 import { readRecord } from './stored.ts';
-import { changeVersion, findCurrent, findVersion, type NewVersion, putVersion, removeVersion } from './versions.ts';
+import { changeVersion, type NewVersion, putVersion, removeVersion } from './versions.ts';
 
 const guard = { classId: 3, epoch: Uint8Array.of(7) };
 const keys = ['a', 'a/b', 'a/c', 'b'];
@@ -261,7 +262,7 @@ describe('a version', () => {
     const { revision } = await subject.kv.status();
     const { current: version } = await findCurrent(subject.kv, bucket, 'a');
     if (version === undefined) throw new Error('it was put');
-    const options = { change: { tags: { colour: 'red' } } };
+    const options = { bucket: await subject.bucket(), change: { tags: { colour: 'red' } } };
     expect((await changeVersion(subject.kv, version, options))?.stamp).toBe(stamp);
     expect(await changeVersion(subject.kv, version, options)).toBeUndefined();
     expect((await findCurrent(subject.kv, bucket, 'a')).current?.record.tags).toEqual({ colour: 'red' });

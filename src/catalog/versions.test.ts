@@ -7,12 +7,13 @@ import { withKvFaults } from '../kv/faults/faulty-kv.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { addBucket, findBucket, removeBucket } from './buckets.ts';
+import { findCurrent } from './find-version.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { versionCodec } from './records/version.ts';
 import { Stamps } from './stamps.ts';
 import { absent, type Stored } from './stored.ts';
-import { findCurrent, type NewVersion, type PutVersion, putVersion, removeVersion } from './versions.ts';
+import { type NewVersion, type PutVersion, putVersion, removeVersion } from './versions.ts';
 
 const rule = { copies: 3, writeQuorum: 2, blockBytes: 1024, md5Etags: false };
 const guard = { classId: 3, epoch: Uint8Array.of(7) };

@@ -2,36 +2,22 @@
  * Object versions. A version becomes visible in one commit. That commit fails if the bucket or the layout of its blocks
  * has changed since they were read, or if the version that was current then is no longer current. The bucket decides
  * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
- * version if it is suspended.
+ * version if it is suspended. In a replicated bucket, the commit that removes a version also writes its tombstone.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
-import { decodeOnce } from './codec/record.ts';
+import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
 import { endPause, planUsage } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { movePut } from './records/move.ts';
-import {
-  type Content,
-  type VersionRecord,
-  versionCodec,
-  versionKey,
-  versionsOf,
-  versionTailBytes,
-} from './records/version.ts';
-import { parseVersionId, reserveRemoved, type Stamps } from './stamps.ts';
-import {
-  emptyRange,
-  firstRecord,
-  type KeyRange,
-  maxAttempts,
-  readRecord,
-  type Stored,
-  scanRecords,
-  unchanged,
-} from './stored.ts';
+import { tombstonePut } from './records/tombstone.ts';
+import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
+import { isReplicated, requireHome } from './replicated.ts';
+import { reserveRemoved, type Stamps } from './stamps.ts';
+import { maxAttempts, type Stored, unchanged } from './stored.ts';
 
 /** The layout epoch that the placement of the blocks is based on. */
 export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Array };
@@ -65,75 +51,6 @@ export type PutOutcome =
   | { readonly kind: 'committed'; readonly version: VersionRecord; readonly bucket: BucketRecord }
   | { readonly kind: 'layout-moved' }
   | { readonly kind: 'lost-race' };
-
-/** The key range of all versions of an object, and its current version if there is one. */
-export type Found = { readonly versions: KeyRange; readonly current: Stored<VersionRecord> | undefined };
-
-/** Caches decoded records, because the newest version of a key is read often. */
-const currentCodec = decodeOnce(versionCodec);
-
-/** Finds the newest version of a key, delete markers included. */
-export async function findCurrent(
-  kv: Kv,
-  bucket: BucketRecord,
-  key: string,
-  options: CallOptions = {},
-): Promise<Found> {
-  const versions = versionsOf(bucket.id, key);
-  const range = { from: versions.from, to: versions.to, suffixBytes: versionTailBytes };
-  return { versions, current: await firstRecord(kv, currentCodec, range, options) };
-}
-
-/** Like `findCurrent`, for a version that is about to be replaced and therefore not worth caching. */
-export async function findReplaceable(kv: Kv, bucket: BucketRecord, key: string, options: CallOptions): Promise<Found> {
-  const versions = versionsOf(bucket.id, key);
-  return { versions, current: await firstRecord(kv, versionCodec, versions, options) };
-}
-
-/**
- * What a commit must expect if it relies on `found`: the current version is unchanged, and no newer one was added. In a
- * bucket that never had versioning, a new version always replaces the current one, so the first check is enough.
- */
-export function stillCurrent(bucket: BucketRecord, { versions, current }: Found): readonly Expectation[] {
-  if (current === undefined) return [emptyRange(versions)];
-  if (!keepsVersions(bucket)) return [unchanged(current)];
-  return [unchanged(current), emptyRange({ from: versions.from, to: current.key })];
-}
-
-function keepsVersions({ versioning = 'never' }: BucketRecord): boolean {
-  return versioning !== 'never';
-}
-
-export function findVersion(
-  kv: Kv,
-  bucket: BucketRecord,
-  key: string,
-  options: CallOptions & { readonly versionId: string },
-): Promise<Stored<VersionRecord> | undefined> {
-  const id = parseVersionId(options.versionId);
-  if (id === 'null') return findNullVersion(kv, bucket, key, options);
-  return withoutNull(readRecord(kv, versionCodec, versionKey(bucket.id, { key, ...id }), options));
-}
-
-/** Hides the `null` version, because it must not be found by a version id that contains its stamp. */
-async function withoutNull(
-  found: Promise<Stored<VersionRecord> | undefined>,
-): Promise<Stored<VersionRecord> | undefined> {
-  const version = await found;
-  return version?.record.isNull === true ? undefined : version;
-}
-
-async function findNullVersion(
-  kv: Kv,
-  bucket: BucketRecord,
-  key: string,
-  options: CallOptions,
-): Promise<Stored<VersionRecord> | undefined> {
-  for await (const version of scanRecords(kv, versionCodec, versionsOf(bucket.id, key), options)) {
-    if (version.record.isNull) return version;
-  }
-  return undefined;
-}
 
 /**
  * Commits a new version. After the outcome `layout-moved`, the caller must store the blocks according to the new layout
@@ -209,52 +126,67 @@ type PlanRequest = Pick<PutVersion, 'bucket' | 'version' | 'stamps' | 'condition
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
 async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
-  const { bucket, stamps } = request;
-  const found = request.found ?? (await findCurrent(kv, bucket.record, request.version.key, options));
+  const { stamps } = request;
+  const bucket = request.bucket.record;
+  requireHome(bucket);
+  const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
-  const version = {
+  const version: VersionRecord = {
     ...request.version,
     ...stamps.next(current?.record.stamp),
     site: stamps.origin,
-    isNull: bucket.record.versioning !== 'enabled',
+    isNull: bucket.versioning !== 'enabled',
+    ...(isReplicated(bucket) && {
+      site: stamps.origin | bucket.sites.selfNumber,
+      homeEpoch: bucket.sites.epoch,
+      parentStamp: current?.record.stamp,
+      parentSite: current?.record.site,
+    }),
   };
-  const replaced = await findReplaced(kv, { bucket: bucket.record, version, current }, options);
-  const change = { added: version, removed: replaced?.record, partBytes: -(request.endedPartBytes ?? 0) };
-  const usage = await planUsage(kv, bucket.record, change, options);
+  // A new `null` version replaces the old one. Versions with an id replace nothing.
+  const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
+  const removed = replaced.map(({ record }) => record);
+  const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0) };
+  const usage = await planUsage(kv, bucket, change, options);
+  const tombstones = isReplicated(bucket) ? await planTombstones(kv, bucket, { removed, stamps }, options) : nothing;
   return {
     version,
     expect: [
-      ...stillCurrent(bucket.record, found),
-      ...(replaced === undefined || replaced === current ? [] : [unchanged(replaced)]),
+      ...stillCurrent(bucket, found),
+      ...replaced.filter((each) => each !== current).map(unchanged),
       ...usage.expect,
+      ...tombstones.expect,
     ],
-    put: [{ key: versionKey(bucket.record.id, version), value: versionCodec.encode(version) }, ...usage.put],
-    delete: replaced === undefined ? [] : [replaced.key],
+    put: [
+      { key: versionKey(bucket.id, version), value: versionCodec.encode(version) },
+      ...usage.put,
+      ...tombstones.put,
+    ],
+    delete: replaced.map(({ key }) => key),
   };
+}
+
+const nothing: Pick<PlannedCommit, 'expect' | 'put'> = { expect: [], put: [] };
+
+/**
+ * Plans the tombstones of removed versions. Their stamps are reserved as well, because a new version with the same
+ * stamp would be removed by the old tombstone in the other sites.
+ */
+async function planTombstones(
+  kv: Kv,
+  bucket: BucketRecord,
+  { removed, stamps }: { readonly removed: readonly VersionRecord[]; readonly stamps: Stamps },
+  options: CallOptions,
+): Promise<typeof nothing> {
+  if (removed.length === 0) return nothing;
+  const { expect, put } = await reserveRemoved(kv, Math.max(...removed.map(({ stamp }) => stamp)), options);
+  const { modifiedAtMs } = stamps.next();
+  return { expect, put: [...put, ...removed.map((version) => tombstonePut(bucket.id, version, modifiedAtMs))] };
 }
 
 function visibleObject(version: Stored<VersionRecord> | undefined): VersionRecord | undefined {
   return version?.record.isDeleteMarker === true ? undefined : version?.record;
-}
-
-type Replacement = {
-  readonly bucket: BucketRecord;
-  readonly version: VersionRecord;
-  readonly current: Stored<VersionRecord> | undefined;
-};
-
-/**
- * Returns the version that the new version replaces. A key has at most one `null` version, so a new `null` version
- * replaces the old one. Versions with an id replace nothing.
- */
-async function findReplaced(
-  kv: Kv,
-  { bucket, version, current }: Replacement,
-  options: CallOptions,
-): Promise<Stored<VersionRecord> | undefined> {
-  if (!version.isNull || current === undefined || current.record.isNull) return version.isNull ? current : undefined;
-  return findNullVersion(kv, bucket, version.key, options);
 }
 
 export type RemoveVersion = CallOptions & {
@@ -299,30 +231,35 @@ async function planRemoval(
   key: string,
   options: RemoveVersion,
 ): Promise<PlannedCommit<VersionRecord | undefined>> {
-  if (keepsVersions(bucket.record) && options.versionId === undefined) {
+  const { versionId, stamps, condition } = options;
+  if (keepsVersions(bucket.record) && versionId === undefined) {
     return planVersion(kv, { ...options, bucket, version: deleteMarker(key) }, options);
   }
-  const { versions, current } = await findCurrent(kv, bucket.record, key, options);
-  options.condition?.(visibleObject(current));
-  const { versionId } = options;
-  const found =
-    versionId === undefined ? current : await findVersion(kv, bucket.record, key, { ...options, versionId });
-  const isCurrent = stillCurrent(bucket.record, { versions, current });
-  if (found === undefined) return { version: undefined, expect: isCurrent, put: [], delete: [] };
-  const reserved = found.record.isNull
-    ? { expect: [], put: [] }
-    : await reserveRemoved(kv, found.record.stamp, options);
-  const usage = await planUsage(kv, bucket.record, { added: undefined, removed: found.record }, options);
+  requireHome(bucket.record);
+  const found = await findCurrent(kv, bucket.record, key, options);
+  condition?.(visibleObject(found.current));
+  const versions =
+    versionId === undefined || versionId === 'null'
+      ? await findNullVersions(kv, bucket.record, found, options)
+      : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
+  const isCurrent = stillCurrent(bucket.record, found);
+  const removed = versions.map(({ record }) => record);
+  const [version] = removed;
+  if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };
+  let traces = nothing;
+  if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
+  else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
+  const usage = await planUsage(kv, bucket.record, { removed }, options);
   return {
-    version: found.record,
+    version,
     expect: [
-      unchanged(found),
-      ...(options.condition === undefined ? [] : isCurrent),
-      ...reserved.expect,
+      ...versions.map(unchanged),
+      ...(condition === undefined ? [] : isCurrent),
+      ...traces.expect,
       ...usage.expect,
     ],
-    put: [...reserved.put, ...usage.put],
-    delete: [found.key],
+    put: [...traces.put, ...usage.put],
+    delete: versions.map((each) => each.key),
   };
 }
 
@@ -331,6 +268,7 @@ function deleteMarker(key: string): NewVersion {
 }
 
 type VersionChange = CallOptions & {
+  readonly bucket: Stored<BucketRecord>;
   readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>>;
   /** Further conditions of the commit. */
   readonly expect?: readonly Expectation[];
@@ -340,11 +278,15 @@ type VersionChange = CallOptions & {
 export async function changeVersion(
   kv: Kv,
   version: Stored<VersionRecord>,
-  { change, expect = [], signal }: VersionChange,
+  { bucket, change, expect = [], signal }: VersionChange,
 ): Promise<VersionRecord | undefined> {
-  const record = { ...version.record, ...change };
+  requireHome(bucket.record);
+  const { sites } = bucket.record;
+  const counted = sites && { homeEpoch: sites.epoch, changeCount: (version.record.changeCount ?? 0) + 1 };
+  const record = { ...version.record, ...change, ...counted };
   const put = [{ key: version.key, value: versionCodec.encode(record) }];
-  return (await kv.commit({ expect: [unchanged(version), ...expect], put }, { signal })).committed ? record : undefined;
+  const result = await kv.commit({ expect: [unchanged(bucket), unchanged(version), ...expect], put }, { signal });
+  return result.committed ? record : undefined;
 }
 
 export type ContentChange = {

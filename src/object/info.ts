@@ -7,6 +7,7 @@ import type { PartRecord } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
+import { replicaOf } from './replication-info.ts';
 import type { BucketInfo, ObjectHeaders, ObjectInfo, PartInfo, RangeRequest, ReadRange, UploadInfo } from './store.ts';
 
 export function bucketInfo(bucket: BucketRecord): BucketInfo {
@@ -21,6 +22,8 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     acl: bucket.acl ?? 'private',
     ownership: bucket.isOwnershipDeleted && ownership === 'ObjectWriter' ? undefined : ownership,
     documents: { policy, cors, publicAccessBlock },
+    replicaOf: replicaOf(bucket),
+    isRootOnly: bucket.isRootOnly,
   };
 }
 

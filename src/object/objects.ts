@@ -4,23 +4,20 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { type Found, findCurrent, findReplaceable, findVersion, stillCurrent } from '../catalog/find-version.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionsOf } from '../catalog/records/version.ts';
+import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
-import { maxAttempts, type Stored, unchanged } from '../catalog/stored.ts';
+import { maxAttempts, type Scanned, type Stored, unchanged } from '../catalog/stored.ts';
 import {
   type Condition,
   changeVersion,
-  type Found,
-  findCurrent,
-  findReplaceable,
-  findVersion,
   type NewVersion,
   type PutVersion,
   putVersion,
   removeVersion,
-  stillCurrent,
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
 import { paceDownload } from './content/pace-download.ts';
@@ -30,6 +27,7 @@ import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { checkKey } from './names.ts';
+import { findReplication } from './replication-info.ts';
 import type {
   Body,
   Deletion,
@@ -71,6 +69,7 @@ export async function putObject(
   const { key } = path;
   checkKey(key);
   const bucket = await findBucket(context.kv, path.bucket, options);
+  requireHome(bucket.record);
   const condition = toCondition(options.condition);
   const bytes = object.body.declaredBytes;
   const found = checkPreconditions(context, bucket.record, { key, condition, bytes }, options);
@@ -129,7 +128,7 @@ export async function tryCommitVersion(
   }, options);
 }
 
-export type FoundObject = { readonly bucket: Stored<BucketRecord>; readonly version: Stored<VersionRecord> };
+export type FoundObject = { readonly bucket: Stored<BucketRecord>; readonly version: Scanned<VersionRecord> };
 
 /** Finds the requested version of an object, or the current version if none was requested. */
 export async function findObject(
@@ -172,7 +171,9 @@ export async function getObject(
   options: VersionOptions & { readonly range?: ReadRange | undefined },
 ): Promise<ObjectReader> {
   const { bucket, version } = await findObject(context, path, options);
-  const info = objectInfo(bucket.record, version.record);
+  const info = isReplicated(bucket.record)
+    ? await replicatedInfo(context, { bucket, version }, options)
+    : objectInfo(bucket.record, version.record);
   const range = resolveReadRange(options.range, info);
   return new ContentReader(context, path, { info, range, record: version.record, signal: options.signal });
 }
@@ -234,7 +235,17 @@ export async function headObject(
   options: VersionOptions,
 ): Promise<ObjectInfo> {
   const { bucket, version } = await findObject(context, path, options);
+  if (isReplicated(bucket.record)) return replicatedInfo(context, { bucket, version }, options);
   return objectInfo(bucket.record, version.record);
+}
+
+async function replicatedInfo(
+  { kv }: ObjectContext,
+  { bucket, version }: FoundObject,
+  options: CallOptions,
+): Promise<ObjectInfo> {
+  const replication = await findReplication(kv, bucket.record, version.revision, options);
+  return { ...objectInfo(bucket.record, version.record), replication };
 }
 
 export async function deleteObject(
@@ -264,7 +275,12 @@ export async function changeObject(
   for (let tries = 0; tries < maxAttempts; tries++) {
     const found = await findObject(context, path, options);
     const expect = options.versionId === undefined ? objectStillCurrent(found) : [];
-    const changed = await changeVersion(kv, found.version, { signal: options.signal, change, expect });
+    const changed = await changeVersion(kv, found.version, {
+      signal: options.signal,
+      bucket: found.bucket,
+      change,
+      expect,
+    });
     if (changed !== undefined) return objectInfo(found.bucket.record, changed);
   }
   throw new CopysetError('conflict', `gave up after ${maxAttempts} races for ${path.key}`);

@@ -1,4 +1,8 @@
 /** What the object API says about the replication of buckets and versions between sites. */
+import type { CallOptions } from '../base/async/abort.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { isReplica, isReplicated, readLinkReports } from '../catalog/replicated.ts';
+import type { Kv, Revision } from '../kv/kv.ts';
 
 export type ReplicaOf = {
   /** The name of the home site. */
@@ -16,3 +20,23 @@ export type VersionReplication = {
   /** The number of sites that have the bucket. */
   readonly siteCount: number;
 };
+
+/** Says where a version is durable. `revision` is that of the commit that last wrote the version's record. */
+export async function findReplication(
+  kv: Kv,
+  bucket: BucketRecord,
+  revision: Revision,
+  options: CallOptions,
+): Promise<VersionReplication | undefined> {
+  if (!isReplicated(bucket)) return undefined;
+  const { home, self, replicas } = bucket.sites;
+  const siteCount = 1 + replicas.length;
+  if (home !== self) return { status: 'REPLICA', durableIn: [home, self], siteCount };
+  const reports = await readLinkReports(kv, bucket.id, options);
+  const durableIn = [home, ...replicas.filter((site) => (reports.get(site)?.record.revision ?? 0) >= revision)];
+  return { status: durableIn.length === siteCount ? 'COMPLETED' : 'PENDING', durableIn, siteCount };
+}
+
+export function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
+  return isReplica(bucket) ? { home: bucket.sites.home, isIncomplete: bucket.sites.isIncomplete === true } : undefined;
+}

@@ -67,7 +67,7 @@ export async function ask<Q, A>(
 /** Creates the method that answers `question`. */
 export function answering<Q, A>(
   question: Question<Q, A>,
-  answer: (request: Q, peer: Peer, options: CallOptions) => Promise<A>,
+  answer: (request: NoInfer<Q>, peer: Peer, options: CallOptions) => Promise<NoInfer<A>>,
 ): PeerMethod {
   return {
     name: question.name,

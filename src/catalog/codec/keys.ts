@@ -34,7 +34,7 @@ export const keyPrefixes = {
   staged: 'Z',
   logHead: 'j',
   link: 'l',
-  acknowledgement: 'k',
+  linkReport: 'k',
 } as const;
 
 export type RecordKind = keyof typeof keyPrefixes;

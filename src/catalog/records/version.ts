@@ -20,12 +20,21 @@ import {
 import { descendingKey, idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
-const fields = {
+/** The fields that identify a version in its bucket, in every site. */
+export const versionNameFields = {
   key: required(1, textField),
   /** Hybrid logical time: milliseconds × 1024 + counter. Increases with every version of a key. */
   stamp: required(2, uintField),
-  /** The site where the version was created; 0 until there are several sites. */
+  /** Where the version was created: the node's number in the high byte, and the site's number in the low byte. */
   site: required(3, uintField),
+};
+
+export type VersionName = Pick<RecordOf<typeof versionNameFields>, 'key' | 'stamp' | 'site'>;
+export const versionNameCodec = defineRecord('name of a version', 1, versionNameFields);
+
+const fields = {
+  ...versionNameFields,
+  /** The epoch of the bucket's home when the record was last changed. */
   homeEpoch: required(4, uintField),
   /** True for the version whose id in S3 is `null`. */
   isNull: required(5, flagField),
@@ -60,6 +69,11 @@ const fields = {
   /** The canned ACL of the version. The default is `private`. */
   acl: optional(29, enumField(cannedAcls)),
   websiteRedirect: optional(30, textField),
+  /** How often the tags or the ACL have changed. Between sites, the record with the higher count wins. */
+  changeCount: optional(31, uintField),
+  /** In a replicated bucket, the next two fields name the version that was current when this one was written. */
+  parentStamp: optional(32, uintField),
+  parentSite: optional(33, uintField),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;
@@ -88,18 +102,13 @@ export type Content = {
   readonly manifestDepth?: number | undefined;
 };
 
-export function versionKey(
-  bucket: BucketId,
-  version: { readonly key: string; readonly stamp: number; readonly site: number },
-): Uint8Array {
-  return keyOf(
-    'object',
-    idKey(bucket),
-    textKey(version.key),
-    terminator,
-    descendingKey(version.stamp),
-    uint16Key(version.site),
-  );
+export function versionKey(bucket: BucketId, version: VersionName): Uint8Array {
+  return keyOf('object', ...versionKeyParts(bucket, version));
+}
+
+/** The parts of the catalog key of a version, and of other records that belong to one version. */
+export function versionKeyParts(bucket: BucketId, { key, stamp, site }: VersionName): Uint8Array[] {
+  return [idKey(bucket), textKey(key), terminator, descendingKey(stamp), uint16Key(site)];
 }
 
 /** Extracts the bucket id from the catalog key of a version. */
@@ -108,10 +117,7 @@ export function bucketOfVersion(key: Uint8Array): BucketId {
 }
 
 /** The start of the range of older versions of the same key. */
-export function olderThan(
-  bucket: BucketId,
-  version: { readonly key: string; readonly stamp: number; readonly site: number },
-): Uint8Array {
+export function olderThan(bucket: BucketId, version: VersionName): Uint8Array {
   return successor(versionKey(bucket, version));
 }
 

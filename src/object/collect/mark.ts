@@ -2,12 +2,17 @@
  * The mark phase of garbage collection. It finds every referenced block by reading all versions and parts, because
  * reference counts would drift. During the scan, a reference can move from a record that has not been read yet to one
  * that has already been read. The changes made since the start of the scan are therefore read too.
+ *
+ * A replica may still need the blocks of a version that was deleted. They stay referenced while the version is in a
+ * bucket log, or in the changes that have not been logged yet.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';
+import { allLogBatches, logBatchCodec, logCursorCodec, logCursorKey } from '../../catalog/records/bucket-log.ts';
+import { allStagedBlocks, stagedBlockCodec } from '../../catalog/records/link.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
 import {
   allVersions,
@@ -16,7 +21,7 @@ import {
   contentDecoder,
   versionCodec,
 } from '../../catalog/records/version.ts';
-import { scanRecords } from '../../catalog/stored.ts';
+import { readRecord, scanRecords } from '../../catalog/stored.ts';
 import type { Change, Kv } from '../../kv/kv.ts';
 import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import { walkContent } from '../content/manifest.ts';
@@ -83,7 +88,13 @@ export async function markReferences(
   marks: Marks,
   options: CallOptions = {},
 ): Promise<ReadonlyMap<BucketId, BucketUsage>> {
-  const begin = await openCursor(kv, cursorName, options);
+  const logged = await readRecord(kv, logCursorCodec, logCursorKey, options);
+  const begin = await openCursor(kv, cursorName, { ...options, from: logged?.record.revision });
+  for await (const { record } of scanRecords(kv, stagedBlockCodec, allStagedBlocks, options)) marks.add(record);
+  for await (const { record } of scanRecords(kv, logBatchCodec, allLogBatches, options)) {
+    for (const { version } of record.changes)
+      if (version !== undefined) await markContent(blocks, marks, version, options);
+  }
   const usage = await markRecords(kv, blocks, marks, options);
   // Stop at a fixed revision, because a busy store never runs out of changes.
   const { revision: end } = await kv.status(options);
@@ -129,11 +140,15 @@ async function markContent(
     marks.add({ name: ref.name, classId });
 }
 
-/** Returns the block references of all versions and parts that a commit wrote. */
+/** Returns the block references of all versions, parts and staged blocks that a commit wrote. */
 export function contentsOf(change: Change): Content[] {
   return change.puts.flatMap(({ key, value }): Content[] => {
     const kind = String.fromCharCode(key[0] ?? 0);
     if (kind === keyPrefixes.part) return [partCodec.decode(value)];
+    if (kind === keyPrefixes.staged) {
+      const { name, classId } = stagedBlockCodec.decode(value);
+      return [{ classId, blocks: [{ name, bytes: 0 }] }];
+    }
     if (kind !== keyPrefixes.object) return [];
     const content = contentDecoder.decode(value);
     return content.blocks.length === 0 && content.manifest === undefined ? [] : [content];

@@ -1,0 +1,94 @@
+/**
+ * The records of bucket logs. The log of a replicated bucket lists its changes in the order of their commits, in
+ * numbered batches. site/log/log-writer.ts appends to the logs, and replicas read them.
+ */
+import type { BucketId } from '../../base/ids.ts';
+import { idField, listField, recordField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { bucketCodec } from './bucket.ts';
+import { cursorKey } from './cursor.ts';
+import { versionCodec, versionNameCodec } from './version.ts';
+
+const markFields = {
+  sequence: required(1, uintField),
+  /** A random id. A catalog that is restored from an old copy uses sequence numbers again, but with other nonces. */
+  nonce: required(2, idField<string>()),
+  /** The next three fields are running totals up to this position: all changes, removals, and bytes of versions. */
+  changes: required(3, uintField),
+  removals: required(4, uintField),
+  bytes: required(5, uintField),
+};
+
+/** A position in a bucket log. It is the end of a batch, or the beginning of the log. */
+export type LogPosition = RecordOf<typeof markFields>;
+export const logPositionField = recordField(defineRecord('log position', 1, markFields));
+
+const changeFields = {
+  /** A version was added, or its tags or its ACL have changed. */
+  version: optional(1, recordField(versionCodec)),
+  removed: optional(2, recordField(versionNameCodec)),
+  /** The bucket's record has changed. */
+  settings: optional(3, recordField(bucketCodec)),
+};
+
+/** One change of a bucket. Exactly one of its fields is set. */
+export type BucketChange = RecordOf<typeof changeFields>;
+export const bucketChangeCodec = defineRecord('bucket change', 1, changeFields);
+
+const batchFields = {
+  end: required(1, logPositionField),
+  /** The earlier batches contain everything that was committed before this time. */
+  sinceMs: required(2, uintField),
+  /** The earlier batches contain everything up to this revision of the catalog. */
+  sinceRevision: required(3, uintField),
+  changes: required(4, listField(recordField(bucketChangeCodec))),
+};
+
+export type LogBatch = RecordOf<typeof batchFields>;
+export const logBatchCodec = defineRecord('log batch', 1, batchFields);
+/** Decodes a batch without its changes. */
+export const batchHeaderDecoder = logBatchCodec.only('end', 'sinceMs', 'sinceRevision');
+
+export function logBatchKey(bucket: BucketId, sequence: number): Uint8Array {
+  const number = Buffer.alloc(8);
+  number.writeBigUInt64BE(BigInt(sequence));
+  return keyOf('bucketLog', idKey(bucket), number);
+}
+
+export const allLogBatches = rangeOf('bucketLog');
+
+const headFields = {
+  /** The log has a gap if this is not the generation of the writer's cursor. */
+  generation: required(1, idField<string>()),
+  /** The log has the batches after `start`, up to and including `end`. */
+  start: required(2, logPositionField),
+  end: required(3, logPositionField),
+  /** Changes up to this revision are not logged, because their removals may have no tombstones. */
+  afterRevision: required(4, uintField),
+};
+
+export type LogHead = RecordOf<typeof headFields>;
+export const logHeadCodec = defineRecord('log head', 1, headFields);
+
+export function logHeadKey(bucket: BucketId): Uint8Array {
+  return keyOf('logHead', idKey(bucket));
+}
+
+export const allLogHeads = rangeOf('logHead');
+
+/** The first field is that of every cursor (cursor.ts), so the catalog keeps the changes that are not logged yet. */
+const cursorFields = {
+  revision: required(1, uintField),
+  /** The number of changes of the next revision that are already logged. */
+  logged: required(2, uintField),
+  /** A random id that is new whenever the cursor is created, because the changes before that were not logged. */
+  generation: required(3, idField<string>()),
+  /** Everything that was committed before this time is logged. */
+  coveredMs: required(4, uintField),
+};
+
+/** How far the writer of the bucket logs has read the catalog's change log. */
+export type LogCursor = RecordOf<typeof cursorFields>;
+export const logCursorCodec = defineRecord('cursor of the bucket logs', 1, cursorFields);
+export const logCursorKey = cursorKey('bucket logs');

@@ -1,0 +1,69 @@
+/** What the transactions of objects and buckets must know about replication between sites. */
+import type { CallOptions } from '../base/async/abort.ts';
+import { CopysetError } from '../base/errors.ts';
+import type { BucketId } from '../base/ids.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { BucketRecord, BucketSites } from './records/bucket.ts';
+import { type LinkReport, linkReportCodec, linkReportsOf } from './records/link.ts';
+import { type Stored, scanRecords } from './stored.ts';
+
+export type ReplicatedBucket = BucketRecord & { readonly sites: BucketSites };
+
+/** Whether the bucket is in several sites now. This site may be its home or a replica. */
+export function isReplicated(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return bucket.sites !== undefined && bucket.sites.replicas.length > 0;
+}
+
+export function isHome(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return isReplicated(bucket) && bucket.sites.home === bucket.sites.self;
+}
+
+export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return bucket.sites !== undefined && bucket.sites.home !== bucket.sites.self;
+}
+
+/**
+ * Throws `site.not_home` if the bucket is a replica. A transaction must call this for the record that its commit
+ * expects, and so again in every retry.
+ */
+export function requireHome(bucket: BucketRecord): void {
+  if (!isReplica(bucket)) return;
+  const { home } = bucket.sites;
+  throw new CopysetError(
+    'site.not_home',
+    `Bucket ${bucket.name} is a replica here; change it in its home site ${home}`,
+    {
+      details: { home },
+    },
+  );
+}
+
+/** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */
+export function sharedSettings(bucket: BucketRecord) {
+  const { versioning, tags, policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted, md5Etags } = bucket;
+  const { unknownFields = [] } = bucket;
+  return {
+    versioning,
+    tags,
+    policy,
+    cors,
+    publicAccessBlock,
+    acl,
+    ownership,
+    isOwnershipDeleted,
+    md5Etags,
+    unknownFields,
+  };
+}
+
+/** Returns the reports of the bucket's links, by the name of the replica's site. */
+export async function readLinkReports(
+  kv: Kv,
+  bucket: BucketId,
+  options: CallOptions = {},
+): Promise<Map<string, Stored<LinkReport>>> {
+  const reports = new Map<string, Stored<LinkReport>>();
+  for await (const report of scanRecords(kv, linkReportCodec, linkReportsOf(bucket), options))
+    reports.set(report.record.site, report);
+  return reports;
+}

@@ -1,0 +1,34 @@
+/**
+ * The merge rule: a site holds the versions that it has received, minus the tombstones that it has received. Both sets
+ * only grow, and their union does not depend on order or repetition, so sites that have received the same changes are
+ * equal. The rule never consults the bucket's versioning setting. Of two records of the same version, which differ in
+ * tags or ACL, the one with the higher pair of epoch and change count wins.
+ */
+import type { VersionName, VersionRecord } from '../../catalog/records/version.ts';
+
+/** What a site has of one version. A site never has both the record and the tombstone. */
+export type VersionState = { readonly record?: VersionRecord | undefined; readonly isRemoved: boolean };
+
+export type VersionChange = {
+  readonly version?: VersionRecord | undefined;
+  readonly removed?: VersionName | undefined;
+};
+
+/** Returns the state after the change. If the change has no effect, the result is the object that was passed in. */
+export function merge(state: VersionState, { version, removed }: VersionChange): VersionState {
+  if (state.isRemoved) return state;
+  if (removed !== undefined) return { isRemoved: true };
+  if (version === undefined || (state.record !== undefined && !isNewer(version, state.record))) return state;
+  return { record: version, isRemoved: false };
+}
+
+/** Compares two records of the same version. */
+export function isNewer(left: VersionRecord, right: VersionRecord): boolean {
+  if (left.homeEpoch !== right.homeEpoch) return left.homeEpoch > right.homeEpoch;
+  return (left.changeCount ?? 0) > (right.changeCount ?? 0);
+}
+
+/** Returns a text that identifies the version within its bucket. */
+export function idOf({ key, stamp, site }: VersionName): string {
+  return `${stamp} ${site} ${key}`;
+}

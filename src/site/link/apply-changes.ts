@@ -1,0 +1,102 @@
+/** Plans the commit that merges received changes into the replica's bucket. */
+import { assert } from '../../base/assert.ts';
+import { equalBytes } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { planUsage } from '../../catalog/quotas.ts';
+import { bucketCodec } from '../../catalog/records/bucket.ts';
+import type { BucketChange } from '../../catalog/records/bucket-log.ts';
+import { tombstoneKey, tombstonePut } from '../../catalog/records/tombstone.ts';
+import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import { sharedSettings } from '../../catalog/replicated.ts';
+import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
+import { idOf, merge, type VersionState } from '../core/merge.ts';
+import type { LinkCommit, LinkRun } from './link-run.ts';
+
+/** The most operations that one change adds to a commit: two expectations, a put and a delete. */
+export function operationsOf({ removed }: BucketChange): number {
+  return removed === undefined ? 3 : 4;
+}
+
+/** What this site has of one version, with the stored record that a commit must expect. */
+export type LocalVersion = VersionState & {
+  readonly name: VersionName;
+  readonly stored: Stored<VersionRecord> | undefined;
+};
+
+export async function readLocal({ parts, call }: LinkRun, name: VersionName): Promise<LocalVersion> {
+  const { kv } = parts.context;
+  const stored = await readRecord(kv, versionCodec, versionKey(parts.bucket.id, name), call);
+  const isRemoved = stored === undefined && (await kv.get(tombstoneKey(parts.bucket.id, name), call)) !== undefined;
+  return { name, stored, record: stored?.record, isRemoved };
+}
+
+export type Arrival = {
+  readonly changes: readonly BucketChange[];
+  /** The ids of the versions whose blocks are durable in the placement class `classId`. */
+  readonly fetched: ReadonlySet<string>;
+  readonly classId: number;
+};
+
+export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkCommit> {
+  const { context, bucket } = run.parts;
+  const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
+  const before = await Promise.all([...names.values()].map((name) => readLocal(run, name)));
+  const states = new Map<string, VersionState>(before.map((local) => [idOf(local.name), local]));
+  for (const change of arrival.changes) {
+    const name = change.version ?? change.removed;
+    if (name !== undefined) states.set(idOf(name), merge(states.get(idOf(name)) as VersionState, change));
+  }
+  const changed = before.flatMap((local) => {
+    const { record } = states.get(idOf(local.name)) as VersionState;
+    return states.get(idOf(local.name)) === local
+      ? []
+      : { local, record: record && localRecord(record, local, arrival) };
+  });
+  const added = changed.flatMap(({ record }) => record ?? []);
+  const removed = changed.flatMap(({ local }) => local.record ?? []);
+  const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
+  const { modifiedAtMs: nowMs } = context.stamps.next();
+  return {
+    expect: [
+      ...changed.flatMap(({ local: { name, stored } }) => [
+        asRead(versionKey(bucket.id, name), stored),
+        absent(tombstoneKey(bucket.id, name)),
+      ]),
+      ...usage.expect,
+    ],
+    put: [
+      ...changed.map(({ local, record }) =>
+        record === undefined
+          ? tombstonePut(bucket.id, local.name, nowMs)
+          : { key: versionKey(bucket.id, record), value: versionCodec.encode(record) },
+      ),
+      ...usage.put,
+    ],
+    delete: changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
+    bucket: changedBucket(run, arrival.changes),
+  };
+}
+
+function withId(name: VersionName): [string, VersionName] {
+  return [idOf(name), name];
+}
+
+/** The placement class is the only field of a version that differs between sites. */
+function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched, classId }: Arrival): VersionRecord {
+  if (received.isDeleteMarker) return received;
+  if (record !== undefined) {
+    assert(record.etag === received.etag, 'two records of a version have the same content');
+    const { blocks, manifest, manifestDepth } = record;
+    return { ...received, classId: record.classId, blocks, manifest, manifestDepth };
+  }
+  if (fetched.has(idOf(received))) return { ...received, classId };
+  throw new CopysetError('conflict', `a version of "${received.key}" disappeared while its change was on its way`);
+}
+
+/** Returns the bucket's record with the last received settings, or undefined if they change nothing. */
+function changedBucket({ bucket }: LinkRun, changes: readonly BucketChange[]) {
+  const settings = changes.findLast((change) => change.settings !== undefined)?.settings;
+  if (settings === undefined) return undefined;
+  const changed = { ...bucket, ...sharedSettings(settings) };
+  return equalBytes(bucketCodec.encode(changed), bucketCodec.encode(bucket)) ? undefined : changed;
+}

@@ -1,0 +1,179 @@
+/**
+ * Makes the blocks of a version durable in the replica. A block that the site already has is adopted. Any other block
+ * is downloaded and verified by its name.
+ *
+ * An open write session delays garbage collection, and a large version can take hours. So each of its blocks gets a
+ * short session of its own, which ends with a *staging record*. The record protects the block until the version is
+ * committed, and lets a link that was interrupted continue with the next block.
+ */
+import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import type { BlockName } from '../../base/block-name.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
+import { classOf } from '../../catalog/records/bucket.ts';
+import { epochKey } from '../../catalog/records/layout-entry.ts';
+import { stagedBlockCodec, stagedBlockKey } from '../../catalog/records/link.ts';
+import { tombstoneKey } from '../../catalog/records/tombstone.ts';
+import { type VersionName, type VersionRecord, versionKey } from '../../catalog/records/version.ts';
+import { scanRecords } from '../../catalog/stored.ts';
+import { decodeNode, type ManifestNode, walkContent } from '../../object/content/manifest.ts';
+import { WriteSession } from '../../object/content/write-session.ts';
+import { idOf } from '../core/merge.ts';
+import { Downloader, maxManifestBytes } from './download.ts';
+import type { LinkRun } from './link-run.ts';
+
+/** `bytes` is undefined for a manifest block. */
+type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
+
+/** A tiny block counts as this large, which limits how many are staged at once. */
+const minChargedBytes = 256 * 1024;
+const deletesPerCommit = 64;
+
+export class ContentFetcher {
+  /** The placement class that the bucket had in this site when the run began. */
+  readonly classId: number;
+  readonly #run: LinkRun;
+  readonly #call: CallOptions;
+  readonly #downloader: Downloader;
+
+  constructor(run: LinkRun, call: CallOptions) {
+    const { peers, home, context, inbound } = run.parts;
+    const onBytes = (bytes: number) => {
+      inbound.receivedBytes += bytes;
+    };
+    this.classId = classOf(run.bucket);
+    this.#run = run;
+    this.#call = call;
+    this.#downloader = new Downloader({ peers, site: home, clock: context.clock, onBytes, ...call });
+  }
+
+  newSession(): WriteSession {
+    return new WriteSession(this.#run.parts.context, { classId: this.classId, quorum: this.#run.bucket.writeQuorum });
+  }
+
+  /** Stores one block of the version. The block is protected until the session ends. */
+  async store(session: WriteSession, version: VersionRecord, block: Block): Promise<void> {
+    const { storing } = this.#run.parts.inbound;
+    const earlier = storing.get(block.name);
+    const work = (async () => {
+      if (earlier !== undefined) await raceAbort(earlier, this.#call.signal);
+      if (!(await this.#adopt(session, block))) await this.#download(session, version, block);
+    })();
+    const ended = work.catch(() => undefined);
+    storing.set(block.name, ended);
+    await ended;
+    if (storing.get(block.name) === ended) storing.delete(block.name);
+    await work;
+  }
+
+  /**
+   * Stages all blocks of the version. It resolves as soon as the last block has been requested, so that the next
+   * version can follow without a pause. It passes each running task to `track`, which throws to end the work early.
+   */
+  async stage(version: VersionRecord, track: (task: Promise<void>) => void): Promise<void> {
+    const { context, inbound } = this.#run.parts;
+    const { largeBytes } = inbound;
+    const readNode = async ({ name }: Block): Promise<ManifestNode> => {
+      await largeBytes.use(maxManifestBytes, () => this.#stageBlock(version, { name }), this.#call);
+      return decodeNode(await context.blocks.read({ name, classId: this.classId }, this.#call));
+    };
+    for await (const { ref } of walkContent(context.blocks, version, { ...this.#call, readNode })) {
+      const charged = Math.min(largeBytes.capacity, Math.max(minChargedBytes, ref.bytes));
+      const memory = await largeBytes.acquire(charged, this.#call);
+      track(this.#stageBlock(version, ref).finally(memory.release));
+    }
+  }
+
+  async #stageBlock(version: VersionRecord, block: Block): Promise<void> {
+    const { context, bucket, onProgress } = this.#run.parts;
+    const { kv } = context;
+    const record = {
+      key: version.key,
+      stamp: version.stamp,
+      site: version.site,
+      name: block.name,
+      classId: this.classId,
+    };
+    const key = stagedBlockKey(bucket.id, record);
+    if ((await kv.get(key, this.#call)) !== undefined) return;
+    const session = this.newSession();
+    try {
+      await this.store(session, version, block);
+      await session.commit(async (guard, repairs) => {
+        const expect = [{ kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const];
+        const put = [{ key, value: stagedBlockCodec.encode(record) }, ...repairs];
+        return (await kv.commit({ expect, put }, this.#call)).committed || 'layout-moved';
+      }, this.#call);
+    } finally {
+      session.end();
+    }
+    onProgress();
+  }
+
+  /** Resolves with false if this site has no intact copy of the block. */
+  async #adopt(session: WriteSession, { name, bytes = 0 }: Block): Promise<boolean> {
+    try {
+      await session.adopt({ name, bytes }, this.#call);
+      return true;
+    } catch (error) {
+      throwIfBug(error);
+      throwIfAborted(this.#call.signal);
+      if (error instanceof CopysetError && (error.code === 'block.unavailable' || error.code === 'timeout'))
+        return false;
+      throw error;
+    }
+  }
+
+  async #download(session: WriteSession, version: VersionRecord, { name, bytes }: Block): Promise<void> {
+    const { home } = this.#run.parts;
+    const content = await this.#downloader
+      .download({ name, bytes, classId: version.classId })
+      .catch((error: unknown) => {
+        throw error instanceof CopysetError && error.code === 'block.unavailable' ? unreadable(version, error) : error;
+      });
+    // A block is stored under the hash of its content, so wrong bytes only become garbage.
+    const { ref } = await session.write([content], this.#call);
+    if (ref.name !== name)
+      throw new CopysetError('block.damaged', `site ${home} sent wrong bytes for a block of "${version.key}"`);
+  }
+}
+
+function unreadable({ key, stamp, site }: VersionName, cause: CopysetError): CopysetError {
+  return new CopysetError('block.unavailable', cause.message, { details: { key, stamp, site } });
+}
+
+/** Returns the version of which the home could not read a block, or undefined if the error has another cause. */
+export function unreadableVersion(error: unknown): VersionName | undefined {
+  if (!(error instanceof CopysetError) || error.code !== 'block.unavailable') return undefined;
+  const { key, stamp, site } = error.details;
+  return typeof key === 'string' ? { key, stamp: Number(stamp), site: Number(site) } : undefined;
+}
+
+/**
+ * Deletes the staging records of versions that have been committed or removed. With `all`, it deletes the others too;
+ * no version may be on its way then.
+ */
+export async function unstage(run: LinkRun, { all = false } = {}): Promise<void> {
+  const { context, bucket } = run.parts;
+  const { kv } = context;
+  const has = async (key: Uint8Array) => (await kv.get(key, run.call)) !== undefined;
+  const keys: Uint8Array[] = [];
+  const flush = async () => {
+    const deleted = keys.splice(0);
+    if (deleted.length > 0) await run.transact(() => ({ delete: deleted }));
+  };
+  let last = { id: '', isDone: false };
+  for await (const { key, record } of scanRecords(
+    kv,
+    stagedBlockCodec,
+    rangeOf('staged', idKey(bucket.id)),
+    run.call,
+  )) {
+    if (idOf(record) !== last.id) {
+      const isDone = all || (await has(versionKey(bucket.id, record))) || (await has(tombstoneKey(bucket.id, record)));
+      last = { id: idOf(record), isDone };
+    }
+    if (last.isDone && keys.push(key) === deletesPerCommit) await flush();
+  }
+  await flush();
+}

@@ -1,0 +1,80 @@
+/** Follows the home's log, and scans whenever the log cannot be followed. */
+
+import { present } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { LogBatch, LogPosition } from '../../catalog/records/bucket-log.ts';
+import { unstage } from './fetch-content.ts';
+import type { LinkRun } from './link-run.ts';
+import { readLog } from './messages.ts';
+import { receive, type Step } from './receive.ts';
+import { beginScan, continueScan, endScan, isRemovedUnreadable, rejoinAdvice } from './scan.ts';
+
+const pollMs = 10_000;
+
+/** Runs until it fails or is aborted. `onScan` is called when a scan begins or ends. */
+export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
+  await unstage(run);
+  for (let needsScan = run.link.applied === undefined; ; ) {
+    if (needsScan) {
+      await beginScan(run);
+      onScan('began');
+    }
+    await continueScan(run);
+    needsScan = (await followLog(run)) === 'needs-scan';
+    if (needsScan) continue;
+    await endScan(run);
+    onScan('ended');
+  }
+}
+
+async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
+  const outcome = { isTrimmed: false };
+  try {
+    await receive(run, (call) => pagesOfLog(run, outcome, call));
+  } catch (error) {
+    // Skipping the version would apply later deletes without it, and could leave no whole checkpoint. A scan is safe.
+    if (await isRemovedUnreadable(run, error)) return 'needs-scan';
+    throw error;
+  }
+  return outcome.isTrimmed ? 'needs-scan' : 'replayed';
+}
+
+/** The pages end if the log has been trimmed, or at the end of a scan's replay. */
+async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
+  const until = run.link.scan?.until ?? Number.POSITIVE_INFINITY;
+  let after = present(run.link.applied, 'the position of the link');
+  let skipped = run.link.appliedOfNext;
+  // The first call returns at once, so that a link which had a problem soon knows that it has none.
+  for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
+    const { verdict, batches } = await run.ask(readLog, { after, waitMs }, call);
+    if (verdict === 'foreign') throw homeWasRestored(run);
+    outcome.isTrimmed = verdict === 'trimmed';
+    if (outcome.isTrimmed) return;
+    if (batches.length === 0 && waitMs === 0) run.parts.onProgress();
+    const steps: Step[] = [];
+    for (const batch of batches) {
+      if (batch.end.sequence !== after.sequence + 1)
+        throw new CopysetError('site.refused', `Site ${run.parts.home} sent a log with a gap`);
+      steps.push(...stepsOf(batch, after).slice(skipped));
+      [after, skipped] = [batch.end, 0];
+    }
+    yield steps;
+  }
+}
+
+function stepsOf({ changes, end }: LogBatch, start: LogPosition): Step[] {
+  return changes.map((change, at) => {
+    const isLast = at === changes.length - 1;
+    return { change, link: isLast ? { applied: end, appliedOfNext: 0 } : { applied: start, appliedOfNext: at + 1 } };
+  });
+}
+
+function homeWasRestored({ parts: { bucket, home }, bucket: { sites } }: LinkRun): CopysetError {
+  return new CopysetError(
+    'site.refused',
+    `Site ${home} has lost changes of bucket ${bucket.name} that site ${sites.self} has received. It was probably ` +
+      `restored from an old copy. ${rejoinAdvice(bucket.name, { home, replica: sites.self })}. To keep the ` +
+      `replica as it is instead, run \`copyset bucket replicate ${bucket.name} --stop\` there`,
+  );
+}

@@ -1,0 +1,137 @@
+/** What the parts of a link in the replica's site share. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { MiB } from '../../base/units.ts';
+import { findBucket } from '../../catalog/buckets.ts';
+import { endPause } from '../../catalog/quotas.ts';
+import { type BucketRecord, bucketCodec } from '../../catalog/records/bucket.ts';
+import { type LinkRecord, linkCodec, linkKey } from '../../catalog/records/link.ts';
+import { isReplica, type ReplicatedBucket } from '../../catalog/replicated.ts';
+import { asRead, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
+import type { Commit } from '../../kv/kv.ts';
+import type { ObjectContext } from '../../object/context.ts';
+import { ask, type Peers, type Question } from '../peers.ts';
+import { patiently } from './download.ts';
+import type { BucketName } from './messages.ts';
+
+/** The resources that all links from one home site share. Waiting links get their turns in order. */
+export class Inbound {
+  /** Small versions have their own memory, so that they never wait for the large blocks of another bucket. */
+  readonly smallBytes = new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
+  readonly largeBytes = new Semaphore('blocks from another site', 64 * MiB, Number.POSITIVE_INFINITY);
+  /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
+  readonly storing = new Map<string, Promise<unknown>>();
+  receivedBytes = 0;
+}
+
+export type LinkParts = {
+  readonly context: ObjectContext;
+  readonly peers: Peers;
+  readonly inbound: Inbound;
+  readonly bucket: BucketName;
+  readonly home: string;
+  /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
+  readonly onProgress: () => void;
+};
+
+export type LinkCommit = Commit & {
+  readonly link?: Partial<Omit<LinkRecord, 'token'>>;
+  readonly bucket?: BucketRecord | undefined;
+};
+
+/**
+ * One run of a link, from reading its record until the first failure. All its changes go through `commit`, which
+ * fails for good if another process has changed the link or if the bucket is no longer this home's replica.
+ */
+export class LinkRun {
+  readonly parts: LinkParts;
+  readonly call: CallOptions;
+  #bucket: Stored<ReplicatedBucket>;
+  #link: Stored<LinkRecord> | undefined;
+  /** Commits take turns, because each expects the record that the one before it wrote. */
+  readonly #turn = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
+
+  private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
+    this.parts = parts;
+    this.call = call;
+    this.#bucket = bucket;
+  }
+
+  static async begin(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(parts, call, await findReplica(parts, call));
+    run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id), call);
+    return run;
+  }
+
+  get bucket(): ReplicatedBucket {
+    return this.#bucket.record;
+  }
+
+  get link(): LinkRecord {
+    return this.#link?.record ?? { token: '', appliedOfNext: 0 };
+  }
+
+  /** Asks the home about this bucket. A short loss of the connection is waited out. */
+  ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketName>, call = this.call): Promise<A> {
+    const { peers, home, bucket, context } = this.parts;
+    const full = { ...request, ...bucket } as Q;
+    return patiently({ clock: context.clock, ...call }, () => ask({ peers, site: home }, question, full, call));
+  }
+
+  /**
+   * Commits together with the link's record. Resolves with undefined on success. Otherwise the caller must plan again;
+   * the result is then the index of its own expectation that failed, or -1 if the bucket's record has changed.
+   */
+  commit(change: LinkCommit): Promise<number | undefined> {
+    return this.#turn.use(1, () => this.#commit(change), this.call);
+  }
+
+  async #commit({ link, bucket, ...change }: LinkCommit): Promise<number | undefined> {
+    const { kv, random } = this.parts.context;
+    const key = linkKey(this.bucket.id);
+    const record = { ...this.link, ...link, token: newId<string>(random) };
+    const next = { key, value: linkCodec.encode(record), record };
+    const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
+    const expect = [asRead(key, this.#link), unchanged(this.#bucket), ...(change.expect ?? [])];
+    const put = [{ key, value: next.value }, ...bucketPuts, ...(change.put ?? [])];
+    const result = await kv.commit({ ...change, expect, put }, this.call);
+    if (result.committed) this.#link = next;
+    else if (result.failed === 0) throw new CopysetError('conflict', 'the link was changed by another process');
+    if (result.committed ? bucket !== undefined : result.failed === 1)
+      this.#bucket = await findReplica(this.parts, this.call);
+    return result.committed ? undefined : result.failed - 2;
+  }
+
+  /** Waits while the bucket's objects are being counted for a new quota. */
+  async waitWhilePaused(): Promise<void> {
+    const { kv, clock, stamps } = this.parts.context;
+    while (this.bucket.pausedUntilMs !== undefined) {
+      await endPause(kv, this.bucket, stamps.next().modifiedAtMs, this.call).catch((error: unknown) => {
+        if (!isCopysetError(error, 'busy')) throw error;
+        return clock.sleep(pausePollMs, this.call);
+      });
+      this.#bucket = await findReplica(this.parts, this.call);
+    }
+  }
+
+  /** Plans and commits until the commit succeeds. */
+  async transact(plan: () => LinkCommit | Promise<LinkCommit>): Promise<void> {
+    for (let tries = 0; tries < maxTries; tries++) if ((await this.commit(await plan())) === undefined) return;
+    throw tooManyConflicts(this.bucket.name);
+  }
+}
+
+const pausePollMs = 100;
+export const maxTries = 32;
+
+export function tooManyConflicts(bucket: string): CopysetError {
+  return new CopysetError('conflict', `${maxTries} attempts to change bucket ${bucket} conflicted with other changes`);
+}
+
+async function findReplica({ context, bucket, home }: LinkParts, call: CallOptions): Promise<Stored<ReplicatedBucket>> {
+  const { record, ...stored } = await findBucket(context.kv, bucket.name, call);
+  if (record.id === bucket.id && isReplica(record) && record.sites.home === home) return { ...stored, record };
+  throw new CopysetError('conflict', `bucket ${bucket.name} is no longer a replica of site ${home}`);
+}

@@ -1,0 +1,135 @@
+/** The calls that a replica makes to the home of a bucket, and the one call that the home makes. */
+import type { BucketId } from '../../base/ids.ts';
+import {
+  blockNameField,
+  bytesField,
+  enumField,
+  flagField,
+  idField,
+  listField,
+  recordField,
+  textField,
+  uintField,
+} from '../../catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
+import { bucketCodec, bucketSitesField } from '../../catalog/records/bucket.ts';
+import { logBatchCodec, logPositionField } from '../../catalog/records/bucket-log.ts';
+import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
+import { verdicts } from '../log/read-log.ts';
+
+type Fields = Parameters<typeof defineRecord>[2];
+
+function question<Q extends Fields, A extends Fields>(name: string, request: Q, answer: A) {
+  return {
+    name,
+    request: defineRecord(`${name} request`, 1, request),
+    answer: defineRecord(`${name} answer`, 1, answer),
+  };
+}
+
+const bucketFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };
+export type BucketName = Pick<RecordOf<typeof bucketFields>, 'name' | 'id'>;
+
+/** Lists the buckets of which the caller is a replica. */
+export const listReplicated = question(
+  'buckets',
+  {},
+  { buckets: required(1, listField(recordField(defineRecord('name of a bucket', 1, bucketFields)))) },
+);
+
+/** The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. */
+export const offerBucket = question(
+  'offer',
+  { bucket: required(1, recordField(bucketCodec)), onlyChecks: required(2, flagField) },
+  {},
+);
+
+/**
+ * Returns a position that covers everything that was committed before the call, and the bucket's record. With
+ * `beginsScan`, the home keeps its log after that position for the caller.
+ */
+export const readHead = question(
+  'head',
+  { ...bucketFields, beginsScan: required(3, flagField) },
+  { position: required(1, logPositionField), bucket: required(2, recordField(bucketCodec)) },
+);
+
+/** Returns the batches after a position. If there are none, the home waits for up to `waitMs`. */
+export const readLog = question(
+  'log',
+  { ...bucketFields, after: required(3, logPositionField), waitMs: required(4, uintField) },
+  { verdict: required(1, enumField(verdicts)), batches: required(2, listField(recordField(logBatchCodec))) },
+);
+
+const progressFields = {
+  ...bucketFields,
+  /** The replica has committed everything up to this position. */
+  applied: optional(3, logPositionField),
+  isScanning: required(4, flagField),
+  /** The last watermark that the replica has received. It stands still during a scan. */
+  watermarkMs: optional(5, uintField),
+  leftVersions: required(6, uintField),
+  leftBytes: required(7, uintField),
+  periodMs: required(8, uintField),
+  problem: optional(9, textField),
+};
+
+export type Progress = RecordOf<typeof progressFields>;
+
+/** Tells the home how far the replica has come. If the replica was removed, `sites` no longer lists it. */
+export const reportProgress = question('progress', progressFields, {
+  sites: required(1, bucketSitesField),
+  watermarkMs: optional(2, uintField),
+  pendingChanges: required(3, uintField),
+  pendingBytes: required(4, uintField),
+});
+
+/** `after` is the catalog key of a version. It is the same in all sites. */
+const pageFields = { ...bucketFields, after: optional(3, bytesField) };
+
+/** Returns the next versions in key order. An empty page ends the bucket. */
+export const readVersions = question('versions', pageFields, {
+  versions: required(1, listField(recordField(versionCodec))),
+});
+
+/** Counts the next versions in key order. `last` is missing at the end of the bucket. */
+export const countVersions = question('count', pageFields, {
+  versions: required(1, uintField),
+  bytes: required(2, uintField),
+  last: optional(3, bytesField),
+});
+
+/** Says for each version whether the home stores it, has its tombstone, or has neither. */
+export const lookUpVersions = question(
+  'lookup',
+  { ...bucketFields, versions: required(3, listField(recordField(versionNameCodec))) },
+  { states: required(1, listField(enumField(['stored', 'removed', 'unknown']))) },
+);
+
+const wantedFields = {
+  name: required(1, blockNameField),
+  /** The placement class of the block in the home. */
+  classId: required(2, uintField),
+  /** The size of the block. The size of a manifest block is not known in advance. */
+  bytes: optional(3, uintField),
+  /** The caller already has the bytes before this offset. */
+  from: required(4, uintField),
+};
+
+export type WantedBlock = RecordOf<typeof wantedFields>;
+
+/**
+ * Requests blocks. The answer is a stream with these fields for each block:
+ *
+ *     size     4 bytes, big-endian: the size of the whole block, or `unavailableSize` if the home cannot read it
+ *     content  the bytes from the requested offset to the end of the block
+ */
+export const readBlocks = {
+  name: 'blocks',
+  request: defineRecord('blocks request', 1, {
+    blocks: required(1, listField(recordField(defineRecord('wanted block', 1, wantedFields)))),
+  }),
+};
+
+export const sizeFieldBytes = 4;
+export const unavailableSize = 0xffff_ffff;

@@ -1,0 +1,206 @@
+/**
+ * Applies a stream of changes in order, without waiting for the link between one change and the next. The stream is cut
+ * into *units* that each fit into one commit. Many units fetch their blocks at once, but a unit commits only after its
+ * blocks are durable and the unit before it has committed. A failure therefore leaves a prefix of the stream applied,
+ * and the link's record says exactly which.
+ */
+import { LinkedAbort } from '../../base/async/abort.ts';
+import { InFlight } from '../../base/async/promises.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { KiB, MiB } from '../../base/units.ts';
+import { classOf } from '../../catalog/records/bucket.ts';
+import { type BucketChange, bucketChangeCodec } from '../../catalog/records/bucket-log.ts';
+import { epochKey } from '../../catalog/records/layout-entry.ts';
+import { type VersionRecord, versionKey } from '../../catalog/records/version.ts';
+import type { WriteSession } from '../../object/content/write-session.ts';
+import { idOf } from '../core/merge.ts';
+import { operationsOf, planChanges } from './apply-changes.ts';
+import { ContentFetcher, unstage } from './fetch-content.ts';
+import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';
+
+/** A change, and the fields that the link's record has once the change is applied. */
+export type Step = { readonly change: BucketChange; readonly link: NonNullable<LinkCommit['link']> };
+
+/** A version up to this size is held in memory until it commits. Larger ones are staged. */
+const maxSmallBytes = MiB;
+const maxUnitsAhead = 48;
+const maxRecordBytesPerUnit = 256 * KiB;
+const maxContentBytesPerUnit = 4 * MiB;
+/** Every commit needs this many operations for the link, the bucket and the layout, and more for a quota. */
+const reservedOperations = { always: 5, forQuota: 32 };
+
+/** Applies the steps of all pages. It reads the next page while earlier ones are still on their way. */
+export async function receive(
+  run: LinkRun,
+  pages: (abort: LinkedAbort) => AsyncIterable<readonly Step[]>,
+): Promise<void> {
+  using abort = new LinkedAbort(run.call.signal);
+  const pipeline = new Pipeline(run, abort);
+  try {
+    for await (const page of pages(abort)) for (const unit of cutIntoUnits(run, page)) await pipeline.add(unit);
+  } finally {
+    // If a unit has failed, its error replaces the one that ended the loop, because it comes earlier in the stream.
+    await pipeline.finish();
+  }
+}
+
+function isSmall({ bytes, manifest }: VersionRecord): boolean {
+  return bytes <= maxSmallBytes && manifest === undefined;
+}
+
+/** A large version begins a new unit, so that it does not delay the changes before it. */
+function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Generator<Step[]> {
+  const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
+  const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
+  let unit: Step[] = [];
+  let [operations, recordBytes, contentBytes] = [0, 0, 0];
+  for (const step of steps) {
+    const { version, removed } = step.change;
+    const bytes = bucketChangeCodec.encode(step.change).byteLength;
+    // An overwrite is one commit, as it was in the home. So a version leaves room for the tombstone that may follow.
+    const endsOverwrite = removed !== undefined && removed.key === unit.at(-1)?.change.version?.key;
+    const needed = operationsOf(step.change) + (version === undefined ? 0 : operationsOf({ removed: version }));
+    const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
+    const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
+    if (unit.length > 0 && !endsOverwrite && (isFull || isLarge)) {
+      yield unit;
+      [unit, operations, recordBytes, contentBytes] = [[], 0, 0, 0];
+    }
+    unit.push(step);
+    operations += operationsOf(step.change);
+    recordBytes += bytes;
+    contentBytes += version === undefined ? 0 : isSmall(version) ? version.bytes : maxContentBytesPerUnit;
+  }
+  if (unit.length > 0) yield unit;
+}
+
+/** The state of a unit between the request of its blocks and its commit. */
+type Unit = {
+  readonly steps: readonly Step[];
+  readonly resources: DisposableStack;
+  readonly tasks: InFlight;
+  /** The ids of the versions whose blocks this unit fetches. */
+  readonly fetched: Set<string>;
+  session?: WriteSession;
+  hasStaged: boolean;
+  failure?: { readonly error: unknown };
+};
+
+class Pipeline {
+  readonly #run: LinkRun;
+  readonly #abort: LinkedAbort;
+  readonly #fetcher: ContentFetcher;
+  readonly #slots = new Semaphore('units of a link', maxUnitsAhead, 1);
+  /** The ids of the versions that units in the pipeline will add. */
+  readonly #arriving = new Set<string>();
+  #committed: Promise<void> = Promise.resolve();
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(run: LinkRun, abort: LinkedAbort) {
+    this.#run = run;
+    this.#abort = abort;
+    this.#fetcher = new ContentFetcher(run, { signal: abort.signal });
+  }
+
+  /** Resolves when all blocks of the unit have been requested. */
+  async add(steps: readonly Step[]): Promise<void> {
+    const resources = new DisposableStack();
+    resources.use(await this.#slots.acquire(1, this.#abort));
+    const unit: Unit = { steps, resources, tasks: new InFlight(), fetched: new Set(), hasStaged: false };
+    await this.#requestBlocks(unit).catch((error: unknown) => {
+      unit.failure ??= { error };
+    });
+    this.#committed = this.#committed.then(() => this.#complete(unit));
+    if (unit.failure !== undefined) throw unit.failure.error;
+  }
+
+  /** Waits until every unit has committed or has been given up. Rejects with the error of the first that failed. */
+  async finish(): Promise<void> {
+    await this.#committed;
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  async #requestBlocks(unit: Unit): Promise<void> {
+    const versions = await this.#findMissing(unit);
+    const track = (task: Promise<void>) => {
+      const recordFailure = (error: unknown) => {
+        unit.failure ??= { error };
+      };
+      void unit.tasks.track(task.catch(recordFailure));
+      if (unit.failure !== undefined) throw unit.failure.error;
+    };
+    for (const version of versions.filter((each) => !isSmall(each))) {
+      unit.hasStaged = true;
+      await this.#fetcher.stage(version, track);
+    }
+    const small = versions.filter(isSmall);
+    const bytes = small.reduce((sum, version) => sum + version.bytes, 0);
+    unit.resources.use(await this.#run.parts.inbound.smallBytes.acquire(bytes, this.#abort));
+    const session = this.#fetcher.newSession();
+    unit.session = session;
+    unit.resources.defer(session.end);
+    for (const version of small)
+      for (const block of version.blocks) track(this.#fetcher.store(session, version, block));
+  }
+
+  /** Returns the versions of the unit that this site does not have and that no earlier unit brings. */
+  async #findMissing({ steps, fetched, resources }: Unit): Promise<VersionRecord[]> {
+    const { context, bucket } = this.#run.parts;
+    const candidates = steps
+      .flatMap(({ change }) => change.version ?? [])
+      .filter(({ isDeleteMarker }) => !isDeleteMarker);
+    const unseen = candidates.filter((version) => !this.#arriving.has(idOf(version)));
+    const entries = await Promise.all(
+      unseen.map((version) => context.kv.get(versionKey(bucket.id, version), this.#abort)),
+    );
+    const missing = new Map(
+      unseen.filter((_, at) => entries[at] === undefined).map((version) => [idOf(version), version]),
+    );
+    for (const id of missing.keys()) {
+      fetched.add(id);
+      this.#arriving.add(id);
+      resources.defer(() => void this.#arriving.delete(id));
+    }
+    return [...missing.values()];
+  }
+
+  async #complete(unit: Unit): Promise<void> {
+    using _ = unit.resources;
+    await unit.tasks.settled();
+    if (this.#failure !== undefined) return;
+    try {
+      if (unit.failure !== undefined) throw unit.failure.error;
+      await this.#commit(unit, unit.session as WriteSession);
+      this.#run.parts.onProgress();
+      if (unit.hasStaged) await unstage(this.#run);
+    } catch (error) {
+      this.#failure = { error };
+      this.#abort.abort(error);
+    }
+  }
+
+  #commit({ steps, fetched }: Unit, session: WriteSession): Promise<void> {
+    const run = this.#run;
+    const { classId } = this.#fetcher;
+    const { kv } = run.parts.context;
+    const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
+    const { link } = steps.at(-1) as Step;
+    const { quotaBytes } = run.bucket;
+    return session.commit(async (guard, repairs) => {
+      // Entries of the repair queue may precede the commit that needs them, and would not fit into it.
+      if (repairs.length > 0) await kv.commit({ put: repairs }, run.call);
+      const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
+      for (let tries = 0; tries < maxTries; tries++) {
+        if (classOf(run.bucket) !== classId || run.bucket.quotaBytes !== quotaBytes)
+          throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
+        await run.waitWhilePaused();
+        const plan = await planChanges(run, arrival);
+        const failed = await run.commit({ ...plan, expect: [epoch, ...(plan.expect ?? [])], link });
+        if (failed === undefined) return undefined;
+        if (failed === 0) return 'layout-moved';
+      }
+      throw tooManyConflicts(run.bucket.name);
+    }, run.call);
+  }
+}

@@ -1,0 +1,94 @@
+/**
+ * Turns the position that a replica has committed into its watermark. If the position is the end of the log, the
+ * replica has everything that the log covers. Otherwise it has everything that was committed before the next batch
+ * began. The result is stored in the link's report, from which every node reads the status of links and versions.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { LogPosition } from '../../catalog/records/bucket-log.ts';
+import { type LinkReport, linkReportCodec, linkReportKey } from '../../catalog/records/link.ts';
+import type { ReplicatedBucket } from '../../catalog/replicated.ts';
+import { asRead, readRecord, transact } from '../../catalog/stored.ts';
+import type { Kv } from '../../kv/kv.ts';
+import type { Coverage, LogWriter } from '../log/log-writer.ts';
+import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
+import type { Peer } from '../peers.ts';
+import type { Progress } from './messages.ts';
+
+type Recorder = { readonly kv: Kv; readonly writer: LogWriter; readonly wallMs: () => number };
+type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
+
+/** Resolves with the watermark, and with what the replica still lacks. */
+export async function recordProgress(
+  home: Recorder,
+  { progress, ...link }: Link & { readonly progress: Progress },
+  options: CallOptions,
+): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
+  const { coverage, head } = await home.writer.open(link.bucket.id, options);
+  const log = { kv: home.kv, bucket: link.bucket.id, head: head.record };
+  const { applied, leftVersions, leftBytes, periodMs, problem } = progress;
+  const verdict = applied && (await judgePosition(log, applied, options));
+  const valid = verdict === 'valid' ? applied : undefined;
+  const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
+  const report = await changeReport(home, link, options, (before) => {
+    // A replica that was restored from an old copy reports an earlier position, and loses its watermark.
+    const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
+    const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
+    const times = known.filter((time) => time !== undefined);
+    return {
+      // A report that was sent before a scan began must not release the log that the scan needs.
+      applied: valid ?? before?.applied,
+      revision: covered?.revision ?? 0,
+      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : Math.max(...times),
+      isScanning: covered === undefined,
+      pendingChanges: leftVersions,
+      pendingBytes: leftBytes,
+      periodMs,
+      problem,
+    };
+  });
+  return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };
+}
+
+/** Makes the home keep its log after `position`, which the replica follows when its scan has ended. */
+export async function recordScanStart(
+  home: Recorder,
+  { position, ...link }: Link & { readonly position: LogPosition },
+  options: CallOptions,
+): Promise<void> {
+  const scanning = { applied: position, revision: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
+  await changeReport(home, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
+}
+
+/** Adds the changes in the log after the replica's position to those that its scan has left. */
+export function pendingOf(report: LinkReport | undefined, end: LogPosition) {
+  const from = report?.applied ?? { changes: 0, bytes: 0 };
+  return {
+    pendingChanges: (report?.pendingChanges ?? 0) + Math.max(0, end.changes - from.changes),
+    pendingBytes: (report?.pendingBytes ?? 0) + Math.max(0, end.bytes - from.bytes),
+  };
+}
+
+/** `coverage` must be older than the head. Resolves with undefined if the next batch has been trimmed meanwhile. */
+async function findCoverage(log: BucketLog, applied: LogPosition, coverage: Coverage, options: CallOptions) {
+  if (applied.sequence === log.head.end.sequence) return coverage;
+  const next = await readBatchHeader(log, applied.sequence + 1, options);
+  return next && { atMs: next.sinceMs, revision: next.sinceRevision };
+}
+
+function changeReport(
+  { kv, wallMs }: Recorder,
+  { bucket, peer }: Link,
+  options: CallOptions,
+  change: (before: LinkReport | undefined) => Omit<LinkReport, 'site' | 'siteNumber' | 'contactMs'>,
+): Promise<LinkReport> {
+  const key = linkReportKey(bucket.id, peer.name);
+  const attempt = async () => {
+    const stored = await readRecord(kv, linkReportCodec, key, options);
+    const before = stored?.record.siteNumber === peer.number ? stored.record : undefined;
+    const value = { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
+    // The commit is essential, because the log cannot be trimmed without it.
+    const put = [{ key, value: linkReportCodec.encode(value) }];
+    return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
+  };
+  return transact(kv, attempt, options);
+}

@@ -1,0 +1,93 @@
+/**
+ * A rejoin is a scan that an operator has allowed to overrule the replica. Versions that the home does not know are
+ * never deleted or merged, because they may be the only copies of writes that a restored home has forgotten. They are
+ * moved to a local bucket, where the operator can look at them.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type BucketId, newId } from '../../base/ids.ts';
+import { addBucket } from '../../catalog/buckets.ts';
+import { planUsage } from '../../catalog/quotas.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { linkCodec, linkKey } from '../../catalog/records/link.ts';
+import { tombstoneKey } from '../../catalog/records/tombstone.ts';
+import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
+import type { ObjectContext } from '../../object/context.ts';
+import { type LocalVersion, readLocal } from './apply-changes.ts';
+import type { LinkRun } from './link-run.ts';
+
+const suffix = '.unreplicated';
+const maxBucketNameLength = 63;
+
+export function setAsideBucketName(bucket: string): string {
+  return bucket.slice(0, maxBucketNameLength - suffix.length).replace(/[.-]+$/, '') + suffix;
+}
+
+/** Makes the link begin a new scan as a rejoin. A run of the link that is in progress fails at its next commit. */
+export function requestRejoin({ kv, random }: ObjectContext, bucket: BucketId, options: CallOptions): Promise<void> {
+  const key = linkKey(bucket);
+  const attempt = async () => {
+    const stored = await readRecord(kv, linkCodec, key, options);
+    const earlier = stored?.record.rejoin;
+    const rejoin = earlier?.isRunning === true ? earlier : { isRunning: true, setAside: 0, undoneDeletes: 0 };
+    const value = linkCodec.encode({ token: newId<string>(random), appliedOfNext: 0, rejoin });
+    return { commit: { expect: [asRead(key, stored)], put: [{ key, value }] }, value: undefined };
+  };
+  return transact(kv, attempt, options);
+}
+
+/** Moves the version in one commit. It keeps its id and its blocks. */
+export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
+  const { kv } = run.parts.context;
+  await run.transact(async () => {
+    await run.waitWhilePaused();
+    const target = await openSetAsideBucket(run);
+    const { stored } = await readLocal(run, name);
+    if (stored === undefined) return {};
+    const from = await planUsage(kv, run.bucket, { removed: [stored.record] }, run.call);
+    const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
+    const value = versionCodec.encode({ ...stored.record, isNull: false });
+    return {
+      expect: [unchanged(stored), unchanged(target), ...from.expect, ...to.expect],
+      put: [{ key: versionKey(target.record.id, name), value }, ...from.put, ...to.put],
+      delete: [stored.key],
+      link: counted(run, 'setAside'),
+    };
+  });
+}
+
+/** Drops a tombstone, or tags and an ACL, that the home does not know. The home's record can then be received. */
+export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
+  const { id } = run.bucket;
+  if (local.isRemoved)
+    return run.transact(() => ({ delete: [tombstoneKey(id, home)], link: counted(run, 'undoneDeletes') }));
+  return run.transact(async () => {
+    const { stored } = await readLocal(run, home);
+    if (stored === undefined) return {};
+    const { tags, acl, changeCount, homeEpoch } = home;
+    const value = versionCodec.encode({ ...stored.record, tags, acl, changeCount, homeEpoch });
+    return { expect: [unchanged(stored)], put: [{ key: stored.key, value }] };
+  });
+}
+
+function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDeletes') {
+  return { rejoin: rejoin && { ...rejoin, [what]: rejoin[what] + 1 } };
+}
+
+async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
+  const { kv, random, stamps } = run.parts.context;
+  const name = setAsideBucketName(run.bucket.name);
+  const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
+  if (stored?.record.isRootOnly === true) return stored;
+  if (stored !== undefined)
+    throw new CopysetError(
+      'site.refused',
+      `The rejoin needs the name ${name} for a new bucket. Delete the bucket that has it`,
+    );
+  const { copies, writeQuorum, blockBytes, md5Etags, classId } = run.bucket;
+  const storage = { copies, writeQuorum, blockBytes, md5Etags, classId };
+  const identity = { id: newId<BucketId>(random), name, createdAtMs: stamps.next().modifiedAtMs };
+  await addBucket(kv, { ...identity, ...storage, versioning: 'enabled', isRootOnly: true }, run.call);
+  return openSetAsideBucket(run);
+}

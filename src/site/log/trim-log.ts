@@ -1,0 +1,98 @@
+/**
+ * Deletes what the replicas no longer need from a bucket's log. A log keeps the blocks of deleted versions from being
+ * collected, so a replica that is down must not hold it forever. If the replica is too far behind, or if its deletes
+ * occupy space that is needed, the log is trimmed without it, and the replica scans when it returns.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
+import { type LogHead, type LogPosition, logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
+import type { LinkReport } from '../../catalog/records/link.ts';
+import type { ReplicatedBucket } from '../../catalog/replicated.ts';
+import { type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
+import type { Expectation, Kv } from '../../kv/kv.ts';
+import type { Log } from '../../observe/log.ts';
+
+export type TrimRules = {
+  readonly kv: Kv;
+  readonly log: Log;
+  readonly nowMs: number;
+  readonly maxLogChanges: number;
+  readonly isSpaceNeeded: boolean;
+};
+
+export type HomeState = {
+  readonly bucket: ReplicatedBucket;
+  readonly head: Stored<LogHead>;
+  readonly reports: ReadonlyMap<string, Stored<LinkReport>>;
+};
+
+/** When space is needed, a replica keeps its log only if it is in contact and not far behind. */
+const whenSpaceIsNeeded = { maxSilenceMs: 30_000, maxLagMs: 10 * 60_000 };
+const deletesPerCommit = 64;
+
+export async function trimLog(
+  rules: TrimRules,
+  { bucket, head, reports }: HomeState,
+  options: CallOptions,
+): Promise<void> {
+  const { kv, log } = rules;
+  const known = bucket.sites.replicas.flatMap((site) => reports.get(site)?.record ?? []);
+  const readers = known.filter((report) => isInLog(report, head.record));
+  const abandoned = readers.filter((report) => mustGiveWay(rules, report, head.record));
+  const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
+  const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
+  if (start.sequence > head.record.start.sequence) {
+    if (!(await moveStart(kv, head, start, options))) return;
+    for (const { site, applied } of abandoned)
+      if ((applied?.sequence ?? 0) < start.sequence)
+        log.warn('The log of a bucket was trimmed before a replica had read it. The replica will scan.', {
+          bucket: bucket.name,
+          site,
+        });
+  }
+  const { from, to } = rangeOf('bucketLog', idKey(bucket.id));
+  await deleteRange(kv, { from, to: logBatchKey(bucket.id, start.sequence + 1) }, [], options);
+  // Batches beyond the end are left from an earlier time when the bucket was replicated.
+  const beyond = { from: logBatchKey(bucket.id, head.record.end.sequence + 1), to };
+  await deleteRange(kv, beyond, [unchanged(head)], options);
+}
+
+/** The head is read again, because the writer may have appended since the reports were read. */
+async function moveStart(kv: Kv, head: Stored<LogHead>, start: LogPosition, options: CallOptions): Promise<boolean> {
+  const now = await kv.get(head.key, options);
+  if (now === undefined) return false;
+  const record = logHeadCodec.decode(now.value);
+  if (record.start.nonce !== head.record.start.nonce) return false;
+  const put = [{ key: head.key, value: logHeadCodec.encode({ ...record, start }) }];
+  return (await kv.commit({ expect: [unchanged({ ...now, record })], put, isEssential: true }, options)).committed;
+}
+
+/** Whether the log still has everything after the replica's position. */
+export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
+  return applied !== undefined && applied.sequence >= start.sequence;
+}
+
+function mustGiveWay(
+  rules: TrimRules,
+  { applied, contactMs = 0, watermarkMs = 0 }: LinkReport,
+  { end }: LogHead,
+): boolean {
+  if (end.changes - (applied?.changes ?? 0) > rules.maxLogChanges) return true;
+  if (!rules.isSpaceNeeded || end.removals <= (applied?.removals ?? 0)) return false;
+  const { maxSilenceMs, maxLagMs } = whenSpaceIsNeeded;
+  return rules.nowMs - contactMs > maxSilenceMs || rules.nowMs - watermarkMs > maxLagMs;
+}
+
+/** Deletes all records of the range. It stops early if an expectation fails. */
+export async function deleteRange(
+  kv: Kv,
+  range: KeyRange,
+  expect: readonly Expectation[],
+  options: CallOptions,
+): Promise<void> {
+  for (;;) {
+    const { entries } = await kv.range({ ...range, limit: deletesPerCommit }, options);
+    if (entries.length === 0) return;
+    if (!(await kv.commit({ expect, delete: entries.map(({ key }) => key) }, options)).committed) return;
+  }
+}
