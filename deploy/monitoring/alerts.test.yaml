@@ -165,6 +165,59 @@ tests:
           - { labels: '{alertname="CopysetDiskFailing"}', value: 1 }
           - { labels: '{alertname="CopysetSlow"}', value: 2 }
 
+  - name: a stopped link causes one alert, although both ends report it and its lag grows
+    interval: 1m
+    input_series:
+      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="stopped"}', values: "1x60" }
+      - { series: 'copyset_link_state{job="copyset-b", bucket="m", from="a", to="b", state="stopped"}', values: "1x60" }
+      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+60x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetLinkStopped"}', value: 1 }
+
+  - name: a site that is down causes one alert for all buckets, and another when changes pile up
+    interval: 1m
+    input_series:
+      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="unreachable"}', values: "1x60" }
+      - { series: 'copyset_link_state{job="copyset-a", bucket="n", from="a", to="b", state="unreachable"}', values: "1x60" }
+      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+60x60" }
+      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="m", from="a", to="b"}', values: "300000x60" }
+      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="n", from="a", to="b"}', values: "300000x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetSiteUnreachable"}', value: 1 }
+          - { labels: '{alertname="CopysetManyPendingChanges"}', value: 1 }
+
+  - name: a slow link and a wrong clock
+    interval: 1m
+    input_series:
+      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="catching-up"}', values: "1x60" }
+      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "0+30x60" }
+      - { series: 'copyset_site_clock_skew_seconds{job="copyset-a", peer="b"}', values: "-6x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetReplicationLag"}', value: 1 }
+          - { labels: '{alertname="CopysetClockSkew"}', value: 1 }
+
+  - name: a busy link that keeps up causes no alert
+    interval: 1m
+    input_series:
+      - { series: 'copyset_link_state{job="copyset-a", bucket="m", from="a", to="b", state="catching-up"}', values: "1x60" }
+      - { series: 'copyset_link_lag_seconds{job="copyset-a", bucket="m", from="a", to="b"}', values: "600x60" }
+      - { series: 'copyset_link_pending_changes{job="copyset-a", bucket="m", from="a", to="b"}', values: "300000x60" }
+      - { series: 'copyset_link_pending_changes{job="copyset-b", bucket="m", from="a", to="b"}', values: "300000x60" }
+      - { series: 'copyset_site_clock_skew_seconds{job="copyset-a", peer="b"}', values: "1x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples: []
+
   - name: everything else that can go wrong
     interval: 1m
     input_series:

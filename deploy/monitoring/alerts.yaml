@@ -86,6 +86,50 @@ groups:
           summary: "{{ $value }} blocks have too few copies, and the number does not fall"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetrepairstuck
 
+      # Both ends report a link. These rules drop the job, so that a Prometheus that watches both sites alerts once.
+      - alert: CopysetLinkStopped
+        expr: max by (bucket, from, to) (copyset_link_state{state="stopped"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The replication of {{ $labels.bucket }} from site {{ $labels.from }} to {{ $labels.to }} has stopped"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlinkstopped
+
+      - alert: CopysetSiteUnreachable
+        expr: count by (from, to) (max by (bucket, from, to) (copyset_link_state{state="unreachable"}))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Site {{ $labels.from }} and site {{ $labels.to }} have no contact, which holds up {{ $value }} buckets"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsiteunreachable
+
+      - alert: CopysetReplicationLag
+        expr: >-
+          max by (from, to) (
+            copyset_link_lag_seconds unless on (bucket, from, to) copyset_link_state{state=~"stopped|unreachable"}
+          ) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Site {{ $labels.to }} is {{ $value | humanizeDuration }} behind site {{ $labels.from }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetreplicationlag
+
+      - alert: CopysetManyPendingChanges
+        expr: sum by (from, to) (max by (bucket, from, to) (copyset_link_pending_changes)) > 500000
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The catalog of site {{ $labels.from }} keeps {{ $value | humanize }} changes for site {{ $labels.to }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetmanypendingchanges
+
+      - alert: CopysetClockSkew
+        expr: max by (job, peer) (abs(copyset_site_clock_skew_seconds)) > 5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clocks of {{ $labels.job }} and site {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetclockskew
+
       - alert: CopysetVolumeNearlyFull
         expr: min by (job, volume) (copyset_volume_free_bytes / copyset_volume_capacity_bytes) < 0.15
         for: 10m

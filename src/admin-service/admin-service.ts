@@ -3,6 +3,7 @@ import type { AdminService, CacheTierStatus, OpenUploads, StoreStatus, VolumeSta
 import type { SiteStatus } from '../admin/site-status.ts';
 import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import { listBuckets } from '../catalog/buckets.ts';
@@ -22,6 +23,7 @@ import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
+import { judgeLinks } from './link-problems.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { describeLoss, storeProblems } from './problems.ts';
@@ -101,6 +103,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     nodes: site?.nodes,
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
+  const replication = (await parts.sites?.replication.status(options)) ?? [];
+  const links = judgeLinks(replication, { self: undefined, nowMs: systemClock.wallMs() });
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -108,6 +112,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   return {
     ...judgeSafety({
       ...facts,
+      linkDegradation: links.degradation,
       copies: (buckets.length > 0 ? buckets : [parts.identity]).map(({ copies }) => copies),
       sharesOneDisk: hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock)),
     }),
@@ -116,12 +121,13 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     group: await parts.sites.group.status(options),
     ...facts,
     ...(await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options)),
-    problems: problems.map((problem) => withVolumeNames(problem, volumes)),
+    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...links.problems],
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
-    replication: (await parts.sites.replication?.status(options)) ?? [],
+    replication,
+    receivedBytes: Object.fromEntries(parts.sites?.replication.receivedBytes() ?? []),
     jobs: siteJobs(parts, reports),
   };
 }

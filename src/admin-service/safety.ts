@@ -12,6 +12,8 @@ export type SafetyFacts = Pick<
   readonly copies: readonly number[];
   /** Whether all volumes are on one file system. */
   readonly sharesOneDisk: boolean;
+  /** The worst problem of the replication between sites, as the end of a sentence. */
+  readonly linkDegradation?: string | undefined;
 };
 
 export function judgeSafety(facts: SafetyFacts): { readonly summary: string; readonly safety: Safety } {
@@ -27,7 +29,7 @@ export function judgeSafety(facts: SafetyFacts): { readonly summary: string; rea
         : `Data is lost unless ${volumesComePhrase(offline)} back: ${objects} no other copy.`;
     return { safety: 'lost', summary };
   }
-  const degradation = describeDegradation(facts, offline);
+  const degradation = describeDegradation(facts, offline) ?? facts.linkDegradation;
   if (degradation !== undefined)
     return { safety: 'degraded', summary: `Your data is intact but not fully protected: ${degradation}.` };
   return { safety: 'safe', summary: describeSafe(facts) };

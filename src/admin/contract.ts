@@ -110,7 +110,7 @@ type ServerProblem = { readonly server: string; readonly reason: string };
 
 /**
  * `safe`: all configured copies exist, even if that is only one. `degraded`: everything can be read, but copies are
- * missing. `unknown`: the search for lost data is running.
+ * missing here or in another site. `unknown`: the search for lost data is running.
  */
 export type Safety = 'safe' | 'degraded' | 'unknown' | 'lost';
 
@@ -155,6 +155,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly replication?: readonly BucketReplicationStatus[];
   /** Undefined if this site is in no group. */
   readonly group?: GroupStatus | undefined;
+  /** The bytes of blocks that the asked process has received from each other site since it started. */
+  readonly receivedBytes?: Readonly<Record<string, number>>;
   readonly jobs: readonly JobProgress[];
 };
 

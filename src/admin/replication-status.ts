@@ -47,3 +47,15 @@ export type RejoinReport = {
   /** The number of versions that were deleted in the replica and that the home still has. */
   readonly undoneDeletes: number;
 };
+
+export type BucketLink = LinkStatus & { readonly bucket: string };
+
+/** Returns the links of all buckets in one list. */
+export function linksOf(replication: readonly BucketReplicationStatus[]): BucketLink[] {
+  return replication.flatMap(({ bucket, links }) => links.map((link) => ({ bucket, ...link })));
+}
+
+/** Returns the age of the link's watermark. At a replica, it includes the difference between the two sites' clocks. */
+export function lagMsOf({ watermarkMs }: LinkStatus, nowMs: number): number | undefined {
+  return watermarkMs === undefined ? undefined : Math.max(0, nowMs - watermarkMs);
+}

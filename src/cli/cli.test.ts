@@ -133,7 +133,7 @@ describe('status', () => {
   test('--details prints tables on a terminal', async () => {
     const { code, out } = await run('status --details');
     expect(code, 'there is a problem').toBe(3);
-    expect(out).toContain('Replication: 3 copies, write quorum 2. Under-replicated blocks: 17');
+    expect(out).toContain('New buckets: 3 copies, write quorum 2. Under-replicated blocks: 17');
     expect(out).toContain('Stored: 10 GiB in all replicas, which take 20 GiB with the copies of the storage engines');
     expect(out).toContain('HTTP server: fast (selected automatically)');
     expect(out).toContain('Unfinished uploads: 16 MiB in 2 parts\n');

@@ -34,6 +34,12 @@ const siteMetrics = [
   'copyset_node_in_maintenance',
   'copyset_node_slow',
   'copyset_survivable_node_failures',
+  'copyset_link_state',
+  'copyset_link_lag_seconds',
+  'copyset_link_pending_bytes',
+  'copyset_link_pending_changes',
+  'copyset_site_received_bytes',
+  'copyset_site_clock_skew_seconds',
 ];
 let folder: string;
 let dev: DevProcess;

@@ -1,4 +1,5 @@
 /** Answers of the admin API, for tests of the command line. */
+
 import type {
   AccessKeyStatus,
   BucketStatus,
@@ -7,6 +8,7 @@ import type {
   VolumeStatus,
 } from '../../src/admin/contract.ts';
 import type { BlockCopies, CopyState } from '../../src/admin/object-data.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../src/admin/replication-status.ts';
 
 export const volume = (id: string): VolumeStatus => ({
   id: id.repeat(16),
@@ -100,3 +102,11 @@ export const accessKey: AccessKeyStatus = {
   createdAtMs: 0,
   policy: '{}',
 };
+
+export const linkNowMs = Date.parse('2026-03-02T14:02:08Z');
+
+/** Returns a bucket that replicates from site a to site b. Without changes, it is in sync at `linkNowMs`. */
+export function link(bucket: string, changes: Partial<LinkStatus>): BucketReplicationStatus {
+  const inSync = { state: 'in-sync', watermarkMs: linkNowMs, pendingChanges: 0, pendingBytes: 0 } as const;
+  return { bucket, home: 'a', sites: ['a', 'b'], links: [{ from: 'a', to: 'b', ...inSync, ...changes }] };
+}

@@ -1,16 +1,18 @@
 import type { CacheTierStatus, JournalStatus, OpenUploads, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
+import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import { describeProgress, followProgress } from '../progress.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
+import { describeLinks } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 
 export const status = defineCommand({
   name: 'status',
-  text: 'say whether the data is safe, and what to do about each problem; --details shows volumes and journals',
+  text: 'say whether the data is safe, and what to do about each problem; --details shows volumes, journals and links',
   arguments: [],
   options: ['details', 'dir', 'json'],
   run: async ({ options }, { connect, output }) => {
@@ -77,6 +79,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeUploads(store.openUploads),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
+    ...section('Replication', describeLinks(store.replication ?? [], { showsDetails, nowMs: systemClock.wallMs() })),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
@@ -114,7 +117,7 @@ function printDetails(store: StoreStatus): string {
   return [
     `Store ${storeId}, account ${accountId}\n`,
     `HTTP server: ${front.kind}${printThreads(front.threads)} (${front.reason})\n`,
-    `Replication: ${counted(copies, 'copy', 'copies')}, write quorum ${writeQuorum}. `,
+    `New buckets: ${counted(copies, 'copy', 'copies')}, write quorum ${writeQuorum}. `,
     `Under-replicated blocks: ${printCount(underReplicatedBlocks)}\n`,
     `${describeStored(volumes)}\n\n`,
     printTable(volumeColumns, volumes),

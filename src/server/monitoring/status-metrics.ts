@@ -5,8 +5,10 @@
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
 import type { DiskErrorStatus } from '../../admin/early-warnings.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import type { Metrics, Sample } from '../../observe/metrics/metrics.ts';
+import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
+import { defineLinks } from './link-metrics.ts';
+import type { StatusGauge } from './status-gauge.ts';
 
 const statusTimeoutMs = 5_000;
 
@@ -20,13 +22,14 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   let buckets: readonly BucketStatus[] = [];
   const failures = metrics.counter('copyset_scrape_failures_total', 'Scrapes in which the status could not be read.');
   failures.add(0);
-  const gauge = (name: string, help: string, read: (status: StoreStatus) => readonly Sample[]) =>
+  const gauge: StatusGauge = (name, help, read) =>
     metrics.observed(name, help, () => (found === undefined ? [] : read(found)));
   defineBuckets(metrics, () => buckets);
   defineStore(gauge);
   defineVolumes(gauge);
   defineNodes(gauge);
   defineWarnings(gauge);
+  defineLinks(gauge, clock);
   return {
     refresh: async (service) => {
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');
@@ -61,9 +64,7 @@ function defineBuckets(metrics: Metrics, buckets: () => readonly BucketStatus[])
   each('quota_bytes', 'The quota of the bucket, if it has one.', ({ quotaBytes }) => quotaBytes);
 }
 
-type Gauge = (name: string, help: string, read: (status: StoreStatus) => readonly Sample[]) => void;
-
-function defineStore(gauge: Gauge): void {
+function defineStore(gauge: StatusGauge): void {
   gauge('copyset_under_replicated_blocks', 'Blocks with fewer than M good copies, as far as known.', (status) => [
     { value: status.underReplicatedBlocks },
   ]);
@@ -102,7 +103,7 @@ function defineStore(gauge: Gauge): void {
   ]);
 }
 
-function defineNodes(gauge: Gauge): void {
+function defineNodes(gauge: StatusGauge): void {
   gauge('copyset_node_up', '1 if the node holds its lease and answers this one.', ({ nodes = [] }) =>
     nodes.map(({ name, state }) => ({ value: state === 'up' ? 1 : 0, labels: { node: name } })),
   );
@@ -123,7 +124,7 @@ function defineNodes(gauge: Gauge): void {
   );
 }
 
-function defineWarnings(gauge: Gauge): void {
+function defineWarnings(gauge: StatusGauge): void {
   gauge('copyset_volume_slow', '1 while the disk stays much slower than comparable ones.', ({ volumes, slow = [] }) =>
     volumes.map(({ id }) => ({ value: Number(slow.some(({ volume }) => volume === id)), labels: { volume: id } })),
   );
@@ -152,7 +153,7 @@ function defineWarnings(gauge: Gauge): void {
   ]);
 }
 
-function defineVolumes(gauge: Gauge): void {
+function defineVolumes(gauge: StatusGauge): void {
   const each = (name: string, help: string, read: (volume: VolumeStatus) => number) =>
     gauge(`copyset_volume_${name}`, help, ({ volumes }) =>
       volumes.filter(isReadable).map((volume) => ({ value: read(volume), labels: { volume: volume.id } })),

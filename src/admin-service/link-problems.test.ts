@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest';
+import { link, linkNowMs as nowMs } from '../../test/support/admin-data.ts';
+import { judgeLinks } from './link-problems.ts';
+
+const atHome = { self: 'a', nowMs };
+
+test('links that work are no problem, even during the first scan', () => {
+  const links = [link('m', { state: 'catching-up' }), link('n', { state: 'scanning', watermarkMs: undefined })];
+  expect(judgeLinks(links, atHome)).toEqual({ problems: [], degradation: undefined });
+});
+
+test('a site that is down is one problem for 100 buckets, and each end names the other one', () => {
+  const links = Array.from({ length: 100 }, (_, at) => link(`b${at}`, { state: 'unreachable', watermarkMs: 0 }));
+  expect(judgeLinks(links, atHome)).toEqual({
+    degradation: 'site b is unreachable',
+    problems: [expect.stringMatching(/holds up 100 buckets.*`copyset site remove b`/)],
+  });
+  expect(judgeLinks(links, { self: 'b', nowMs }).degradation).toBe('site a is unreachable');
+});
+
+test('stopped links come first and keep their remedies, up to a limit', () => {
+  const stopped = Array.from({ length: 7 }, (_, at) => link(`b${at}`, { state: 'stopped', problem: 'Do this.' }));
+  const slow = link('slow', { state: 'catching-up', watermarkMs: nowMs - 16 * 60_000 });
+  const { problems, degradation } = judgeLinks([slow, ...stopped], atHome);
+  expect(degradation).toBe('7 links between sites have stopped');
+  expect(problems[0]).toBe('The replication of s3://b0 from site a to b has stopped. Do this.');
+  expect(problems.slice(5)).toEqual([
+    expect.stringContaining('2 more links have problems'),
+    expect.stringContaining('Site b is more than 15 minutes behind with s3://slow.'),
+  ]);
+});

@@ -1,0 +1,31 @@
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { link, linkNowMs as nowMs } from '../../../test/support/admin-data.ts';
+import { describeLinks } from './links.ts';
+
+beforeAll(() => void vi.stubEnv('TZ', 'UTC'));
+afterAll(() => void vi.unstubAllEnvs());
+
+const brief = { showsDetails: false, nowMs };
+
+test('each link says what is durable, and never rounds the time up', () => {
+  const links = [
+    link('models', { watermarkMs: nowMs - 1 }),
+    link('runs', { state: 'unreachable', watermarkMs: nowMs - 86_400_000, pendingChanges: 3, pendingBytes: 2048 }),
+    link('new', { state: 'scanning', watermarkMs: undefined }),
+  ];
+  expect(describeLinks(links, brief)).toEqual([
+    's3://models, a → b: in sync; everything written before 14:02:07 UTC is durable in site b',
+    expect.stringContaining('unreachable, 3 changes pending (2.0 KiB); everything written before 2026-03-01 14:02:08'),
+    's3://new, a → b: scanning; the first copy to site b is not complete yet',
+  ]);
+});
+
+test('100 buckets share one line, which claims only what holds for all of them', () => {
+  const links = Array.from({ length: 99 }, (_, at) => link(`b${at}`, {}));
+  const late = link('late', { state: 'catching-up', watermarkMs: nowMs - 60_000 });
+  expect(describeLinks([...links, late], brief)).toEqual([
+    '100 buckets, a → b: 1 catching up, 99 in sync; everything written before 14:01:08 UTC is durable in site b',
+  ]);
+  expect(describeLinks([...links, link('new', { watermarkMs: undefined })], brief)[0]).not.toContain('durable');
+  expect(describeLinks([...links, late], { showsDetails: true, nowMs })).toHaveLength(100);
+});
