@@ -8,7 +8,7 @@ import { systemClock } from '../base/clock.ts';
 import { CopysetError, fromWire, type WireError } from '../base/errors.ts';
 import { http } from '../base/node-http.ts';
 import type { AdminService, Nothing } from './contract.ts';
-import { countDevNodes, devNodeDirectory, devNodeNames } from './dev-site.ts';
+import { countDevNodes, devNodeDirectory, devNodeNames, firstDevSiteOr } from './dev-site.ts';
 import { type OperationName, operations } from './operations.ts';
 import { socketAddress } from './socket-address.ts';
 import { type Line, pathPrefix, socketName } from './wire.ts';
@@ -79,7 +79,7 @@ const headStartMs = 100;
 /** Returns the data directory of the server to call. A paused node accepts connections, so it must also answer. */
 async function findServer(directory: string, call: CallOptions): Promise<string> {
   const nodes = devNodeNames(countDevNodes(directory)).map((name) => devNodeDirectory(directory, name));
-  if (nodes.length === 0) return directory;
+  if (nodes.length === 0) return firstDevSiteOr(directory);
   const found = new AbortController();
   const signal = anySignal(call.signal, found.signal);
   const ask = async (node: string, at: number) => {
@@ -126,8 +126,9 @@ function translate(error: unknown, { directory, name }: Call, { signal }: CallOp
   if (signal?.aborted) return abortedError(signal);
   const { code } = error as NodeJS.ErrnoException;
   if (code === 'ENOENT' || code === 'ECONNREFUSED') {
-    const details = { directory, isStore: existsSync(join(directory, 'store.json')) || countDevNodes(directory) > 0 };
-    return new CopysetError('not_serving', `no server is running for ${directory}`, { cause: error, details });
+    const store = firstDevSiteOr(directory);
+    const details = { directory, isStore: existsSync(join(store, 'store.json')) || countDevNodes(directory) > 0 };
+    return new CopysetError('not_serving', `no server is running for ${store}`, { cause: error, details });
   }
   if (code === 'EACCES') {
     const message = `this user may not use the store in ${directory}; run the command with sudo, or as its owner`;

@@ -1,6 +1,8 @@
 /**
  * Finds the nodes of a development site, which `copyset dev --nodes` runs on one machine. The site's directory has no
  * admin socket. Each node has one in its own data directory, `nodes/NAME`.
+ *
+ * A development group, which `copyset dev --sites` runs, likewise has a data directory for each site, `sites/NAME`.
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -29,4 +31,22 @@ export function devSiteOf(nodeDirectory: string): string | undefined {
   const folder = dirname(nodeDirectory);
   const isNode = basename(folder) === folderName && nodeNamePattern.test(basename(nodeDirectory));
   return isNode ? dirname(folder) : undefined;
+}
+
+/** The names of the sites that `copyset dev --sites` can run. The first one is the home of the example bucket. */
+export const devSiteNames = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'] as const;
+
+export function devSiteDirectory(groupDirectory: string, name: string): string {
+  return join(groupDirectory, 'sites', name);
+}
+
+/** Returns 0 unless the directory holds a development group. A site counts if a later one has a directory. */
+export function countDevSites(directory: string): number {
+  if (existsSync(join(directory, 'store.json'))) return 0;
+  return devSiteNames.findLastIndex((name) => existsSync(devSiteDirectory(directory, name))) + 1;
+}
+
+/** Returns the first site's data directory for the directory of a development group, and otherwise `directory`. */
+export function firstDevSiteOr(directory: string): string {
+  return countDevSites(directory) === 0 ? directory : devSiteDirectory(directory, devSiteNames[0]);
 }

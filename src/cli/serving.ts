@@ -4,7 +4,9 @@ import { systemClock } from '../base/clock.ts';
 import { type CopysetError, isCopysetError } from '../base/errors.ts';
 import { type ExitCode, exitCodes } from '../command/command.ts';
 import type { Terminal } from '../command/terminal.ts';
+import type { Origins } from '../config/resolve.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../server/running-server.ts';
+import { listenerNames, readAddresses } from '../storage/dev-group.ts';
 import { refuseOtherOwner } from '../storage/directory/store-owner.ts';
 import { reportError } from './report-error.ts';
 
@@ -105,6 +107,17 @@ async function failureOf(server: RunningServer, stopping: AbortSignal): Promise<
 /** The options that make a server listen where this one does, even if it was told to pick free ports. */
 export function onSameAddresses({ endpoint, admin, metrics }: Pick<RunningServer, 'endpoint' | 'admin' | 'metrics'>) {
   return { listen: addressOf(endpoint), adminListen: addressOf(admin), metricsListen: addressOf(metrics) };
+}
+
+/** A site of a development group gets its previous ports again, except where the user has named another one. */
+export async function withSavedAddresses(
+  options: ServerOptions,
+  origins: Origins<(typeof listenerNames)[number]>,
+): Promise<ServerOptions> {
+  const saved = await readAddresses(options.directory);
+  if (saved === undefined) return options;
+  const unchosen = listenerNames.filter((name) => origins[name] === 'default' || options[name].port === 0);
+  return { ...options, ...Object.fromEntries(unchosen.map((name) => [name, saved[name]])) };
 }
 
 function addressOf(url: string): ListenAddress {

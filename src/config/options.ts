@@ -230,7 +230,10 @@ export const options = {
   disksPerServer: optional(integer(1, 1_000), 'disks in a server'),
   servers: optional(integer(1, 100_000), 'existing servers at each site'),
   racks: optional(integer(1, 10_000), 'existing racks at each site'),
-  sites: optional(integer(1, 10), 'number of sites; each stores all data'),
+  sites: optional(
+    integer(1, 10),
+    'number of sites; `dev` runs up to 8 on this machine, and in a plan each stores all data',
+  ),
   survive: optional(
     oneOf('disk', 'server', 'rack', 'site'),
     'largest failure after which all copies can be restored; by default the largest part of a site',

@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import type { AccessKey } from '../access/credentials.ts';
 import type { AdminService } from '../admin/contract.ts';
-import { countDevNodes } from '../admin/dev-site.ts';
+import { countDevNodes, countDevSites } from '../admin/dev-site.ts';
 import { startAdmin } from '../admin/server.ts';
 import { createAdminService } from '../admin-service/admin-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -212,11 +212,12 @@ function checkVolumeCount({ volumes, copies, catalog }: ServerOptions): void {
   throw new CopysetError('request.invalid', `${copies} copies need at least ${copies} volumes, not ${count}`);
 }
 
-/** A single server would create a second, empty store next to the nodes. */
+/** A single server would create a second, empty store next to the nodes or sites. */
 function refuseDevSite({ directory }: ServerOptions): void {
-  if (countDevNodes(directory) === 0) return;
+  if (countDevNodes(directory) + countDevSites(directory) === 0) return;
+  const content = countDevSites(directory) > 0 ? 'the sites of a development group' : 'the nodes of a development site';
   const advice = 'Start it with `copyset dev`, or choose another directory';
-  throw new CopysetError('request.invalid', `${directory} has the nodes of a development site. ${advice}`);
+  throw new CopysetError('request.invalid', `${directory} has ${content}. ${advice}`);
 }
 
 /** Opens the data directory, the volumes and the catalog. Log and metrics start after the directory is locked. */

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { AccessKey } from '../access/credentials.ts';
-import { countDevNodes, devNodeDirectory, devNodeNames } from '../admin/dev-site.ts';
+import { countDevNodes, countDevSites, devNodeDirectory, devNodeNames } from '../admin/dev-site.ts';
 import { socketAddress } from '../admin/socket-address.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
@@ -49,6 +49,11 @@ export async function openDevSite(stack: AsyncDisposableStack, options: DevSiteO
 }
 
 function refuseOtherContent({ directory, nodeCount }: DevSiteOptions): void {
+  if (countDevSites(directory) > 0)
+    throw new CopysetError(
+      'request.invalid',
+      `${directory} has several sites. Leave out --nodes, or choose another --dir`,
+    );
   const existing = countDevNodes(directory);
   if (existing > nodeCount) {
     const advice = `Leave out --nodes to start all ${existing}, or choose another --dir`;

@@ -11,7 +11,7 @@ import type { Defaults } from '../../config/resolve.ts';
 import { serverOptionNames } from '../../config/server-values.ts';
 import type { RunningServer } from '../../server/running-server.ts';
 import { serverOptions } from '../../server/server-options.ts';
-import { runServer } from '../serving.ts';
+import { runServer, withSavedAddresses } from '../serving.ts';
 
 /**
  * The defaults for production. An offline volume counts as lost only after ten minutes, because restarting a server
@@ -30,9 +30,9 @@ export const serve = defineCommand({
   options: ['config', 'json', ...serverOptionNames],
   inFile: serverOptionNames,
   defaults: serveDefaults,
-  run: async ({ options }, { terminal, output }) => {
+  run: async ({ options, origins }, { terminal, output }) => {
     const directory = resolve(options.dir);
-    return runServer(await serverOptions(options), {
+    return runServer(await withSavedAddresses(await serverOptions(options), origins), {
       terminal,
       onReady: (server) => output.value(describe(server, directory), () => inWords(server, directory)),
       onFailure: (failure) => terminal.err(logLine(failure)),

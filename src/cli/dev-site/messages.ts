@@ -3,9 +3,14 @@ import type { WireError } from '../../base/errors.ts';
 import type { RunningServer, ServerOptions } from '../../server/running-server.ts';
 
 /** The options travel in a message because they contain secrets, which `ps` would show in a command line. */
-export type ToNode = { readonly kind: 'start'; readonly options: ServerOptions } | { readonly kind: 'stop' };
+export type ToNode =
+  | { readonly kind: 'start'; readonly name: string; readonly options: ServerOptions }
+  | { readonly kind: 'stop' };
 
-export type ReadyNode = Pick<RunningServer, 'endpoint' | 'admin' | 'metrics' | 'volumes'>;
+export type ReadyNode = Pick<
+  RunningServer,
+  'endpoint' | 'admin' | 'metrics' | 'volumes' | 'accessKeyId' | 'secretAccessKey'
+>;
 
 export type FromNode =
   | { readonly kind: 'ready'; readonly server: ReadyNode }

@@ -1,4 +1,4 @@
-/** This is the program of one node of a development site. node-process.ts starts it. */
+/** This is the program of one node of a development site, or one site of a group. node-process.ts starts it. */
 import { anySignal } from '../../base/async/abort.ts';
 import { toWire } from '../../base/errors.ts';
 import { exitCodes } from '../../command/command.ts';
@@ -13,17 +13,19 @@ const stopping = anySignal(stop.signal, stopSignal());
 
 // The parent was killed. A node can end at any moment without losing data, and nobody is left to wait for it.
 process.on('disconnect', () => process.exit(exitCodes.failed));
-process.on('message', (message: ToNode) => (message.kind === 'start' ? void run(message.options) : stop.abort()));
+process.on('message', (message: ToNode) =>
+  message.kind === 'start' ? void run(message.name, message.options) : stop.abort(),
+);
 if (!process.connected) process.exit(exitCodes.failed);
 
-async function run(options: ServerOptions): Promise<void> {
+async function run(name: string, options: ServerOptions): Promise<void> {
   try {
     process.exitCode = await runServer(options, {
       terminal,
       stopping,
-      onReady: ({ endpoint, admin, metrics, volumes }) =>
-        void send({ kind: 'ready', server: { endpoint, admin, metrics, volumes } }),
-      onFailure: ({ message }) => terminal.err(`copyset: ${options.nodeName}: ${message}. Restarting the node.\n`),
+      onReady: ({ endpoint, admin, metrics, volumes, accessKeyId, secretAccessKey }) =>
+        void send({ kind: 'ready', server: { endpoint, admin, metrics, volumes, accessKeyId, secretAccessKey } }),
+      onFailure: ({ message }) => terminal.err(`copyset: ${name}: ${message}. Restarting it.\n`),
     });
   } catch (thrown) {
     const error = toCommandError(thrown);

@@ -26,18 +26,24 @@ export function optionsOfNodes(site: ServerOptions, count: number): NodeOptions[
     directory: devNodeDirectory(site.directory, nodeName),
     rootKeyDirectory: site.rootKey === undefined ? site.directory : undefined,
     logFields: { logged_by: nodeName },
-    listen: shifted(site.listen, at),
-    adminListen: shifted(site.adminListen, at),
-    metricsListen: shifted(site.metricsListen, at),
+    ...shiftedListeners(site, at),
     nodeListen: shifted(site.nodeListen ?? { host: '127.0.0.1', port: 0 }, at),
     siteListen: site.siteListen && shifted(site.siteListen, at),
     siteAddress: site.siteAddress && shifted(site.siteAddress, at),
   }));
 }
 
-/** The nodes get consecutive ports, unless port 0 asks for free ones. */
-function shifted({ host, port }: ListenAddress, offset: number): ListenAddress {
+/** The servers on one machine get consecutive ports, unless port 0 asks for free ones. */
+export function shiftedListeners({ listen, adminListen, metricsListen }: ServerOptions, offset: number) {
+  return {
+    listen: shifted(listen, offset),
+    adminListen: shifted(adminListen, offset),
+    metricsListen: shifted(metricsListen, offset),
+  };
+}
+
+export function shifted({ host, port }: ListenAddress, offset: number): ListenAddress {
   if (port + offset > maxPort)
-    throw new CopysetError('request.invalid', `the nodes need consecutive ports from ${port} on; choose a lower one`);
+    throw new CopysetError('request.invalid', `the servers need consecutive ports from ${port} on; choose a lower one`);
   return { host, port: port === 0 ? 0 : port + offset };
 }

@@ -1,4 +1,4 @@
-/** Runs one node of a development site as a child process. */
+/** Runs a node of a development site, or a site of a development group, as a child process. */
 import { fork } from 'node:child_process';
 import { CopysetError, fromWire } from '../../base/errors.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
@@ -16,9 +16,9 @@ export type NodeProcess = {
 const program = new URL('./node-main.ts', import.meta.url);
 
 /** The node stops cleanly when `stopping` aborts, and at once if this process is killed. */
-export function startNodeProcess(options: ServerOptions & { nodeName: string }, stopping: AbortSignal): NodeProcess {
+export function startNodeProcess(name: string, options: ServerOptions, stopping: AbortSignal): NodeProcess {
   // The node ignores its argument, which tells the nodes apart in `ps`.
-  const child = fork(program, [options.nodeName], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
+  const child = fork(program, [name], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
   const ready = Promise.withResolvers<ReadyNode>();
   const ended = Promise.withResolvers<string>();
   // A message is lost only if the process has ended, and the event `close` reports that.
@@ -30,15 +30,15 @@ export function startNodeProcess(options: ServerOptions & { nodeName: string }, 
   child.on('message', (message: FromNode) =>
     message.kind === 'ready' ? ready.resolve(message.server) : ready.reject(fromWire(message.error)),
   );
-  child.on('error', (error) => ready.reject(toCommandError(error, `cannot start ${options.nodeName}`)));
+  child.on('error', (error) => ready.reject(toCommandError(error, `cannot start ${name}`)));
   child.on('close', (code, signal) => {
     stopping.removeEventListener('abort', stop);
     const exit = code === 0 ? 'has stopped' : `has failed with exit code ${code}`;
     const how = signal === null ? exit : `was killed by ${signal}`;
-    ready.reject(new CopysetError('closed', `${options.nodeName} ${how} before it was ready`));
+    ready.reject(new CopysetError('closed', `${name} ${how} before it was ready`));
     ended.resolve(how);
   });
-  send({ kind: 'start', options });
+  send({ kind: 'start', name, options });
   if (stopping.aborted) stop();
   else stopping.addEventListener('abort', stop);
   return { pid: child.pid ?? 0, ready: ready.promise, ended: ended.promise };

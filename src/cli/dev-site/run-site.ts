@@ -10,7 +10,7 @@ import { anySignal, throwIfAborted } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { type DevSite, openDevSite } from '../../storage/dev-site.ts';
+import { openDevSite } from '../../storage/dev-site.ts';
 import { refuseOtherOwner } from '../../storage/directory/store-owner.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import type { ReadyNode } from './messages.ts';
@@ -23,7 +23,7 @@ export type SiteRun = {
   readonly nodeCount: number;
   readonly restartAfterMs: number;
   /** Called once, when all nodes serve clients and their volumes are in the layouts. */
-  readonly onReady: (nodes: readonly RunningNode[], rootKey: DevSite['rootKey']) => void;
+  readonly onReady: (nodes: readonly RunningNode[]) => void;
   /** Called when a node has ended or could not be started again. `reason` continues a sentence after its name. */
   readonly onDown: (node: RunningNode, reason: string) => void;
   /** Called when a node serves clients again. */
@@ -46,7 +46,7 @@ export async function runSite(options: ServerOptions, run: SiteRun): Promise<voi
   try {
     const running = await Promise.all(nodes.map((node) => node.ready()));
     await waitUntilSettled(perNode, { isNew, signal: stopping });
-    run.onReady(running, shared.rootKey);
+    run.onReady(running);
     await Promise.all(nodes.map((node) => node.supervise()));
   } catch (error) {
     if (!stopping.aborted) throw error;
@@ -89,7 +89,7 @@ class SupervisedNode {
 
   constructor(options: NodeOptions, run: SiteRun, stopping: AbortSignal) {
     [this.#options, this.#run, this.#stopping] = [options, run, stopping];
-    this.#process = startNodeProcess(options, stopping);
+    this.#process = startNodeProcess(options.nodeName, options, stopping);
   }
 
   get ended(): Promise<string> {
@@ -114,7 +114,7 @@ class SupervisedNode {
       const signal = anySignal(this.#stopping, this.#pause.signal);
       await systemClock.sleep(restartAfterMs, { signal }).catch(throwIfBug);
       if (this.#stopping.aborted) return;
-      this.#process = startNodeProcess(options, this.#stopping);
+      this.#process = startNodeProcess(options.nodeName, options, this.#stopping);
       try {
         [node, failure] = [await this.ready(), undefined];
         onUp(node);

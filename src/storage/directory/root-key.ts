@@ -5,7 +5,7 @@
  */
 import { resolve } from 'node:path';
 import type { AccessKey } from '../../access/credentials.ts';
-import { devSiteOf } from '../../admin/dev-site.ts';
+import { devSiteOf, firstDevSiteOr } from '../../admin/dev-site.ts';
 import { raceAbort } from '../../base/async/abort.ts';
 import { fromUtf8, hex, utf8 } from '../../base/bytes.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
@@ -53,7 +53,7 @@ function printKey(key: AccessKey): Uint8Array {
 
 /** Reads the root key for a command. Any user who can read the data directory has full control of the store. */
 export async function keyOfDirectory(directory: string): Promise<AccessKey | undefined> {
-  const path = resolve(directory);
+  const path = firstDevSiteOr(resolve(directory));
   const own = await readRootKey(openOsDisk(path));
   const site = devSiteOf(path);
   return own ?? (site === undefined ? undefined : readRootKey(openOsDisk(site)));

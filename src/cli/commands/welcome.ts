@@ -1,0 +1,133 @@
+/** The texts with which `copyset dev` says that it is running, and what to try. */
+import { fileURLToPath } from 'node:url';
+import { counted } from '../../base/counted.ts';
+import { printTable, shellWord } from '../../command/print.ts';
+import type { RunningServer, ServerOptions } from '../../server/running-server.ts';
+import { reachable } from '../connect-s3.ts';
+import type { RunningSite } from '../dev-site/run-group.ts';
+import type { RunningNode } from '../dev-site/run-site.ts';
+
+export type Started = Pick<
+  RunningServer,
+  'endpoint' | 'admin' | 'metrics' | 'accessKeyId' | 'secretAccessKey' | 'volumes'
+>;
+
+export function welcome(server: Started, options: ServerOptions): string {
+  const { endpoint, metrics, accessKeyId, secretAccessKey, volumes } = server;
+  return `Copyset is running. Data directory: ${options.directory} (${counted(volumes.length, 'volume')})
+
+  endpoint    ${reachable(endpoint)}
+  access key  ${accessKeyId}
+  secret key  ${secretAccessKey}
+  health      ${metrics}/readyz
+  metrics     ${metrics}/metrics
+
+${firstSteps(server, options)}
+Press Ctrl-C to stop.
+`;
+}
+
+export function welcomeToSite(
+  site: Started,
+  nodes: readonly RunningNode[],
+  options: ServerOptions,
+  pause: string,
+): string {
+  const table = printTable<RunningNode>(
+    [
+      { head: 'NODE', cell: ({ name }) => name },
+      { head: 'ENDPOINT', cell: ({ endpoint }) => reachable(endpoint) },
+      { head: 'PID', cell: ({ pid }) => String(pid) },
+      { head: 'METRICS', cell: ({ metrics }) => `${metrics}/metrics` },
+    ],
+    nodes,
+  );
+  const size = `${counted(nodes.length, 'node')}, ${counted(site.volumes.length, 'volume')}`;
+  return `Copyset is running. Data directory: ${options.directory} (${size})
+
+${table.replace(/^(?=.)/gm, '  ')}
+  access key  ${site.accessKeyId}
+  secret key  ${site.secretAccessKey}
+
+${firstSteps(site, options)}
+Any node serves any request. Kill one and watch; it starts again after ${pause}:
+
+  kill -9 ${nodes.at(-1)?.pid}; aws s3 cp README.md s3://models/again; copyset status
+
+Press Ctrl-C to stop.
+`;
+}
+
+export function welcomeToGroup(
+  home: Started,
+  { sites, bucket }: { readonly sites: readonly RunningSite[]; readonly bucket: string | undefined },
+  options: ServerOptions,
+): string {
+  const table = printTable<RunningSite>(
+    [
+      { head: 'SITE', cell: ({ name }) => name },
+      { head: 'ENDPOINT', cell: ({ endpoint }) => reachable(endpoint) },
+      { head: 'PID', cell: ({ pid }) => String(pid) },
+      { head: 'DIRECTORY', cell: ({ dir }) => dir },
+    ],
+    sites,
+  );
+  const replica = sites[1];
+  const steps =
+    bucket === undefined || replica === undefined
+      ? 'No bucket is replicated. `copyset bucket replicate BUCKET --sites b` changes that.\n'
+      : replicationSteps(bucket, replica);
+  return `Copyset is running. Data directory: ${options.directory} (${counted(sites.length, 'site')})
+
+${table.replace(/^(?=.)/gm, '  ')}
+  access key  ${home.accessKeyId}
+  secret key  ${home.secretAccessKey}
+
+${shellSetup(home, options)}
+${steps}
+Press Ctrl-C to stop.
+`;
+}
+
+function replicationSteps(bucket: string, { name, endpoint, pid, dir }: RunningSite): string {
+  return `Write in site a, wait until the object is safe, and read it in site ${name}:
+
+  aws s3 cp README.md s3://${bucket}/
+  copyset wait s3://${bucket}/README.md --sites 2
+  aws s3 ls s3://${bucket}/ --endpoint ${reachable(endpoint)}
+  copyset status
+
+Without the AWS CLI, write \`copyset\` in place of \`aws s3\`. Then kill site ${name}, write more, and start it again:
+
+  kill -9 ${pid}; aws s3 cp README.md s3://${bucket}/again; copyset status
+  copyset dev --dir ${shellWord(dir)}
+`;
+}
+
+const programPath = fileURLToPath(new URL('../../../bin/copyset.mjs', import.meta.url));
+
+/** The environment variables in this text are all that `aws` and the `copyset` commands need. */
+function shellSetup({ endpoint, accessKeyId, secretAccessKey }: Started, { directory, region }: ServerOptions): string {
+  const variables = Object.entries({
+    AWS_ENDPOINT_URL: reachable(endpoint),
+    AWS_REGION: region,
+    AWS_ACCESS_KEY_ID: accessKeyId,
+    AWS_SECRET_ACCESS_KEY: secretAccessKey,
+    COPYSET_DIR: directory,
+  }).map(([name, value]) => `${name}=${shellWord(value)}`);
+  return `Paste this into another terminal:
+
+  export ${variables.join(' ')}
+  copyset() { node ${shellWord(programPath)} "$@"; }
+`;
+}
+
+function firstSteps(server: Started, options: ServerOptions): string {
+  return `${shellSetup(server, options)}
+Then try any S3 client. Without the AWS CLI, write \`copyset\` in place of \`aws s3\`:
+
+  aws s3 mb s3://models
+  aws s3 cp README.md s3://models/
+  copyset status
+`;
+}
