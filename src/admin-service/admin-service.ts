@@ -103,8 +103,9 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     nodes: site?.nodes,
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
-  const replication = (await parts.sites?.replication.status(options)) ?? [];
-  const links = judgeLinks(replication, { self: undefined, nowMs: systemClock.wallMs() });
+  const group = await parts.sites.group.status(options);
+  const replication = (await parts.sites.replication?.status(options)) ?? [];
+  const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -118,16 +119,20 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
-    group: await parts.sites.group.status(options),
+    group,
     ...facts,
     ...(await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options)),
-    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...links.problems],
+    problems: [
+      ...problems.map((problem) => withVolumeNames(problem, volumes)),
+      ...(group?.problems ?? []),
+      ...links.problems,
+    ],
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     replication,
-    receivedBytes: Object.fromEntries(parts.sites?.replication.receivedBytes() ?? []),
+    receivedBytes: Object.fromEntries(parts.sites.replication?.receivedBytes() ?? []),
     jobs: siteJobs(parts, reports),
   };
 }

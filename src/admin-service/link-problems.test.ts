@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../test/support/admin-data.ts';
 import { judgeLinks } from './link-problems.ts';
 
-const atHome = { self: 'a', nowMs };
+const atHome = { group: { self: 'a', sites: [] }, nowMs };
 
 test('links that work are no problem, even during the first scan', () => {
   const links = [link('m', { state: 'catching-up' }), link('n', { state: 'scanning', watermarkMs: undefined })];
@@ -13,9 +13,15 @@ test('a site that is down is one problem for 100 buckets, and each end names the
   const links = Array.from({ length: 100 }, (_, at) => link(`b${at}`, { state: 'unreachable', watermarkMs: 0 }));
   expect(judgeLinks(links, atHome)).toEqual({
     degradation: 'site b is unreachable',
-    problems: [expect.stringMatching(/holds up 100 buckets.*`copyset site remove b`/)],
+    problems: [expect.stringMatching(/no contact with site b about 100 buckets/)],
   });
-  expect(judgeLinks(links, { self: 'b', nowMs }).degradation).toBe('site a is unreachable');
+  expect(judgeLinks(links, { group: { self: 'b', sites: [] }, nowMs }).degradation).toBe('site a is unreachable');
+});
+
+test('a site that the group cannot reach is not reported twice', () => {
+  const group = { self: 'a', sites: [{ name: 'b', number: 2, addresses: [], state: 'unreachable' }] } as const;
+  const links = [link('m', {}), link('n', { state: 'unreachable' })];
+  expect(judgeLinks(links, { group, nowMs })).toEqual({ degradation: 'site b is unreachable', problems: [] });
 });
 
 test('stopped links come first and keep their remedies, up to a limit', () => {
@@ -25,7 +31,7 @@ test('stopped links come first and keep their remedies, up to a limit', () => {
   expect(degradation).toBe('7 links between sites have stopped');
   expect(problems[0]).toBe('The replication of s3://b0 from site a to b has stopped. Do this.');
   expect(problems.slice(5)).toEqual([
-    expect.stringContaining('2 more links have problems'),
+    expect.stringContaining('2 more links have stopped'),
     expect.stringContaining('Site b is more than 15 minutes behind with s3://slow.'),
   ]);
 });

@@ -1,4 +1,5 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
+import type { GroupStatus } from '../admin/group-service.ts';
 import { type BucketLink, type BucketReplicationStatus, lagMsOf, linksOf } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 
@@ -13,24 +14,23 @@ export type LinkHealth = {
   readonly degradation: string | undefined;
 };
 
-/** `self` is the name of this site. */
+/** A site that the group cannot reach is among the group's problems already, so its links add none. */
 export function judgeLinks(
   replication: readonly BucketReplicationStatus[],
-  { self, nowMs }: { readonly self: string | undefined; readonly nowMs: number },
+  { group, nowMs }: { readonly group: Pick<GroupStatus, 'self' | 'sites'> | undefined; readonly nowMs: number },
 ): LinkHealth {
+  const peerOf = ({ from, to }: BucketLink) => (to === group?.self ? from : to);
+  const isCutOff = (site: string) => group?.sites.find(({ name }) => name === site)?.state === 'unreachable';
+  const isUnreachable = (link: BucketLink) => link.state === 'unreachable' || isCutOff(peerOf(link));
   const links = linksOf(replication);
   const stopped = links.filter(({ state }) => state === 'stopped');
-  const unreachable = Map.groupBy(
-    links.filter(({ state }) => state === 'unreachable'),
-    ({ from, to }) => (to === self ? from : to),
-  );
-  const working = links.filter(({ state }) => state !== 'stopped' && state !== 'unreachable');
+  const unreachable = Map.groupBy(links.filter(isUnreachable), peerOf);
+  const working = links.filter((link) => link.state !== 'stopped' && !isUnreachable(link));
   const behind = Map.groupBy(
     working.filter((link) => (lagMsOf(link, nowMs) ?? 0) > maxLagMs),
     ({ to }) => to,
   );
-  const explained = [...stopped, ...working.filter(({ problem }) => problem !== undefined)];
-  const more = explained.length - maxListed;
+  const more = stopped.length - maxListed;
   const degradations = [
     ...(stopped.length === 0
       ? []
@@ -41,9 +41,9 @@ export function judgeLinks(
   return {
     degradation: degradations[0],
     problems: [
-      ...explained.slice(0, maxListed).map(describeProblem),
-      ...(more > 0 ? [`${counted(more, 'more link has', 'more links have')} problems. ${detailsAdvice}`] : []),
-      ...unreachable.entries().map(([site, affected]) => describeUnreachable(site, affected)),
+      ...stopped.slice(0, maxListed).map(describeStopped),
+      ...(more > 0 ? [`${counted(more, 'more link has', 'more links have')} stopped. ${detailsAdvice}`] : []),
+      ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),
       ...behind.entries().map(([site, affected]) => describeBehind(site, affected)),
     ],
   };
@@ -51,19 +51,15 @@ export function judgeLinks(
 
 const detailsAdvice = '`copyset status --details` lists them.';
 
-function describeProblem({ bucket, from, to, state, problem = '' }: BucketLink): string {
-  const what = state === 'stopped' ? 'has stopped' : 'has a problem';
-  return `The replication of s3://${bucket} from site ${from} to ${to} ${what}. ${problem}`.trimEnd();
+function describeStopped({ bucket, from, to, problem = '' }: BucketLink): string {
+  return `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
 }
 
-function describeUnreachable(site: string, links: readonly BucketLink[]): string {
-  const reason = links.find(({ problem }) => problem !== undefined)?.problem;
-  return [
-    `Site ${site} is unreachable, which holds up ${nameBuckets(links)}.`,
-    ...(reason === undefined ? [] : [reason]),
-    'Replication continues by itself when the site is back.',
-    `If it is gone for good, run \`copyset site remove ${site}\`.`,
-  ].join(' ');
+function describeSilent(site: string, links: readonly BucketLink[]): string {
+  return (
+    `There is no contact with site ${site} about ${nameBuckets(links)}. ` +
+    'If that lasts, run `copyset status` there, and check that it can reach the addresses of this site.'
+  );
 }
 
 function describeBehind(site: string, links: readonly BucketLink[]): string {

@@ -1,4 +1,5 @@
 /** The lines of `status` about the replication between sites. */
+import type { GroupStatus } from '../../admin/group-service.ts';
 import { type BucketLink, type BucketReplicationStatus, linksOf } from '../../admin/replication-status.ts';
 import { counted } from '../../base/counted.ts';
 import { printBytes, printLine } from '../../command/print.ts';
@@ -14,6 +15,12 @@ const stateTexts = {
   'catching-up': 'catching up',
   'in-sync': 'in sync',
 } as const satisfies Record<BucketLink['state'], string>;
+
+/** Lists the sites of the group in one line, such as `Sites: a (this site), b, c (unreachable)`. */
+export function describeSites({ sites }: GroupStatus): string {
+  const names = sites.map(({ name, state }) => (state === 'connected' ? name : `${name} (${state.replace('-', ' ')})`));
+  return `Sites: ${names.join(', ')}`;
+}
 
 /** Returns one line for each link. Without `showsDetails`, many links between the same two sites share a line. */
 export function describeLinks(

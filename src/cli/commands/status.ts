@@ -6,7 +6,7 @@ import { defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import { describeProgress, followProgress } from '../progress.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
-import { describeLinks } from './links.ts';
+import { describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 
@@ -78,6 +78,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     printEarlyWarnings(store),
     describeUploads(store.openUploads),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
+    store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
     ...section('Replication', describeLinks(store.replication ?? [], { showsDetails, nowMs: systemClock.wallMs() })),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),

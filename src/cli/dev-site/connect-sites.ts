@@ -44,7 +44,7 @@ async function join(first: StartedSite, { name, dir }: StartedSite, call: CallOp
   if ((await site.status({}, call)).group !== undefined) return;
   const { group } = await home.status({}, call);
   const replace = group?.sites.some((each) => each.name === name) ?? false;
-  const { invitation } = await home.inviteSite({ name, replace, ...(group === undefined && { as: first.name }) }, call);
+  const { invitation } = await home.inviteSite({ name, replace, as: first.name }, call);
   await site.joinSite({ invitation }, call);
 }
 

@@ -76,7 +76,7 @@ function optionsOfSites(group: ServerOptions, count: number): { name: string; ow
       directory: devSiteDirectory(group.directory, name),
       logFields: { logged_by: `site ${name}` },
       ...shiftedListeners(group, at),
-      siteListen: shifted(group.siteListen ?? { host: '127.0.0.1', port: 0 }, at),
+      siteListen: group.siteListen && shifted(group.siteListen, at),
     },
   }));
 }

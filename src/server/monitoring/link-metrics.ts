@@ -20,6 +20,11 @@ export function defineLinks(gauge: StatusGauge, clock: Clock): void {
   gauge('copyset_link_state', 'Always 1; the state is in the label.', ({ replication = [] }) =>
     linksOf(replication).map((link) => ({ value: 1, labels: { ...labelsOf(link), state: link.state } })),
   );
+  gauge('copyset_site_clock_skew_seconds', "How far the site's clock is ahead of this one.", ({ group }) =>
+    (group?.sites ?? []).flatMap(({ name, clockSkewMs }) =>
+      clockSkewMs === undefined ? [] : [{ value: clockSkewMs / 1000, labels: { peer: name } }],
+    ),
+  );
   gauge(
     'copyset_site_received_bytes',
     'Bytes of blocks that this process has received from the site since it started.',
