@@ -16,3 +16,7 @@ metrics-listen: 127.0.0.1:9101
 # root-secret-key-file: /etc/copyset/secret
 # The nodes call each other on this port. Without the option, each node chooses a free one.
 # node-listen: 0.0.0.0:9001
+
+# Other sites call this port once this site is in a group. Without the option, the server chooses a free one.
+# See /usr/share/doc/copyset/docs/operating/sites.md.
+# site-listen: 0.0.0.0:9002

@@ -45,9 +45,9 @@ async function replicationOf({ sites }: ServiceParts): Promise<Replication> {
   );
 }
 
-const progressMs = 500;
+const progressMs = 1_000;
 
-/** The progress is the data that arrives from the home. Its total is unknown until the scan has ended. */
+/** The progress counts all data that arrives from the home, so it includes that of other buckets. */
 async function rejoin(
   { storage }: ServiceParts,
   { replication, status }: { readonly replication: Replication; readonly status: BucketReplicationStatus },
@@ -62,6 +62,8 @@ async function rejoin(
     report = await Promise.race([rejoining, storage.repair.clock.sleep(progressMs, job).then(() => undefined)]);
     job.advance(received() - countedBytes);
     countedBytes = received();
+    const link = (await replication.status(job)).find((each) => each.bucket === bucket)?.links[0];
+    job.expect(report === undefined ? (link?.pendingBytes ?? 0) : 0);
   }
   for (const problem of describeRejoin(report, home)) job.find({ where: `s3://${bucket}`, problem });
 }

@@ -7,7 +7,8 @@ tls: {existingSecret: tls}
 storage:
   urls: ["s3://copyset/v1?endpoint=https://ceph1:7480&credentials=/etc/copyset/ceph/credentials"]
 topology: {zoneLabel: topology.kubernetes.io/zone, rackLabel: example.com/rack}
-config: {memory-bytes: 4GiB}
+config: {memory-bytes: 4GiB, site-address: "sites.example.com:9002"}
+siteService: {enabled: true, type: NodePort, nodePort: 30902, annotations: {a: b}}
 service: {type: NodePort, nodePort: 30900, annotations: {a: b}}
 ingress: {enabled: true, className: nginx, hosts: [s3.example.com], tls: [{secretName: s, hosts: [s3.example.com]}]}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}

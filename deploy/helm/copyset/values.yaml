@@ -54,6 +54,15 @@ service:
   nodePort: null
   annotations: {}
 
+# For replication with sites outside this cluster, a Service of their own leads them to the pods. Set
+# `config.site-address` to the host and port at which they reach that Service. See docs/operating/sites.md.
+siteService:
+  enabled: false
+  type: LoadBalancer
+  port: 9002
+  nodePort: null
+  annotations: {}
+
 # Set config.trusted-proxies to the addresses of the ingress controller, so that policies see the real client.
 ingress:
   enabled: false

@@ -37,6 +37,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if and .Values.catalog.existingSecret (not .Values.rootKey.existingSecret) -}}
 {{- fail "the nodes of a site need the same root key: set rootKey.existingSecret" -}}
 {{- end -}}
+{{- if and (.Values.siteService).enabled (not (index (.Values.config | default dict) "site-address")) -}}
+{{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}
+{{- end -}}
 {{- if and .Values.ingress.enabled (not .Values.ingress.hosts) -}}
 {{- fail "the ingress needs the name under which clients reach it: set ingress.hosts" -}}
 {{- end -}}

@@ -17,6 +17,28 @@ spec:
       {{- with .Values.service.nodePort }}
       nodePort: {{ . }}
       {{- end }}
+{{- if (.Values.siteService).enabled }}
+---
+# Other sites call any pod here. The pods end the TLS connections themselves.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-sites
+  labels: {{- include "copyset.labels" . | nindent 4 }}
+  {{- with .Values.siteService.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.siteService.type }}
+  selector: {{- include "copyset.selector" . | nindent 4 }}
+  ports:
+    - name: sites
+      port: {{ .Values.siteService.port }}
+      targetPort: sites
+      {{- with .Values.siteService.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
+{{- end }}
 ---
 # The names of the pods, and the targets of the ServiceMonitor.
 apiVersion: v1

@@ -89,6 +89,9 @@ spec:
           ports:
             - { name: s3, containerPort: 9000 }
             - { name: metrics, containerPort: 9101 }
+            {{- if (.Values.siteService).enabled }}
+            - { name: sites, containerPort: 9002 }
+            {{- end }}
             {{- if .Values.catalog.existingSecret }}
             - { name: nodes, containerPort: 9001 }
             {{- end }}
