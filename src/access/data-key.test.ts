@@ -29,8 +29,8 @@ test('the root key can be replaced; the old one works until the first start with
   const kv = new MemoryKv({ random });
   const dataKey = await openDataKey({ kv, random }, 'first');
   await addKey(kv, new SecretBox({ dataKey, rootSecret: 'first' }));
-  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'mistake' });
-  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'second' });
+  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'mistake', runningSecret: 'first' });
+  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'second', runningSecret: 'first' });
   expect([await secretAt(kv, 'first'), await secretAt(kv, 'second')]).toEqual(['the secret', 'the secret']);
   for (const old of ['first', 'mistake'])
     await expect(secretAt(kv, old)).rejects.toMatchObject({ code: 'access.denied' });
@@ -41,7 +41,10 @@ test('secrets of earlier versions are encrypted again at the first start', async
   const kv = new MemoryKv({ random });
   await addKey(kv, new SecretBox({ dataKey: undefined, rootSecret: 'first' }));
   expect(await secretAt(kv, 'first')).toBe('the secret');
-  await acceptRootSecret({ kv, random }, { dataKey: await openDataKey({ kv, random }, 'first'), rootSecret: 'second' });
+  await acceptRootSecret(
+    { kv, random },
+    { dataKey: await openDataKey({ kv, random }, 'first'), rootSecret: 'second', runningSecret: 'first' },
+  );
   expect(await secretAt(kv, 'second')).toBe('the secret');
 });
 
@@ -49,7 +52,9 @@ test('a root key that was not announced cannot open the data key', async () => {
   const kv = new MemoryKv({ random });
   await openDataKey({ kv, random }, 'first');
   expect(await openDataKey({ kv, random }, 'other')).toBeUndefined();
-  await expect(acceptRootSecret({ kv, random }, { dataKey: undefined, rootSecret: 'other' })).rejects.toMatchObject({
+  await expect(
+    acceptRootSecret({ kv, random }, { dataKey: undefined, rootSecret: 'other', runningSecret: 'first' }),
+  ).rejects.toMatchObject({
     code: 'precondition_failed',
   });
 });
@@ -57,7 +62,7 @@ test('a root key that was not announced cannot open the data key', async () => {
 test('the old root key stays valid while other nodes still run with it', async () => {
   const kv = new MemoryKv({ random });
   const dataKey = await openDataKey({ kv, random }, 'first');
-  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'second' });
+  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: 'second', runningSecret: 'first' });
   expect(await openDataKey({ kv, random }, 'second', { keepsOldRootKey: true })).toEqual(dataKey);
   expect(await openDataKey({ kv, random }, 'first')).toEqual(dataKey);
   await openDataKey({ kv, random }, 'second');

@@ -72,13 +72,20 @@ export function rootKeyIdOf(rootSecret: string): string {
   return hex(deriveKey(rootSecret, 'copyset root key id v1').subarray(0, 8));
 }
 
+type NewRootSecret = {
+  readonly dataKey: Uint8Array | undefined;
+  readonly rootSecret: string;
+  readonly runningSecret: string;
+};
+
 /**
  * Prepares a root key rotation by also encrypting the data key with the new `rootSecret`. Both root keys then work,
- * until the first start with the new key revokes the old one.
+ * until the first start with the new key revokes the old one. A key that was accepted after `runningSecret`, the one
+ * with which this process runs, is dropped.
  */
 export async function acceptRootSecret(
   { kv, random }: DataKeyParts,
-  { dataKey, rootSecret }: { readonly dataKey: Uint8Array | undefined; readonly rootSecret: string },
+  { dataKey, rootSecret, runningSecret }: NewRootSecret,
   options: CallOptions = {},
 ): Promise<void> {
   if (dataKey === undefined)
@@ -87,7 +94,8 @@ export async function acceptRootSecret(
     kv,
     async () => {
       const stored = await readRecord(kv, dataKeyCodec, dataKeyKey, options);
-      const current = stored?.record.encrypted.slice(0, 1) ?? [];
+      const running = stored && findKey(stored.record, runningSecret);
+      const current = stored?.record.encrypted.slice(0, (running?.at ?? 0) + 1) ?? [];
       return { commit: replacement(stored, [...current, encryptKey(dataKey, rootSecret, random)]), value: undefined };
     },
     options,
@@ -98,7 +106,7 @@ function findKey({ encrypted: all }: DataKeyRecord, rootSecret: string) {
   const key = deriveKey(rootSecret, 'copyset data key v1');
   for (const [at, encrypted] of all.entries()) {
     const dataKey = decrypt(key, encrypted, label);
-    if (dataKey !== undefined) return { dataKey, encrypted, isNewest: at === all.length - 1 };
+    if (dataKey !== undefined) return { dataKey, encrypted, at, isNewest: at === all.length - 1 };
   }
   return undefined;
 }

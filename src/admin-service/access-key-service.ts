@@ -80,7 +80,8 @@ async function replaceRootKey(
       'The root key is in the configuration: write a new secret to a file, and give it with --root-secret-key-file',
     );
   const key = secretAccessKey === undefined ? newAccessKey(random) : { ...account().key, secretAccessKey };
-  await acceptRootSecret({ kv, random }, { dataKey, rootSecret: key.secretAccessKey }, options);
+  const runningSecret = account().key.secretAccessKey;
+  await acceptRootSecret({ kv, random }, { dataKey, runningSecret, rootSecret: key.secretAccessKey }, options);
   if (secretAccessKey === undefined) await saveRootKey?.(key);
   return { accessKeyId: key.accessKeyId };
 }

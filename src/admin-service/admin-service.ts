@@ -104,7 +104,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
   const group = await parts.sites.group.status(options);
-  const replication = (await parts.sites.replication?.status(options)) ?? [];
+  const replication = await parts.sites.replication.status(options);
   const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
@@ -132,7 +132,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     replication,
-    receivedBytes: Object.fromEntries(parts.sites.replication?.receivedBytes() ?? []),
+    receivedBytes: Object.fromEntries(parts.sites.replication.receivedBytes()),
     jobs: siteJobs(parts, reports),
   };
 }

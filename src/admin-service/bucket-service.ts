@@ -34,7 +34,7 @@ export function bucketService(
     return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size };
   };
   const readSites = async (options?: CallOptions) =>
-    new Map((await sites?.replication?.status(options))?.map((each) => [each.bucket, each.sites]));
+    new Map((await sites?.replication.status(options))?.map((each) => [each.bucket, each.sites]));
   const read = async (name: string, options?: CallOptions) => ({
     ...(await statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options)),
     sites: (await readSites(options)).get(name),

@@ -38,7 +38,7 @@ export function replicationService(parts: ServiceParts): ReplicationService {
 }
 
 async function replicationOf({ sites }: ServiceParts): Promise<Replication> {
-  if (sites.replication !== undefined) return sites.replication;
+  if ((await sites.group.view()) !== undefined) return sites.replication;
   throw new CopysetError(
     'precondition_failed',
     'this store is not connected to another site. Run `copyset site invite NAME` here, and `copyset site join` there',

@@ -6,7 +6,7 @@ export type GroupSiteStatus = {
   readonly name: string;
   /** A number from 1 to 255. A site that is rebuilt keeps its name and gets a new number. */
   readonly number: number;
-  /** `connecting`: the first attempt to reach the site has not ended yet. */
+  /** A site that does not answer is `connecting` for five seconds, and `unreachable` after that. */
   readonly state: 'this-site' | 'connected' | 'connecting' | 'unreachable';
   /** The host and port of each of its nodes. */
   readonly addresses: readonly string[];

@@ -5,6 +5,7 @@ import { Group } from './group/group.ts';
 import type { GroupParts } from './group/parts.ts';
 import type { Peers } from './peers.ts';
 import type { Replication, ReplicationOptions } from './replication.ts';
+import { startReplication } from './start-replication.ts';
 
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
   Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits'> & { readonly context: ObjectContext };
@@ -12,16 +13,24 @@ export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
 export type Sites = {
   readonly group: Group;
   readonly peers: Peers;
-  readonly replication: Replication | undefined;
+  readonly replication: Replication;
   stop(): Promise<void>;
 };
 
 export async function startSites(options: SitesOptions, call: CallOptions): Promise<Sites> {
-  const { context } = options;
+  const { context, clock } = options;
   await using starting = new AsyncDisposableStack();
   const group = new Group({ ...options, kv: context.kv, random: context.random });
   starting.defer(() => group.stop());
-  await group.start([], call);
+  const { peers } = group;
+  const replication = startReplication({
+    ...options,
+    peers,
+    readGroup: (each) => group.view(each),
+    wallMs: () => clock.wallMs(),
+  });
+  starting.defer(() => replication.stop());
+  await group.start(replication.methods, call);
   const running = starting.move();
-  return { group, peers: group.peers, replication: undefined, stop: () => running.disposeAsync() };
+  return { group, peers, replication, stop: () => running.disposeAsync() };
 }

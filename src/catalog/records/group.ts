@@ -97,6 +97,8 @@ const positionFields = {
   copied: optional(2, recordField(groupChangeCodec)),
   /** A restored home has taken back the changes up to this counter from another site. */
   recoveredTo: optional(3, uintField),
+  /** Each attempt to take changes back writes a new id, which makes the commits of earlier attempts fail. */
+  recoveryId: optional(4, id),
 };
 
 export type GroupPosition = RecordOf<typeof positionFields>;

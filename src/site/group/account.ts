@@ -30,7 +30,7 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
     );
   const key = { accessKeyId, secretAccessKey: rootSecret };
   if ((await readDataKey(kv, rootSecret, options)) === undefined)
-    await acceptRootSecret(parts, { dataKey, rootSecret }, options);
+    await acceptRootSecret(parts, { dataKey, rootSecret, runningSecret: own.secretAccessKey }, options);
   await account.saveRootKey(key);
   account.switchTo({ key, accountId });
   log.info("This site now has its group's root key.", { accessKeyId });

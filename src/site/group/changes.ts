@@ -8,6 +8,8 @@ import {
   groupChangeRange,
   groupKey,
   groupPositionKey,
+  siteListenerCodec,
+  siteListenerRange,
 } from '../../catalog/records/group.ts';
 import { commitEach, type Stored, scanRecords, unchanged } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
@@ -51,10 +53,8 @@ export async function forgetGroup(kv: Kv, stored: Stored<GroupRecord>, options: 
   const { committed } = await kv.commit({ expect: [unchanged(stored)], delete: [groupKey, groupPositionKey] }, options);
   if (!committed) return false;
   const history = await Array.fromAsync(scanRecords(kv, groupChangeCodec, groupChangeRange(stored.record.id), options));
-  await commitEach(
-    kv,
-    history.map(({ key }) => ({ delete: [key] })),
-    options,
-  );
+  const listeners = await Array.fromAsync(scanRecords(kv, siteListenerCodec, siteListenerRange, options));
+  const deletions = [...history, ...listeners].map(({ key }) => ({ delete: [key] }));
+  await commitEach(kv, deletions, options);
   return true;
 }

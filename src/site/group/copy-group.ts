@@ -10,6 +10,7 @@ import type { SecretBox } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, successor } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
 import {
   type AccessKeyRecord,
@@ -22,7 +23,7 @@ import { absent, type Stored, scanRecords, transact, unchanged } from '../../cat
 import type { Commit, Expectation, Put } from '../../kv/kv.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { GroupRecords } from './group-records.ts';
-import { includesChange, readKeyChanges } from './history.ts';
+import { countChange, includesChange, readKeyChanges } from './history.ts';
 import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
 import { idOfCaller, pairKeysFor } from './pair-keys.ts';
 import { homeOf, isHome, mergeSites } from './site-list.ts';
@@ -112,8 +113,7 @@ async function storeSites(
   if (![group.self, group.home].every((id) => sites.some((site) => site.id === id)))
     throw new CopysetError('site.refused', "The group's home sent a list of sites that lacks this site or the home");
   const changed = { ...group, sites, encryptedSecrets: records.encrypt({ ...secrets, pairKeys }) };
-  const record = { ...position.record, latest };
-  const next = { key: position.key, value: groupPositionCodec.encode(record), record };
+  const next = withChange(position, { latest });
   const put = [
     { key: groupKey, value: groupCodec.encode(changed) },
     { key: next.key, value: next.value },
@@ -123,24 +123,37 @@ async function storeSites(
   return next;
 }
 
-/** At a restored home, takes back the changes that another site still has. */
+/**
+ * At a restored home, takes back the changes that another site still has. Only one recovery at a time can commit. Two
+ * would mix their sites' keys, and so bring back a key that only one of these sites knows to be revoked.
+ */
 export async function recoverFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
-  const { group, position } = await records.require(options);
-  const changedAtMs = await readKeyChanges(records.parts.kv, group.id, options);
-  let first: Page | undefined;
-  for (let after: string | undefined = ''; after !== undefined; ) {
-    const page: Page = await ask(source, copying, { latest: position.record.latest, after }, options);
-    first ??= page;
-    const choose = recovery(page.position, changedAtMs);
+  const { kv, random } = records.parts;
+  const before = await records.require(options);
+  const position = withChange(before.position, { recoveryId: newId(random) });
+  await commitAt(records, before.position, { put: [{ key: position.key, value: position.value }] }, options);
+  const changedAtMs = await readKeyChanges(kv, before.group.id, options);
+  const pageAfter = (after: string) => ask(source, copying, { latest: position.record.latest, after }, options);
+  const first = await pageAfter('');
+  const recovered = first.position.latest;
+  if (await includesChange({ kv, groupId: before.group.id }, recovered, options)) return;
+  const choose = recovery(first.position, changedAtMs);
+  for (let [page, after] = [first, '']; ; page = await pageAfter(after)) {
     await storeKeys(records, { page, after, position, choose }, options);
+    if (page.last === undefined) break;
     after = page.last;
   }
-  if (first === undefined) return;
-  const { sites, position: theirs } = first;
-  await records.change((state) => ({ ...state.group, sites: mergeSites(state.group.sites, sites) }), {
-    ...options,
-    recovered: theirs.latest,
-  });
+  const { group, stored } = await records.require(options);
+  const value = groupCodec.encode({ ...group, sites: mergeSites(group.sites, first.sites) });
+  const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
+  const counted = countChange(records.parts, commit, { groupId: group.id, position, recovered });
+  if (!(await kv.commit(counted, options)).committed) throw conflict();
+  await records.read(options);
+}
+
+function withChange({ key, record: before }: Stored<GroupPosition>, change: Partial<GroupPosition>) {
+  const record = { ...before, ...change };
+  return { key, value: groupPositionCodec.encode(record), record };
 }
 
 /** Decides what becomes of a key, given this site's and the other site's version. Undefined deletes the key. */
@@ -211,8 +224,11 @@ async function commitAt(
   options: CallOptions,
 ): Promise<void> {
   const commit = { expect: [...expect, unchanged(position)], put, delete: deletes };
-  if ((await parts.kv.commit(commit, options)).committed) return;
-  throw new CopysetError('conflict', 'The sites or access keys changed while they were copied');
+  if (!(await parts.kv.commit(commit, options)).committed) throw conflict();
+}
+
+function conflict(): CopysetError {
+  return new CopysetError('conflict', 'The sites or access keys changed while they were copied');
 }
 
 function rangeAfter(accessKeyId: string) {

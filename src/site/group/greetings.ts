@@ -4,6 +4,7 @@
  * must copy the site list and the access keys, and whether it was removed.
  */
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { SiteEntry } from '../../catalog/records/group.ts';
@@ -23,6 +24,8 @@ export type Contact = {
   readonly failure?: CopysetError | undefined;
   /** Why the site list and the access keys could not be copied from the site, although it answers. */
   readonly copyFailure?: CopysetError | undefined;
+  /** When the first of the latest failures of either kind began. */
+  readonly failingSinceMs?: number | undefined;
 };
 
 export type GreetingParts = {
@@ -39,8 +42,9 @@ const answerWithinMs = 10_000;
 export class Greetings {
   readonly #parts: GreetingParts;
   readonly #stopping = new AbortController();
-  /** Both maps are keyed by the id of the site. */
+  /** The maps are keyed by the id of the site. */
   readonly #contacts = new Map<string, Contact>();
+  readonly #recovering = new Semaphore('recoveries of the group', 1, 255);
   readonly #running = new Map<string, Promise<void>>();
 
   constructor(parts: GreetingParts) {
@@ -88,8 +92,12 @@ export class Greetings {
       return isGone ? withoutSite(known, id) : withSite(known, id, { addresses: request.addresses });
     }, options);
     const { group, position } = await records.require(options);
-    const isBehindHome = id === group.home && request.nonce !== position.record.latest.nonce;
-    if (isBehindHome || (isHome(group) && position.record.latest.nonce !== before.position.record.latest.nonce)) wake();
+    const { nonce } = position.record.latest;
+    // A site that is behind its home copies at once, and a home tells the other sites about a new address at once.
+    const hasNews = isHome(group)
+      ? nonce !== before.position.record.latest.nonce
+      : id === group.home && nonce !== request.nonce;
+    if (hasNews) wake();
     const isRemoved = isHome(group) && group.sites.some((site) => site.id === id && site.isRemoved === true);
     return { wallMs: Math.round(records.parts.clock.wallMs()), position: position.record, isRemoved };
   }
@@ -104,6 +112,7 @@ export class Greetings {
     const { signal } = this.#stopping;
     const before = this.contactWith(site);
     const note = (change: Contact) => this.#contacts.set(site.id, { ...this.contactWith(site), ...change });
+    const failingSinceMs = before.failingSinceMs ?? clock.wallMs();
     let hasAnswered = false;
     try {
       const { answer, clockSkewMs } = await this.#ask(site, {}, { signal });
@@ -111,11 +120,11 @@ export class Greetings {
       note({ lastContactMs: clock.wallMs(), clockSkewMs, failure: undefined });
       if (before.failure !== undefined) log.info('Site answers again.', { site: site.name });
       if (mustCopy || isCoordinator()) await this.#follow(site, answer, { signal });
-      note({ copyFailure: undefined });
+      note({ copyFailure: undefined, failingSinceMs: undefined });
     } catch (thrown) {
       if (signal.aborted || isCopysetError(thrown, 'conflict')) return;
       const error = toCopysetError(thrown);
-      note(hasAnswered ? { copyFailure: error } : { failure: error });
+      note(hasAnswered ? { copyFailure: error, failingSinceMs } : { failure: error, failingSinceMs });
       const fields = { site: site.name, error };
       if (!hasAnswered && before.failure === undefined) log.warn('Site does not answer.', fields);
       if (hasAnswered && before.copyFailure === undefined) log.warn('Access keys could not be copied.', fields);
@@ -155,6 +164,8 @@ export class Greetings {
     } else if (site.id === group.home && latest.nonce !== position.record.copied?.nonce) {
       await copyFromHome(records, source, options);
     } else if (isHome(group) && !(await includesChange({ kv, groupId: group.id }, latest, options))) {
+      using _ = await this.#recovering.acquire(1, options);
+      if (await includesChange({ kv, groupId: group.id }, latest, options)) return;
       await recoverFromSite(records, source, options);
       log.warn('This site was restored from an old copy. It has taken back the newer sites and access keys.', {
         from: site.name,

@@ -4,7 +4,6 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import {
-  type GroupChange,
   type GroupPosition,
   type GroupRecord,
   type GroupSecrets,
@@ -75,13 +74,10 @@ export class GroupRecords {
   }
 
   /** Changes the record. At the home, a change of the site list is counted, so that the other sites copy it. */
-  async change(
-    edit: (state: GroupState) => GroupRecord,
-    { recovered, ...options }: CallOptions & { readonly recovered?: GroupChange },
-  ): Promise<void> {
+  async change(edit: (state: GroupState) => GroupRecord, options: CallOptions): Promise<void> {
     const attempt = async () => {
       const state = await this.require(options);
-      return { commit: this.#commitOf(state, edit(state), recovered), value: undefined };
+      return { commit: this.#commitOf(state, edit(state)), value: undefined };
     };
     await transact(this.parts.kv, attempt, options);
     await this.read(options);
@@ -91,13 +87,13 @@ export class GroupRecords {
     return encrypt(this.dataKey, { text: groupSecretsCodec.encode(secrets), label, random: this.parts.random });
   }
 
-  #commitOf({ stored, position }: GroupState, group: GroupRecord, recovered: GroupChange | undefined): Commit {
+  #commitOf({ stored, position }: GroupState, group: GroupRecord): Commit {
     const value = groupCodec.encode(group);
-    if (equalBytes(value, stored.value) && recovered === undefined) return {};
+    if (equalBytes(value, stored.value)) return {};
     const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
     const listOf = ({ sites }: GroupRecord) => Buffer.concat(sites.map((site) => siteEntryCodec.encode(site)));
-    const isCounted = isHome(group) && (recovered !== undefined || !listOf(group).equals(listOf(stored.record)));
-    return isCounted ? countChange(this.parts, commit, { groupId: group.id, position, recovered }) : commit;
+    const isCounted = isHome(group) && !listOf(group).equals(listOf(stored.record));
+    return isCounted ? countChange(this.parts, commit, { groupId: group.id, position }) : commit;
   }
 
   #open(group: GroupRecord): OpenGroup {

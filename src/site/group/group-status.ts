@@ -7,6 +7,9 @@ import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts
 /** Watermarks are times of another site's clock, so they mislead if the clocks differ by more than this. */
 const maxSkewMs = 5_000;
 
+/** Greetings fail for a moment while a site joins or restarts. */
+const graceMs = 5_000;
+
 export type GroupFacts = {
   readonly contactWith: (site: SiteEntry) => Contact;
   readonly nowMs: number;
@@ -14,21 +17,26 @@ export type GroupFacts = {
   readonly ownFailure: string | undefined;
 };
 
-export function describeGroup(group: GroupRecord, { contactWith, nowMs, ownFailure }: GroupFacts): GroupStatus {
+export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatus {
+  const { contactWith, nowMs, ownFailure } = facts;
+  const isFailing = (site: SiteEntry) => nowMs - (contactWith(site).failingSinceMs ?? nowMs) >= graceMs;
   const isRemoved = selfOf(group).isRemoved === true;
   const describe = (site: SiteEntry): GroupSiteStatus => {
     const { name, number, addresses } = site;
     if (site.id === group.self) return { name, number, addresses, state: 'this-site' };
     const { lastContactMs, clockSkewMs, failure } = contactWith(site);
-    const reachable = lastContactMs === undefined ? 'connecting' : 'connected';
-    const state = isRemoved || failure !== undefined ? 'unreachable' : reachable;
+    const reachable = lastContactMs === undefined || failure !== undefined ? 'connecting' : 'connected';
+    const state = isRemoved || (failure !== undefined && isFailing(site)) ? 'unreachable' : reachable;
     const limitBytesPerSecond = group.limits.find((limit) => limit.site === name)?.bytesPerSecond;
     return { name, number, addresses, state, lastContactMs, clockSkewMs, limitBytesPerSecond };
   };
   const problems = [
     ...(isRemoved ? [removedError(group).message] : []),
     ...(ownFailure === undefined ? [] : [ownFailure]),
-    ...peersOf(group).flatMap((site) => problemsWith(group, site, contactWith(site))),
+    ...peersOf(group)
+      .filter(isFailing)
+      .flatMap((site) => describeFailure(group, site, contactWith(site))),
+    ...peersOf(group).flatMap((site) => describeSkew(site, contactWith(site))),
   ];
   return {
     self: selfOf(group).name,
@@ -42,7 +50,7 @@ export function describeGroup(group: GroupRecord, { contactWith, nowMs, ownFailu
   };
 }
 
-function problemsWith(group: GroupRecord, site: SiteEntry, { failure, copyFailure, clockSkewMs = 0 }: Contact) {
+function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFailure }: Contact): string[] {
   const { name } = site;
   if (failure !== undefined) {
     const where = group.self === group.home ? '' : ` at site ${homeOf(group).name}`;
@@ -54,13 +62,13 @@ function problemsWith(group: GroupRecord, site: SiteEntry, { failure, copyFailur
           `\`copyset site remove ${name}\`${where}`;
     return [`No contact with site ${name}: ${sentence(failure.message)} ${advice}`];
   }
+  return copyFailure ? [`The access keys cannot be copied from site ${name}: ${copyFailure.message}`] : [];
+}
+
+function describeSkew({ name }: SiteEntry, { clockSkewMs = 0 }: Contact): string[] {
+  if (Math.abs(clockSkewMs) <= maxSkewMs) return [];
   const skew = `${Math.round(Math.abs(clockSkewMs) / 1000)} s ${clockSkewMs > 0 ? 'ahead of' : 'behind'}`;
-  return [
-    ...(copyFailure ? [`The access keys cannot be copied from site ${name}: ${copyFailure.message}`] : []),
-    ...(Math.abs(clockSkewMs) > maxSkewMs
-      ? [`The clock of site ${name} is ${skew} the clock of this site. Synchronize both with NTP`]
-      : []),
-  ];
+  return [`The clock of site ${name} is ${skew} the clock of this site. Synchronize both with NTP`];
 }
 
 function sentence(text: string): string {

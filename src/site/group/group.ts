@@ -151,13 +151,19 @@ export class Group {
     return { ...(await this.#requireStatus(options)), tookRootKey: key !== account.current.key };
   }
 
-  /** The other sites refuse a new site until they have copied the list from the home, which takes them a moment. */
+  /**
+   * Waits a moment until this site has the group's access keys, and until the other sites accept it, which they do once
+   * they have copied the list of sites from the home.
+   */
   async #waitUntilKnown(options: CallOptions): Promise<void> {
     const { clock } = this.#records.parts;
     for (const startedAtMs = clock.monotonicMs(); clock.monotonicMs() - startedAtMs < courtesyMs; ) {
       await this.#greetAll(options);
-      const { group } = await this.#records.require(options);
-      if (!peersOf(group).some((site) => this.#greetings.contactWith(site).failure?.code === 'site.refused')) return;
+      const { group, position } = await this.#records.require(options);
+      const isRefused = peersOf(group).some(
+        (site) => this.#greetings.contactWith(site).failure?.code === 'site.refused',
+      );
+      if (!isRefused && position.record.copied !== undefined) return;
       await clock.sleep(2 * pollMs, options);
     }
   }

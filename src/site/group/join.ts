@@ -85,6 +85,14 @@ async function callHome(
   try {
     return await ask({ peers, site: home }, joining, request, options);
   } catch (cause) {
+    // Only a refusal in the TLS handshake names the site in its details.
+    if (isCopysetError(cause, 'site.refused') && cause.details.site !== undefined)
+      throw new CopysetError(
+        'site.refused',
+        `The site at ${addresses.join(' or ')} does not know this invitation. It may have left its group or been ` +
+          'rebuilt. Get a new invitation with `copyset site invite`',
+        { cause },
+      );
     if (!isCopysetError(cause, 'site.unreachable')) throw cause;
     throw new CopysetError(
       'site.unreachable',

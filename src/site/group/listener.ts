@@ -1,6 +1,7 @@
 /** This node's listener for other sites, and the list of the addresses of all nodes. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { siteListenerCodec, siteListenerKey, siteListenerRange } from '../../catalog/records/group.ts';
 import { collectRecords } from '../../catalog/stored.ts';
 import { type Address, printAddress } from '../../config/value.ts';
@@ -12,7 +13,7 @@ export class SiteListener {
   readonly #records: GroupRecords;
   readonly #listen: (address: Address) => Promise<PeerListener>;
   readonly #lock = new Semaphore('listener for sites', 1, 1_000);
-  #open: { readonly listening: PeerListener; readonly address: string; isStored: boolean } | undefined;
+  #open: { readonly listening: PeerListener; readonly address: string } | undefined;
 
   constructor(records: GroupRecords, listen: (address: Address) => Promise<PeerListener>) {
     this.#records = records;
@@ -24,10 +25,11 @@ export class SiteListener {
     const { kv, node = '' } = this.#records.parts;
     using _ = await this.#lock.acquire(1, options);
     this.#open ??= await this.#start(options);
-    const { listening, address, isStored } = this.#open;
+    const { listening, address } = this.#open;
     const value = siteListenerCodec.encode({ node, address, port: listening.address.port });
-    if (!isStored) await kv.commit({ put: [{ key: siteListenerKey(node), value }] }, options);
-    this.#open.isStored = true;
+    const key = siteListenerKey(node);
+    const stored = await kv.get(key, options);
+    if (stored === undefined || !equalBytes(stored.value, value)) await kv.commit({ put: [{ key, value }] }, options);
     return address;
   }
 
@@ -71,7 +73,7 @@ export class SiteListener {
     const listening = again ?? (await this.#listen(listen));
     const text = printAddress({ host: address.host, port: address.port || listening.address.port });
     log.info('Listening for other sites.', { address: text });
-    return { listening, address: text, isStored: false };
+    return { listening, address: text };
   }
 
   #readAll(options: CallOptions) {
