@@ -66,7 +66,7 @@ async function hasVersions(client: S3Client, { bucket, key }: S3Path): Promise<b
  * Repeats a denied HEAD as a GET. A response to HEAD has no error code, so only the GET can distinguish an invalid
  * access key from a missing permission.
  */
-async function explainDenial(client: S3Client, path: S3Path, denial: unknown): Promise<unknown> {
+export async function explainDenial(client: S3Client, path: S3Path, denial: unknown): Promise<unknown> {
   const asked = client.getBytes(path, { range: { lastBytes: 1 }, maxBytes: 1 });
   return asked.then(
     () => denial,

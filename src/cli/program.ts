@@ -33,6 +33,7 @@ import { serve } from './commands/serve.ts';
 import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
 import { volumeCommands } from './commands/volumes.ts';
+import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
 import { reportError } from './report-error.ts';
 
@@ -45,6 +46,7 @@ export const commands: readonly Command[] = [
   ...bucketCommands,
   ...keyCommands,
   ...s3Commands,
+  wait,
   warmup,
   importCommand,
   exportCommand,

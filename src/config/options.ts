@@ -289,6 +289,14 @@ export const options = {
     'read or delete this version; deleting a delete marker restores the object. `ls --versions` shows the ids',
   ),
   yes: { ...option(switchValue, false, 'apply the changes without showing a preview first'), short: 'y' },
+  siteCount: {
+    ...optional(integer(1, 8), 'number of sites that must have the object; by default all sites of its bucket'),
+    flag: 'sites',
+  },
+  waitTimeoutMs: {
+    ...optional(duration(1, 365 * day), 'fail after this time; by default there is no limit'),
+    flag: 'timeout',
+  },
   parallel: option(integer(1, 64), 8, 'number of parts to transfer in parallel'),
   partBytes: option(
     bytes(5 * MiB, 5 * 2 ** 30),

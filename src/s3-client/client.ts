@@ -84,6 +84,8 @@ export type S3HeadOptions = S3VersionOptions & {
   readonly part?: number;
   /** Asks for the stored checksum. */
   readonly withChecksum?: boolean;
+  /** Makes a Copyset replica ask the home site of the bucket. */
+  readonly atHome?: boolean;
 };
 
 /** If `etag` is set and differs from the ETag of the source, the copy fails with `precondition_failed`. */
@@ -99,6 +101,9 @@ export type S3ObjectInfo = WithChecksum & {
   readonly tagCount: number;
   /** The server-side encryption, such as `AES256` or `aws:kms`. The ETag of an encrypted object may not be its MD5. */
   readonly encryption?: string;
+  /** In a replicated bucket of Copyset: the sites that are known to have the version, and the number of all sites. */
+  readonly durableIn?: readonly string[];
+  readonly siteCount?: number;
 };
 
 /** `from` is the position of the first chunk in the object, `bytes` the total length of the chunks. */
@@ -152,6 +157,8 @@ export type S3Client = {
   deleteBucket(bucket: string, options?: CallOptions): Promise<void>;
   /** Succeeds if the bucket exists and is accessible. */
   headBucket(bucket: string, options?: CallOptions): Promise<void>;
+  /** Like `headBucket`, but returns the number of Copyset sites that have the bucket. Other endpoints count as one. */
+  countSites(bucket: string, options?: CallOptions): Promise<number>;
   /** Returns the XML or JSON document of the endpoint; undefined if the bucket has no such setting. */
   getBucketSetting(bucket: string, name: S3BucketSetting, options?: CallOptions): Promise<string | undefined>;
   /** Stores a setting of the bucket, or deletes the setting if `document` is undefined. */

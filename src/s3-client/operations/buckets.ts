@@ -22,6 +22,13 @@ export function bucketOperations(sender: RequestSender) {
     },
     deleteBucket: (bucket, options) => sender.do({ method: 'DELETE', bucket }, options),
     headBucket: (bucket, options) => sender.do({ method: 'HEAD', bucket }, options),
+    countSites: (bucket, options) => {
+      const read = async (response: S3Response) => {
+        await response.discard();
+        return Number(response.header('x-copyset-site-count') ?? 1);
+      };
+      return sender.send({ method: 'HEAD', bucket }, read, options);
+    },
     getBucketSetting: (bucket, name, options) => getSetting(sender, bucket, name, options),
     putBucketSetting: (bucket, name, document, options) => {
       if (document === undefined) return sender.do({ method: 'DELETE', bucket, query: { [name]: '' } }, options);

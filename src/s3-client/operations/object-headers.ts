@@ -51,6 +51,7 @@ function headerValue(name: string, text: string): string {
 /** Describes the whole object, even if the response has only a range of it. */
 export function objectInfo(response: S3Response): S3ObjectInfo {
   const encryption = response.header('x-amz-server-side-encryption');
+  const durableIn = response.header('x-copyset-durable-in')?.split(',');
   const totalBytes = /\/(\d+)$/.exec(response.header('content-range') ?? '')?.[1];
   return {
     bytes: Number(totalBytes ?? response.header('content-length') ?? 0),
@@ -59,6 +60,7 @@ export function objectInfo(response: S3Response): S3ObjectInfo {
     headers: headersOf(response),
     tagCount: Number(response.header('x-amz-tagging-count') ?? 0),
     ...(encryption !== undefined && { encryption }),
+    ...(durableIn !== undefined && { durableIn, siteCount: Number(response.header('x-copyset-site-count')) }),
   };
 }
 

@@ -87,6 +87,7 @@ function head(sender: RequestSender, path: S3Path, options: S3HeadOptions): Prom
     return { ...info, bytes: Number(response.header('content-length')) };
   };
   const headers: HeaderPair[] = options.withChecksum ? [['x-amz-checksum-mode', 'ENABLED']] : [];
+  if (options.atHome) headers.push(['x-copyset-read', 'home']);
   return sender.send({ method: 'HEAD', ...pathOf(path), query: versionQuery(options), headers }, read, options);
 }
 

@@ -1,0 +1,122 @@
+/**
+ * Waits until an object is durable in several sites. The command asks the bucket's home through any site, because only
+ * the home knows the current version and all replicas. It needs nothing but S3 credentials.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline, systemClock } from '../../base/clock.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { printDuration } from '../../command/print.ts';
+import type { S3Client } from '../../s3-client/client.ts';
+import { type Connection, connectS3, type EndpointCall, endpointOptionNames, isDenied } from '../connect-s3.ts';
+import { explainDenial } from '../head-object.ts';
+import { withHint } from '../report-error.ts';
+import { parseS3Location, printS3Location, type S3Location } from '../s3-location.ts';
+
+const firstPauseMs = 50;
+const maxPauseMs = 1000;
+
+export const wait = defineCommand({
+  name: 'wait',
+  text: 'wait until an object exists and is durable in several sites',
+  arguments: [{ name: 'object', text: 's3://BUCKET/KEY' }],
+  options: ['siteCount', 'waitTimeoutMs', ...endpointOptionNames],
+  run: async (call, context) => {
+    const { siteCount, waitTimeoutMs } = call.options;
+    const { output } = context;
+    const path = parseS3Location(call.args[0] ?? '');
+    const object = printS3Location(path);
+    if (path.key === '')
+      throw new CopysetError('request.invalid', `${object} names no object; expected s3://BUCKET/KEY`);
+    const startedAtMs = systemClock.monotonicMs();
+    const waitedMs = () => Math.round(systemClock.monotonicMs() - startedAtMs);
+    using limit = waitTimeoutMs === undefined ? undefined : deadline(systemClock, waitTimeoutMs, 'waiting');
+    const options = { signal: limit?.signal };
+    let obstacle: string | undefined;
+    try {
+      for await (const state of watch({ call, context, path, siteCount }, options)) {
+        if (typeof state !== 'string') {
+          const sites = state.durableIn.length > 0 ? state.durableIn.join(', ') : 'this site';
+          output.progress('');
+          output.value({ object, ...state, waitedMs: waitedMs() }, () => `${object} is durable in ${sites}\n`);
+          break;
+        }
+        if (context.terminal.errIsTerminal)
+          output.progress(`waiting (${printDuration(waitedMs())}): the object ${state}`);
+        else if (state !== obstacle) output.note(`waiting: ${object} ${state}`);
+        obstacle = state;
+      }
+      return exitCodes.ok;
+    } catch (error) {
+      output.progress('');
+      if (limit?.signal.aborted !== true) throw error;
+      const message = `after ${printDuration(waitedMs())}, ${object} ${obstacle ?? 'could not be checked'}`;
+      throw withHint(new CopysetError('timeout', message), '`copyset status` shows how far the replication has come');
+    }
+  },
+});
+
+type Goal = { readonly path: S3Location; readonly siteCount: number | undefined };
+type Reached = { readonly etag: string; readonly durableIn: readonly string[]; readonly siteCount: number };
+
+/** Yields what is still missing as the end of a sentence about the object, until the goal is reached. */
+async function* watch(
+  { call, context, ...goal }: Goal & { readonly call: EndpointCall; readonly context: CommandContext },
+  options: CallOptions,
+): AsyncGenerator<string | Reached> {
+  let client: Connection | undefined;
+  try {
+    for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
+      try {
+        client ??= await connectS3(call, context, 1);
+        yield await check(client, goal, options);
+      } catch (error) {
+        if (options.signal?.aborted === true || !isTemporary(error)) throw error;
+        // A server that is found through its data directory may have another port after a restart.
+        client?.close();
+        client = undefined;
+        const isHome = error.details.status === 503;
+        yield `cannot be checked: ${isHome ? "this site or the bucket's home is unavailable" : error.message}`;
+      }
+      await systemClock.sleep(pauseMs, options);
+    }
+  } finally {
+    client?.close();
+  }
+}
+
+function isTemporary(error: unknown): error is CopysetError {
+  return isCopysetError(error) && ['wait', 'retry'].includes(error.kind) && error.details.isStore !== false;
+}
+
+async function check(client: S3Client, goal: Goal, options: CallOptions): Promise<string | Reached> {
+  const { path } = goal;
+  try {
+    const { etag, durableIn = [], siteCount = 1 } = await client.head(path, { ...options, atHome: true });
+    const wanted = wantedSites(goal, siteCount);
+    if (Math.max(1, durableIn.length) >= wanted) return { etag, durableIn, siteCount };
+    return `is durable in ${durableIn.length} of ${counted(wanted, 'site')} (${durableIn.join(', ')})`;
+  } catch (error) {
+    if (isDenied(error)) throw await explainDenial(client, path, withHint(error as CopysetError, deniedHint));
+    if (!isCopysetError(error, 'not_found')) throw error;
+  }
+  // The answer to HEAD does not say whether the object or the bucket is missing.
+  try {
+    wantedSites(goal, await client.countSites(path.bucket, options));
+  } catch (error) {
+    if (!isDenied(error)) throw error;
+  }
+  return 'does not exist yet';
+}
+
+const deniedHint = 'the key needs s3:GetObject, and also s3:ListBucket to wait for an object that does not exist yet';
+
+/** Throws if the bucket has too few sites. A bucket that nobody has replicated must not pass as safe by default. */
+function wantedSites({ path: { bucket }, siteCount }: Goal, available: number): number {
+  const wanted = siteCount ?? Math.max(2, available);
+  if (wanted <= available) return wanted;
+  const problem = available === 1 ? 'is not replicated' : `is in only ${available} sites, not in ${wanted}`;
+  const advice = `\`copyset bucket replicate ${bucket} --sites A,B\` chooses its sites`;
+  throw new CopysetError('precondition_failed', `bucket ${bucket} ${problem}; ${advice}`);
+}
