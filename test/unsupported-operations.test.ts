@@ -56,7 +56,8 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
     );
     expect(error).toMatchObject({
       name: 'NotImplemented',
-      message: `${name === 'ListDirectoryBuckets' ? 'CreateSession' : name} is not supported`, // the SDK calls it first
+      // The SDK calls CreateSession before ListDirectoryBuckets.
+      message: expect.stringContaining(`${name === 'ListDirectoryBuckets' ? 'CreateSession' : name} is not supported`),
       $metadata: { httpStatusCode: 501 },
     });
     expect(await storedState()).toEqual(before);

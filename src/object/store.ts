@@ -35,6 +35,7 @@ import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checks
 import type { UploadId } from '../base/ids.ts';
 import type { FileSpan } from '../base/libc.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { Forward } from './forwarded-request.ts';
 import type { ReplicaOf, VersionReplication } from './replication-info.ts';
 
 /**
@@ -132,6 +133,8 @@ export type BucketInfo = {
   readonly documents: BucketDocuments;
   /** Set if another site is the bucket's home. All changes in this site then reject with `site.not_home`. */
   readonly replicaOf?: ReplicaOf | undefined;
+  /** The sites that have a replicated bucket, with the home first. */
+  readonly sites?: readonly string[] | undefined;
   /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
   readonly isRootOnly?: boolean | undefined;
 };
@@ -318,6 +321,8 @@ export type CopySource = ObjectPath & {
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
 export type ObjectStore = {
+  /** Sends a request to the home of a replica. The server adds this function to the store. */
+  readonly forward?: Forward;
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
   changeBucket(name: string, change: BucketChange, options?: CallOptions): Promise<BucketInfo>;
   deleteBucket(name: string, options?: CallOptions): Promise<void>;

@@ -21,6 +21,8 @@ export type AuditEntry = {
   readonly reason?: string | undefined;
   /** The address of the client, or `socket` for the admin socket. */
   readonly source: string;
+  /** The replica site that has forwarded the request. */
+  readonly via_site?: string | undefined;
 };
 
 export type AuditLog = (entry: AuditEntry) => void;

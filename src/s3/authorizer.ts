@@ -16,10 +16,12 @@ import type { Policy } from '../access/policy.ts';
 import type { CannedAcl } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
-import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../base/errors.ts';
+import { throwIfBug } from '../base/errors.ts';
 import type { ObjectStore } from '../object/store.ts';
+import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { accessDenied, s3Error } from './errors.ts';
 import { versionIdField } from './fields/values.ts';
+import { chooseDestination, type Destination, requireCompleteSources } from './forwarding.ts';
 import { type AnyOperation, actionOf, type Permission, type RequestInput } from './operation.ts';
 import type { SignedRequest } from './request.ts';
 import { type HeaderFields, parseHead, type RequestHead, type Target } from './request.ts';
@@ -64,6 +66,11 @@ export type AuthorizedRequest = Authenticated & {
   readonly mayList: () => boolean;
 };
 
+/** An authenticated request that the home of its bucket must authorize. */
+export type RequestForHome = Pick<AuthorizedRequest, 'target' | 'query' | 'operation' | 'identity'> & {
+  readonly destination: Destination;
+};
+
 const always = () => true;
 
 const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
@@ -90,7 +97,7 @@ export class Authorizer {
   }
 
   /** Rejects if the request is not allowed. */
-  async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest> {
+  async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestForHome> {
     const { target, query } = parseHead(head, this.#domains);
     const request = await this.#authenticator.authenticate({ head, query }, options);
     const { identity } = request;
@@ -106,8 +113,16 @@ export class Authorizer {
     if (!(isRoot && alwaysAllowsRoot(operation.action))) {
       await policies.readIfExists(resource.bucket, options);
       for (const other of permissions) if (other.resource) await policies.readIfExists(other.resource.bucket, options);
-    }
+    } else if (resource.bucket !== undefined) await policies.readSites(this.#store, resource.bucket, options);
+    if (!isRoot && policies.hasRootOnly) throw s3Error('AccessDenied', 'Only the root key may use this bucket');
+    const sites =
+      policies.hasReplica || head.forwarded
+        ? { operation, head, ...bucketsOf(resource, permissions), policies }
+        : undefined;
+    const destination = sites && chooseDestination(sites);
+    if (destination !== undefined) return { target, query: request.query, operation, identity, destination };
     if (isRoot && !policies.hasAny) {
+      if (sites !== undefined) requireCompleteSources(sites);
       this.#checkExpectedOwner(headers);
       return { ...request, target, client, operation, limits: unlimited, may: always, mayList: always };
     }
@@ -116,6 +131,7 @@ export class Authorizer {
     const rights = new Rights(sender, policies, { resource, values: await conditionValuesOf(operation, input) });
     const limits = rights.require(permissions);
     if (operation.authorizesKeys) rights.requireForSomeKey(operation);
+    if (sites !== undefined) requireCompleteSources(sites);
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
     return { ...request, target, client, operation, limits, may, mayList: () => rights.mayList(permissions) };
@@ -144,6 +160,10 @@ export class Authorizer {
       return found;
     }
   }
+}
+
+function bucketsOf({ bucket = '' }: Resource, permissions: readonly Permission[]) {
+  return { bucket, sources: permissions.flatMap(({ resource }) => resource?.bucket ?? []) };
 }
 
 function withoutSignature(request: SignedRequest): SignedRequest {
@@ -267,56 +287,5 @@ function resourceOf(target: Target): Resource {
       return { bucket: target.bucket };
     case 'object':
       return { bucket: target.bucket, key: target.key };
-  }
-}
-
-/** Reads the policy and ACL of a bucket. Rejects with `not_found` if there is no such bucket. */
-export type AccessOf = (bucket: string, options: CallOptions) => Promise<BucketAccess>;
-
-const ownerOnly: BucketAccess = { policy: undefined, acl: 'private', hasObjectAcls: false };
-
-/**
- * The bucket policies and ACLs that one request needs. Each bucket is read only once, so a concurrent change does not
- * affect the request.
- */
-class Policies {
-  readonly #accessOf: AccessOf;
-  readonly #read = new Map<string, BucketAccess>();
-
-  constructor(accessOf: AccessOf) {
-    this.#accessOf = accessOf;
-  }
-
-  /** Returns the policy and ACL of a bucket. A bucket that does not exist or has not been read grants nothing. */
-  get(bucket: string | undefined): BucketAccess {
-    return (bucket === undefined ? undefined : this.#read.get(bucket)) ?? ownerOnly;
-  }
-
-  get hasAny(): boolean {
-    return this.#read.values().some(({ policy }) => policy !== undefined);
-  }
-
-  /**
-   * Like `read`, but ignores a missing bucket. CreateBucket is about to create that bucket, and other operations fail
-   * later with NoSuchBucket.
-   */
-  async readIfExists(bucket: string | undefined, options: CallOptions): Promise<void> {
-    try {
-      if (bucket !== undefined) await this.read(bucket, options);
-    } catch (error) {
-      if (!isCopysetError(error, 'not_found')) throw error;
-    }
-  }
-
-  /** Rejects with `not_found` if there is no such bucket, and with `access.denied` if the policy is invalid. */
-  async read(bucket: string, options: CallOptions): Promise<void> {
-    if (this.#read.has(bucket)) return;
-    try {
-      this.#read.set(bucket, await this.#accessOf(bucket, options));
-    } catch (cause) {
-      const isAboutBucket = isCopysetError(cause, 'not_found', 'format.unknown_version');
-      if (isAboutBucket || toCopysetError(cause).kind !== 'request') throw cause;
-      throw new CopysetError('access.denied', `the policy of ${bucket} is not valid`, { cause });
-    }
   }
 }

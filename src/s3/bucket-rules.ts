@@ -4,7 +4,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { utf8 } from '../base/bytes.ts';
 import { isCopysetError } from '../base/errors.ts';
 import type { BucketDocuments, ObjectStore } from '../object/store.ts';
-import type { AccessOf } from './authorizer.ts';
+import type { AccessOf } from './bucket-policies.ts';
 import { type CorsOf, parseCors } from './cors.ts';
 import { s3Error } from './errors.ts';
 import { readXml } from './xml.ts';
@@ -15,7 +15,7 @@ export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; 
   const rules = new ParsedDocuments((text) => parseCors([utf8(text)]));
   return {
     accessOf: async (bucket, options) => {
-      const { documents, acl, ownership } = await store.headBucket(bucket, options);
+      const { documents, acl, ownership, replicaOf, sites, isRootOnly } = await store.headBucket(bucket, options);
       const { policy, publicAccessBlock } = documents;
       const block = publicAccessBlock === undefined ? undefined : blocks.of(bucket, publicAccessBlock);
       const hasObjectAcls = ownership !== 'BucketOwnerEnforced' && block?.IgnorePublicAcls !== true;
@@ -25,6 +25,9 @@ export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; 
         policy: isRestricted ? restrictToUsers(parsed) : parsed,
         acl: hasObjectAcls ? acl : 'private',
         hasObjectAcls,
+        replicaOf,
+        sites,
+        isRootOnly,
       };
     },
     corsOf: async (bucket, options) => {

@@ -72,7 +72,10 @@ export const s3Codes = {
   OwnershipControlsNotFoundError: { status: 404, text: 'The bucket has no ownership controls' },
   PreconditionFailed: { status: 412, text: 'A condition of the request is not met' },
   QuotaExceeded: { status: 403, text: 'The quota of the bucket is exceeded; delete objects' },
-  ReplicationConfigurationNotFoundError: { status: 404, text: 'The bucket has no replication configuration' },
+  ReplicationConfigurationNotFoundError: {
+    status: 404,
+    text: 'The bucket has no S3 replication configuration; `copyset status` shows its replication between sites',
+  },
   RequestHeaderSectionTooLarge: { status: 431, text: 'The headers are larger than the limit' },
   RequestTimeout: { status: 408, text: 'The request did not arrive in time' },
   RequestTimeTooSkewed: { status: 403, text: 'The clocks of client and server differ by more than 15 minutes' },
@@ -151,7 +154,12 @@ const byCode: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
 };
 
 /** The errors whose messages describe nothing but the request and can therefore be sent to the client. */
-const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set(['request.invalid', 'request.too_large', 'unsupported']);
+const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set([
+  'request.invalid',
+  'request.too_large',
+  'unsupported',
+  'site.not_home',
+]);
 
 /** Messages that replace the general text of the S3 code for these errors of the store. */
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {

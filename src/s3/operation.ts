@@ -9,7 +9,7 @@ import type { Identity } from '../access/credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
 import { utf8 } from '../base/bytes.ts';
-import type { ObjectReader, ObjectStore } from '../object/store.ts';
+import type { ObjectReader, ObjectStore, PooledBuffer } from '../object/store.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget, ServiceTarget, Target } from './request.ts';
@@ -102,6 +102,8 @@ export type ReplyBody =
   | { readonly kind: 'bytes'; readonly bytes: Uint8Array }
   /** The data of an object. */
   | ({ readonly kind: 'buffers' } & BuffersBody)
+  /** The body that another site sends. The headers of the reply give its length, if that is known. */
+  | { readonly kind: 'stream'; readonly buffers: AsyncIterable<PooledBuffer> }
   /**
    * The result of a slow operation. If the result is not ready soon, the HTTP server sends status 200 and then white
    * space. The document that follows may still be an error.

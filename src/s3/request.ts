@@ -14,6 +14,13 @@ export type RequestHead = {
   /** The request target as sent: path and query, undecoded. */
   readonly target: string;
   readonly headers: HeaderFields;
+  /** Set if another site has forwarded the request. No header carries this, so a client cannot forge it. */
+  readonly forwarded?: {
+    readonly site: string;
+    /** That site's domains for virtual-hosted requests. */
+    readonly domains: readonly string[];
+    readonly client: { readonly address: string; readonly isSecure: boolean };
+  };
 };
 
 export class HeaderFields {
@@ -39,8 +46,12 @@ export class HeaderFields {
 
   /** Returns these headers combined with `more`. A name that occurs in both becomes a repeated header. */
   plus(more: readonly (readonly [name: string, value: string])[]): HeaderFields {
-    const own = [...this.#values].flatMap(([name, values]) => [values].flat().flatMap((value) => [name, value]));
-    return new HeaderFields([...own, ...more.flat()]);
+    return new HeaderFields([...this.raw(), ...more.flat()]);
+  }
+
+  /** Returns the headers in the form that the constructor takes. */
+  raw(): string[] {
+    return [...this.#values].flatMap(([name, values]) => [values].flat().flatMap((value) => [name, value]));
   }
 
   all(name: string): readonly string[] {
@@ -101,7 +112,8 @@ export type Target = ServiceTarget | BucketTarget | ObjectTarget;
 export type ParsedTarget = { readonly target: Target; readonly query: ReadonlyMap<string, string> };
 
 /** Parses the bucket, key and query of a request. See `bucketOfHost` for the meaning of `domains`. */
-export function parseHead(head: RequestHead, domains: readonly string[]): ParsedTarget {
+export function parseHead(head: RequestHead, ownDomains: readonly string[]): ParsedTarget {
+  const domains = head.forwarded?.domains ?? ownDomains;
   return parseTarget(head.target, domains.length === 0 ? undefined : bucketOfHost(head.headers.all('host'), domains));
 }
 

@@ -58,8 +58,13 @@ export class RouteTable {
 
 const levelNames = { service: 'the service', bucket: 'a bucket', object: 'an object' } as const;
 
+const alternatives: Readonly<Record<string, string>> = {
+  PutBucketReplication: '; use `copyset bucket replicate BUCKET --sites A,B`',
+  DeleteBucketReplication: '; use `copyset bucket replicate BUCKET --stop`',
+};
+
 function unsupported(what: string): CopysetError {
-  return s3Error('NotImplemented', `${what} is not supported`);
+  return s3Error('NotImplemented', `${what} is not supported${alternatives[what] ?? ''}`);
 }
 
 function checkOperations(operations: readonly AnyOperation[]): void {

@@ -12,10 +12,11 @@ import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
+import { forward, type Sending } from './forwarding.ts';
 import { minHeldBytes, type S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
-import type { Target } from './request.ts';
+import type { RequestHead, Target } from './request.ts';
 import { TrustedProxies } from './trusted-proxies.ts';
 
 export type S3ApiOptions = AuthorizerOptions &
@@ -43,6 +44,7 @@ export class S3Api {
   readonly #store: ObjectStore;
   readonly #limits: S3Limits;
   readonly #region: string;
+  readonly #domains: readonly string[];
   readonly #chunks: MemoryBudget;
   readonly #documents: MemoryBudget;
 
@@ -51,6 +53,7 @@ export class S3Api {
     this.#store = store;
     this.#limits = limits;
     this.#region = options.region ?? defaultRegion;
+    this.#domains = options.domains ?? [];
     this.authorizer = new Authorizer(options, operations);
     this.crossOrigin = new CrossOrigin(options);
     this.proxies = new TrustedProxies(options.trustedProxies ?? []);
@@ -76,6 +79,11 @@ export class S3Api {
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
     const reply = await handle(authorized, call).catch(hideKey);
     return reply.body.kind === 'late' ? lateReply(reply.body.reply.catch(hideKey)) : reply;
+  }
+
+  /** Sends the request to the home of its bucket. `head` must be exactly what the client sent. */
+  forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
+    return forward(this.#store, head, { ...sending, domains: this.#domains });
   }
 
   async #serveDocument(authorized: AuthorizedRequest, call: Call<Target>): Promise<Reply> {

@@ -5,8 +5,10 @@ import { CopysetError } from '../base/errors.ts';
 import { idBytes, type RequestId } from '../base/ids.ts';
 import { libc } from '../base/libc.ts';
 import type { Random } from '../base/random.ts';
+import type { Forward } from '../object/forwarded-request.ts';
 import { startFastHttpServer } from './http/fast/connection.ts';
 import { Llhttp } from './http/fast/request-parser.ts';
+import { serveForwarded } from './http/forwarded-server.ts';
 import type {
   Certificate,
   HttpServer,
@@ -51,6 +53,13 @@ export async function startS3(options: S3Options): Promise<S3Server> {
       ? await startFastHttpServer(parser, serverOptions)
       : await startPortableHttpServer(serverOptions);
   return Object.assign(server, { status });
+}
+
+/** Creates the S3 API for the requests that other sites forward. It has its own limits, and no port. */
+export function forwardedS3(options: Omit<S3Options, 'listen' | 'random'>): Forward {
+  const limits = { ...defaultS3Limits, ...options.limits };
+  const s3Api = new S3Api({ ...options, limits });
+  return serveForwarded({ waiting: () => 0, ...options, limits, s3Api, sharesBodies: false });
 }
 
 /** Returns a generator of request ids. It creates the ids in batches, because a batch costs little more than one id. */

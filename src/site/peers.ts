@@ -23,9 +23,15 @@ export type Peer = { readonly name: string; readonly number: number };
 /** The group as this site knows it. `sites` includes this site. */
 export type GroupView = { readonly self: Peer; readonly sites: readonly Peer[] };
 
+/** Bytes that follow the message, without a limit. They are read only as fast as the handler takes them. */
+export type Upload = { readonly upload?: AsyncIterable<Uint8Array> | undefined };
+
+/** `reachMs` shortens the time in which the other site must confirm that the call has arrived. */
+export type PeerCallOptions = CallOptions & Upload & { readonly reachMs?: number | undefined };
+
 export type Peers = {
   /** Calls the site with this name. Ending the iteration early cancels the call. */
-  call(site: string, method: string, request: Uint8Array, options?: CallOptions): AsyncIterable<Uint8Array>;
+  call(site: string, method: string, request: Uint8Array, options?: PeerCallOptions): AsyncIterable<Uint8Array>;
 };
 
 export type PeerMethod = {
@@ -33,8 +39,8 @@ export type PeerMethod = {
   readonly name: string;
   /** Whether the answer counts against the bandwidth limit. Other answers never wait behind those that do. */
   readonly isBulk?: boolean;
-  /** The signal aborts when the caller has gone. */
-  answer(peer: Peer, request: Uint8Array, options: CallOptions): AsyncIterable<Uint8Array>;
+  /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
+  answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload): AsyncIterable<Uint8Array>;
 };
 
 /** The largest request, and the largest answer that `ask` accepts. */

@@ -1,6 +1,7 @@
 /** Headers that are stored with an object and returned with it. */
 import { decodeWords, encodeWords } from '../../base/encoded-words.ts';
 import { memoize } from '../../base/memoize.ts';
+import type { VersionReplication } from '../../object/replication-info.ts';
 import type { ObjectHeaders, ObjectInfo } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { type HeaderFields, headerText, headerValue } from '../request.ts';
@@ -87,10 +88,19 @@ function textOf(name: string, value: string): string {
   return text;
 }
 
-/** The response headers of GET and HEAD, except those for the length, range and checksum. */
+/** The response headers of GET and HEAD, except those for the length, range, checksum and replication. */
 export const objectReplyHeaders = memoize((info: ObjectInfo): Readonly<Record<string, string>> => {
   return { ...validators(info), ...tagCount(info), 'accept-ranges': 'bytes', ...storedHeaders(info.headers) };
 });
+
+/** These headers change while the version stays the same, so they must not be cached with it. */
+export function replicationHeaders({ status, durableIn, siteCount }: VersionReplication): Record<string, string> {
+  return {
+    'x-amz-replication-status': status,
+    'x-copyset-durable-in': durableIn.join(),
+    'x-copyset-site-count': String(siteCount),
+  };
+}
 
 function tagCount({ tags }: ObjectInfo): Readonly<Record<string, string>> {
   const count = Object.keys(tags).length;

@@ -10,6 +10,7 @@ import { splitTarget } from '../../sigv4/canonical.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { httpTime } from '../fields/values.ts';
+import type { Destination } from '../forwarding.ts';
 import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
 import type { HeaderFields, RequestHead, Target } from '../request.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
@@ -17,11 +18,11 @@ import type { Client } from '../trusted-proxies.ts';
 import { declaration } from '../xml.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
-import { sendBuffers } from './send-body.ts';
+import { sendBuffers, sendStream } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
 /** The settings and services that all requests of a server use. */
-export type ExchangeContext = HttpServerOptions & {
+export type ExchangeContext = Omit<HttpServerOptions, 'listen'> & {
   readonly date: HttpDate;
   readonly work: LoadLimiter;
   /** Whether the server is stopping. Each response is then the last on its connection. */
@@ -35,6 +36,7 @@ type Outcome = {
   versionId?: string | undefined;
   accessKeyId?: string;
   reply?: Reply;
+  forwardedTo?: string;
   status: number;
   error?: CopysetError;
 };
@@ -61,7 +63,7 @@ export class Exchange {
     this.#requestId = context.newRequestId();
     this.#head = head.target.startsWith('/') ? head : { ...head, target: originForm(head.target) };
     const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined };
-    this.#client = context.s3Api.proxies.clientOf(peer, head.headers);
+    this.#client = head.forwarded?.client ?? context.s3Api.proxies.clientOf(peer, head.headers);
     this.#startedAtMs = context.clock.monotonicMs();
   }
 
@@ -125,8 +127,21 @@ export class Exchange {
     const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
     this.requester = requester;
     this.#transport.clientWait.work?.chargeTo(requester.key);
+    if ('destination' in authorized) return await this.#forward(authorized.destination, outcome);
     const reply = await s3Api.serve(authorized, { source: this.#transport.readBody(), requester, signal });
     return reply.body.kind === 'late' ? await this.#preferOrdinaryReply(reply, reply.body.reply) : reply;
+  }
+
+  #forward(destination: Destination, outcome: Outcome): Promise<Reply> {
+    const { clientWait, signal } = this.#transport;
+    outcome.forwardedTo = destination.home;
+    // Waiting for the home is no load on this server. Otherwise a slow home would make it refuse local reads.
+    clientWait.work?.pause();
+    clientWait.work = undefined;
+    const { address: clientAddress, isSecure } = this.#client;
+    const origin = { requestId: this.#requestId, clientAddress, isSecure, key: outcome.accessKeyId };
+    const source = this.#transport.readBody();
+    return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 
   /** Returns the operation's ordinary reply if it is ready within `lateReplyMs`, and otherwise the `late` reply. */
@@ -196,6 +211,7 @@ export class Exchange {
   }
 
   #sendWhole(reply: Reply): Promise<void> | undefined {
+    if (reply.body.kind === 'stream') return sendStream(this.#transport, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && this.#head.method !== 'HEAD' ? reply.body.bytes : undefined;
     const isLargeListing = bytes !== undefined && bytes.byteLength > uncountedBytes && this.#head.method === 'GET';
     if (isLargeListing && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
@@ -224,7 +240,7 @@ export class Exchange {
       date: this.#context.date.now(),
     };
     const hasLength = status !== 204 && status !== 304 && headers['content-length'] === undefined;
-    if (hasLength && body.kind !== 'late') own['content-length'] = String(bodyBytes(body));
+    if (hasLength && body.kind !== 'late' && body.kind !== 'stream') own['content-length'] = String(bodyBytes(body));
     const { isArriving, awaitsContinue } = this.#transport;
     // The connection is not reused after an unfinished request, whose rest would be parsed as the next request.
     if (isArriving || awaitsContinue || this.#context.isDraining()) own.connection = 'close';
@@ -244,6 +260,8 @@ export class Exchange {
       versionId: outcome.versionId ?? reply?.headers['x-amz-version-id'],
       objects: reply?.objects,
       remoteAddress: this.#client.address,
+      forwardedTo: outcome.forwardedTo,
+      forwardedBy: head.forwarded?.site,
       accessKeyId: accessKeyId ?? claimedAccessKeyId(head),
       action,
       operation,
@@ -280,7 +298,7 @@ async function refuseAsOverloaded(): Promise<never> {
   throw new CopysetError('busy', 'the server has more requests than it can process in time');
 }
 
-function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' }>): number {
+function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {
   if (body.kind === 'none') return 0;
   return body.kind === 'bytes' ? body.bytes.byteLength : body.bytes;
 }

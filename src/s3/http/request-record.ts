@@ -18,6 +18,10 @@ export type RequestRecord = {
   readonly objects?: readonly ObjectResult[] | undefined;
   /** The address of the client. Behind a trusted proxy, this is the address that the proxy reports. */
   readonly remoteAddress: string;
+  /** The home site that this site has passed the request to. That site authorizes it, and has a record of its own. */
+  readonly forwardedTo?: string | undefined;
+  /** The replica site that has passed the request to this site. */
+  readonly forwardedBy?: string | undefined;
   /** The access key id that the request names, if any. It is recorded even if the signature is invalid. */
   readonly accessKeyId: string | undefined;
   /** The policy action of the request, such as `s3:GetObject`, or undefined if the request is invalid. */

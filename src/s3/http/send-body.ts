@@ -39,6 +39,17 @@ async function sendAll(transport: Transport, { bytes, reader }: BuffersBody, beg
   if (!transport.hasBegun) begin();
 }
 
+/** Sends the head and then all buffers. The stream is closed even if the head cannot be sent. */
+export async function sendStream(transport: Transport, buffers: AsyncIterable<PooledBuffer>, begin: () => void) {
+  try {
+    begin();
+  } catch (error) {
+    await buffers[Symbol.asyncIterator]().return?.();
+    throw error;
+  }
+  await sendInTurns(buffers, (buffer) => sendBuffer(transport, buffer));
+}
+
 function sendPiece(transport: Transport, piece: Piece, before: () => void): Promise<void> | undefined {
   try {
     before();

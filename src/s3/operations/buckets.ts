@@ -89,14 +89,15 @@ const listBuckets = {
   query: ['bucket-region', 'continuation-token', 'max-buckets', 'prefix'],
   action: 's3:ListAllMyBuckets',
   body: 'none',
-  async handle({ query, region, store, signal }) {
+  async handle({ query, region, store, identity, signal }) {
     const prefix = query.get('prefix') ?? '';
     const token = query.get('continuation-token');
     const after = token ? decodeToken(token) : '';
     const limit = countField(query, 'max-buckets', { min: 1, max: 10_000, default: Number.POSITIVE_INFINITY });
     const isThisRegion = (query.get('bucket-region') || region) === region;
     const buckets = isThisRegion ? await store.listBuckets({ signal }) : [];
-    const found = buckets.filter(({ name }) => name > after && name.startsWith(prefix));
+    const visible = buckets.filter(({ isRootOnly }) => isRootOnly !== true || identity.kind === 'root');
+    const found = visible.filter(({ name }) => name > after && name.startsWith(prefix));
     const page = found.slice(0, limit);
     return xmlReply('ListAllMyBucketsResult', {
       Owner: owner,
@@ -120,8 +121,9 @@ const headBucket = {
   action: 's3:ListBucket',
   body: 'none',
   async handle({ target, store, region, signal }) {
-    await store.headBucket(target.bucket, { signal });
-    return emptyReply(200, { 'x-amz-bucket-region': region });
+    const { sites } = await store.headBucket(target.bucket, { signal });
+    const count = sites === undefined ? {} : { 'x-copyset-site-count': String(sites.length) };
+    return emptyReply(200, { 'x-amz-bucket-region': region, ...count });
   },
 } as const satisfies Operation<BucketTarget>;
 

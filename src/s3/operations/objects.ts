@@ -26,6 +26,7 @@ import {
   objectReplyHeaders,
   quoteEtag,
   readObjectHeaders,
+  replicationHeaders,
 } from '../fields/object-headers.ts';
 import {
   httpTime,
@@ -200,7 +201,8 @@ function objectReply(call: Call, info: ObjectInfo, responseRange: ResponseRange)
  * `x-amz-tagging-count`).
  */
 function visibleHeaders({ query, may }: Call, info: ObjectInfo): Readonly<Record<string, string>> {
-  const headers = objectReplyHeaders(info);
+  const stored = objectReplyHeaders(info);
+  const headers = info.replication === undefined ? stored : { ...stored, ...replicationHeaders(info.replication) };
   if (headers['x-amz-tagging-count'] === undefined) return headers;
   if (may({ action: query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging' })) return headers;
   const { 'x-amz-tagging-count': _, ...others } = headers;

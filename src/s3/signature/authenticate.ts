@@ -91,7 +91,7 @@ export class Authenticator {
     const mode = modeWithoutSeed(effective.head);
     const credential = await this.#credentials.find(claim.accessKeyId, options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
-    const hostBucket = bucketOfHost(headers.all('host'), this.#domains);
+    const hostBucket = bucketOfHost(headers.all('host'), request.head.forwarded?.domains ?? this.#domains);
     verifyV2(effective, claim, { secret: credential.secretAccessKey, hostBucket });
     return { ...effective, identity: credential.identity, mode, seed: undefined };
   }

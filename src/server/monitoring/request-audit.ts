@@ -27,6 +27,8 @@ const readMethods = ['GET', 'HEAD', 'OPTIONS'];
  */
 export function auditEntries(record: RequestRecord, includesWrites: boolean): readonly AuditEntry[] {
   const { requestId, accessKeyId, operation, method, action, versionId, code, error, objects } = record;
+  // The home decides a forwarded request and records the result.
+  if (record.forwardedTo !== undefined && code === undefined) return [];
   const isChange = operation !== undefined && !readMethods.includes(method);
   const recordsAll = isChange && (includesWrites || !dataActions.has(action));
   if (!recordsAll && code === undefined && objects === undefined) return [];
@@ -43,6 +45,7 @@ export function auditEntries(record: RequestRecord, includesWrites: boolean): re
     code: each.code,
     reason: each.reason,
     source: record.remoteAddress,
+    via_site: record.forwardedBy,
   }));
   return entries.filter(({ result }) => recordsAll || result === 'refused');
 }

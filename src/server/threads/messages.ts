@@ -8,7 +8,8 @@
  *
  * A request body, or the data of a large object, is a stream with the id of its call. The receiver grants credit with
  * `draw`, or gives up with `stop`. The sender sends `piece` messages, followed by `end` or `broken`. A piece in shared
- * memory or in a file has an id, `share`, and stays valid until the receiver sends `release` with that id.
+ * memory or in a file has an id, `share`, and stays valid until the receiver sends `release` with that id. A forwarded
+ * request has one stream in each direction.
  */
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
@@ -109,7 +110,7 @@ type LocalOption = 'signal' | 'attempt';
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
  */
 type VerbSignature<V extends Verb> =
-  Required<Parameters<ObjectStore[V]>> extends [...infer Args, infer Options]
+  Required<Parameters<Required<ObjectStore>[V]>> extends [...infer Args, infer Options]
     ? { readonly args: Args['length']; readonly options: Readonly<Record<Exclude<keyof Options, LocalOption>, true>> }
     : never;
 
@@ -148,6 +149,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   completeUpload: { args: 2, options: { condition: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
+  forward: { args: 2, options: { key: true, changes: true, body: true } },
   listUploads: { args: 2, options: {} },
 };
 

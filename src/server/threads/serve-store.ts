@@ -4,6 +4,7 @@
  */
 import { InFlight } from '../../base/async/promises.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { ForwardedReply } from '../../object/forwarded-request.ts';
 import type {
   Body,
   BodySeal,
@@ -157,6 +158,12 @@ class StoreListener implements StoreServer {
     const run = this.#store[verb] as AnyVerb;
     if (verb === 'get') return this.#read(call, running, (await run(...args, options)) as ObjectReader);
     if (verb === 'putPart') return await run(...args, this.#bodyOf(call, running), options);
+    if (verb === 'forward') {
+      const { body, ...head } = (await run(...args, this.#bodyOf(call, running).buffers, options)) as ForwardedReply;
+      running.reader = this.#source(call.id, body);
+      if (this.#isClosed) running.reader.stop();
+      return head;
+    }
     if (verb === 'put') {
       const [bucket, key, object] = args;
       return await run(bucket, key, { ...(object as object), body: this.#bodyOf(call, running) }, options);

@@ -4,6 +4,7 @@
  */
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import type { ForwardedReply } from '../../object/forwarded-request.ts';
 import type {
   Body,
   CopySource,
@@ -77,7 +78,8 @@ class StoreClient {
   verbs(): ObjectStore {
     const plain = Object.keys(verbs).map((verb) => [verb, this.#verb(verb as Verb)]);
     const get: AnyVerb = async (...given) => this.#reader(...splitCall('get', given));
-    return { ...Object.fromEntries(plain), get } as ObjectStore;
+    const forward: AnyVerb = async (...given) => this.#forward(...splitCall('forward', given));
+    return { ...Object.fromEntries(plain), get, forward } as ObjectStore;
   }
 
   close(reason: CopysetError): void {
@@ -117,6 +119,17 @@ class StoreClient {
       return { info, range, ...this.#streams(id) };
     } finally {
       if (!isRead) this.#forget(id);
+    }
+  }
+
+  async #forward(request: Request, local: LocalParts): Promise<ForwardedReply> {
+    const [id, answer] = this.#call(request, local);
+    try {
+      const head = (await answer) as Omit<ForwardedReply, 'body'>;
+      return { ...head, body: this.#streams(id).buffers };
+    } catch (error) {
+      this.#forget(id);
+      throw error;
     }
   }
 
@@ -245,6 +258,13 @@ function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, Lo
     const { body, ...object } = args[2] as { readonly body: Body };
     return [
       { verb, args: [args[0], args[1], object], options },
+      { signal, body },
+    ];
+  }
+  if (verb === 'forward') {
+    const body = { buffers: args[1], seal: async () => undefined } as unknown as Body;
+    return [
+      { verb, args: args.slice(0, 1), options },
       { signal, body },
     ];
   }

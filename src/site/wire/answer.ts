@@ -2,7 +2,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { Log } from '../../observe/log.ts';
 import { maxMessageBytes, type Peer, type PeerMethod } from '../peers.ts';
@@ -24,6 +24,8 @@ const smallMessageBytes = 16 * KiB;
 const maxPieceBytes = 256 * KiB;
 /** A caller may pause reading for this many stall timeouts. On a slow link, the socket's buffer alone takes minutes. */
 const unreadStalls = 20;
+/** An upload may pause for this many stall timeouts. That is longer than the S3 API waits for its clients. */
+const uploadStalls = 4;
 
 /** The resources that the calls of one peer share. */
 export class PeerShare {
@@ -83,8 +85,8 @@ async function run(call: Call, answering: Answering): Promise<void> {
   using held = new DisposableStack();
   if (method.isBulk === true) held.use(await share.bulkAnswers.acquire(1, { signal }));
   if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
-  const message = await readMessage(call, bytes);
-  for await (const piece of method.answer(caller.peer, message, { signal })) {
+  const { message, upload } = await readMessage(call, bytes);
+  for await (const piece of method.answer(caller.peer, message, { signal, upload })) {
     for (let rest = piece; rest.byteLength > 0; ) {
       const wanted = Math.min(rest.byteLength, maxPieceBytes);
       const allowed = method.isBulk === true ? await share.bandwidth.take(wanted, { signal }) : wanted;
@@ -112,19 +114,35 @@ function findMethod({ method: verb, url = '' }: IncomingMessage, caller: Caller,
 }
 
 function messageBytes({ headers }: IncomingMessage): number {
-  const bytes = Number(headers['content-length']);
-  if (bytes <= maxMessageBytes) return bytes;
+  const bytes = Number(headers[fields.messageBytes] ?? headers['content-length']);
+  if (Number.isInteger(bytes) && bytes >= 0 && bytes <= maxMessageBytes) return bytes;
   throw new CopysetError('request.too_large', `A message must declare a length of at most ${maxMessageBytes} bytes`);
 }
 
-async function readMessage({ request, patience }: Call, bytes: number): Promise<Uint8Array> {
+async function readMessage({ request, patience }: Call, bytes: number) {
+  const pieces: AsyncIterator<Uint8Array> = request[Symbol.asyncIterator]();
   const message = new Uint8Array(bytes);
-  let at = 0;
-  for await (const piece of piecesOf(request, patience)) {
-    message.set(piece, at);
-    at += piece.byteLength;
+  let rest: Uint8Array = new Uint8Array(0);
+  for (let at = 0; at < bytes; ) {
+    const next = await unlessStalled(pieces.next(), patience).catch(cutOff);
+    if (next.done === true) throw new CopysetError('request.invalid', 'A message is shorter than its declared length');
+    message.set(next.value.subarray(0, bytes - at), at);
+    rest = next.value.subarray(bytes - at);
+    at += next.value.byteLength;
   }
-  return message;
+  const upload = async function* () {
+    if (rest.byteLength > 0) yield rest;
+    try {
+      yield* piecesOf({ [Symbol.asyncIterator]: () => pieces }, { ...patience, ms: uploadStalls * patience.ms });
+    } catch (error) {
+      cutOff(error);
+    }
+  };
+  return { message, upload: upload() };
+}
+
+function cutOff(cause: unknown): never {
+  throw isCopysetError(cause) ? cause : new CopysetError('request.aborted', 'The calling site has gone', { cause });
 }
 
 /** Resolves when the bytes have been copied, so that a method may reuse the memory that it has yielded. */

@@ -5,13 +5,13 @@
 import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { SecureContext } from 'node:tls';
-import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { abortedError, LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { http } from '../../base/node-http.ts';
 import type { Log } from '../../observe/log.ts';
-import { maxMessageBytes, type Peers } from '../peers.ts';
+import { maxMessageBytes, type PeerCallOptions, type Peers } from '../peers.ts';
 import { dial, type Route } from './dial.ts';
 import {
   complete,
@@ -105,20 +105,26 @@ class Pool {
       this.#prefer(undefined);
   }
 
-  async *call(method: string, message: Uint8Array, { signal }: CallOptions): AsyncGenerator<Uint8Array> {
-    const patience = { clock: this.#settings.clock, ms: this.#settings.stallMs, signal };
+  async *call(method: string, message: Uint8Array, options: PeerCallOptions): AsyncGenerator<Uint8Array> {
+    const { clock, stallMs } = this.#settings;
+    const { upload, reachMs = stallMs } = options;
+    using call = new LinkedAbort(options.signal);
+    const { signal } = call;
+    const patience = { clock, ms: stallMs, signal };
     const agent = this.#agent;
-    const request = this.#send(method, message);
+    const request = this.#begin(method, upload && message.byteLength);
+    if (upload === undefined) request.end(message);
+    else sendUpload(request, message, upload).catch((error: unknown) => call.abort(toCopysetError(error)));
     let outcome: string | undefined;
     try {
-      const response = await unlessStalled(responseTo(request), patience);
+      const response = await unlessStalled(responseTo(request), { ...patience, ms: reachMs });
       for await (const piece of piecesOf(response, patience)) {
         if (this.#settings.limitOf(this.#site) !== this.#sentLimit) void this.#sendLimit();
         if (response.statusCode === 200) yield plainBytes(piece);
       }
       outcome = response.trailers[fields.outcome] ?? '';
     } catch (cause) {
-      if (signal?.aborted === true) throw abortedError(signal);
+      if (signal.aborted) throw abortedError(signal);
       this.#avoid(agent);
       throw this.#explain(cause as Error);
     } finally {
@@ -136,11 +142,15 @@ class Pool {
     for (const agent of [this.#agent, ...this.#retired]) agent.destroy();
   }
 
-  #send(method: string, message: Uint8Array): ClientRequest {
+  #begin(method: string, messageBytes: number | undefined): ClientRequest {
     const limit = this.#settings.limitOf(this.#site);
     this.#sentLimit = limit;
-    const headers = { [fields.version]: protocolVersion, ...(limit === undefined ? {} : { [fields.limit]: limit }) };
-    return http.request({ agent: this.#agent, method: 'POST', path: `/${method}`, headers }).end(message);
+    const headers = {
+      [fields.version]: protocolVersion,
+      ...(limit === undefined ? {} : { [fields.limit]: limit }),
+      ...(messageBytes === undefined ? {} : { [fields.messageBytes]: messageBytes }),
+    };
+    return http.request({ agent: this.#agent, method: 'POST', path: `/${method}`, headers });
   }
 
   /** Tells the site about a new limit, so that it applies to the answers that are running. */
@@ -212,4 +222,19 @@ class Pool {
 
 function responseTo(request: ClientRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => request.on('error', reject).once('response', resolve));
+}
+
+/** Asks for the next piece only when the previous one has been copied. If the upload fails, the body never ends. */
+async function sendUpload(request: ClientRequest, message: Uint8Array, upload: AsyncIterable<Uint8Array>) {
+  let wake: () => void = () => undefined;
+  request.once('close', () => wake()).write(message);
+  for await (const piece of upload) {
+    if (request.destroyed) return;
+    await new Promise<void>((resolve) => {
+      wake = resolve;
+      request.write(piece, () => resolve());
+    });
+    if (request.destroyed) return;
+  }
+  request.end();
 }

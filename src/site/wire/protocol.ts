@@ -16,6 +16,8 @@ export const fields = {
   version: 'copyset-protocol',
   /** The caller's limit for bulk answers, in bytes per second. Without this header it has none. */
   limit: 'copyset-limit',
+  /** The length of the message, if an upload follows it in the body. */
+  messageBytes: 'copyset-message-bytes',
   /** The trailer. Its value is `complete` or an encoded error. */
   outcome: 'copyset-outcome',
 } as const;

@@ -17,10 +17,15 @@ import { decodeError, newSecureContext } from './protocol.ts';
 const key = new Uint8Array(32).fill(7);
 const empty = new Uint8Array(0);
 
-async function start({ stallMs = 30_000 } = {}) {
-  const callers = new Map<string, Caller>([['b', { key, peer: { name: 'b', number: 2 } }]]);
-  const state = { ownLimit: undefined, callerLimit: undefined } as Record<string, number | undefined>;
-  const seen = { refreshes: 0, running: 0, yielded: 0, onRefresh: () => undefined as unknown };
+function testMethods() {
+  const seen = {
+    refreshes: 0,
+    running: 0,
+    yielded: 0,
+    uploads: 0,
+    uploadedBytes: 0,
+    onRefresh: () => undefined as unknown,
+  };
   const methods: PeerMethod[] = [
     {
       name: 'echo',
@@ -48,6 +53,14 @@ async function start({ stallMs = 30_000 } = {}) {
       },
     },
     {
+      name: 'count',
+      async *answer(_, request, { upload }) {
+        yield request;
+        for await (const piece of upload ?? []) seen.uploadedBytes += piece.byteLength;
+        seen.uploads += 1;
+      },
+    },
+    {
       name: 'silent',
       async *answer(_, __, options) {
         await clock.sleep(60_000, options);
@@ -55,6 +68,13 @@ async function start({ stallMs = 30_000 } = {}) {
       },
     },
   ];
+  return { seen, methods };
+}
+
+async function start({ stallMs = 30_000 } = {}) {
+  const callers = new Map<string, Caller>([['b', { key, peer: { name: 'b', number: 2 } }]]);
+  const state = { ownLimit: undefined, callerLimit: undefined } as Record<string, number | undefined>;
+  const { seen, methods } = testMethods();
   const refreshCallers = async () => {
     seen.refreshes += 1;
     await seen.onRefresh();
@@ -160,6 +180,35 @@ describe('calls', () => {
     await call('echo');
     await Promise.all([call('echo'), call('echo')]);
     expect(tried).toBe(1);
+  });
+});
+
+describe('uploads', () => {
+  async function* upload(pieces: number, onEnd: () => unknown) {
+    try {
+      for (let count = 0; count < pieces; count++) yield new Uint8Array(MiB);
+    } finally {
+      await onEnd();
+    }
+  }
+
+  test('follow the message, and never look complete if they fail', async () => {
+    const { peers, seen, listener } = await start();
+    const whole = await Array.fromAsync(peers.call('a', 'count', utf8('head'), { upload: upload(9, () => undefined) }));
+    expect([whole, seen.uploadedBytes]).toEqual([[utf8('head')], 9 * MiB]);
+    const error = new CopysetError('request.aborted', 'the client disconnected');
+    const broken = peers.call('a', 'count', empty, { upload: upload(9, () => Promise.reject(error)) });
+    await expect(Array.fromAsync(broken)).rejects.toBe(error);
+    await listener.close();
+    expect(seen.uploads).toBe(1);
+  });
+
+  test('are closed if the method does not read them', async () => {
+    const { peers, call } = await start();
+    const closed = Promise.withResolvers<void>();
+    await Array.fromAsync(peers.call('a', 'echo', empty, { upload: upload(Number.POSITIVE_INFINITY, closed.resolve) }));
+    await closed.promise;
+    await call('echo');
   });
 });
 

@@ -1,0 +1,47 @@
+/**
+ * An S3 request on its way from a replica to the bucket's home. The S3 API of the replica calls a `Forward` of `site`,
+ * which carries the request to the home and calls the `Forward` of the S3 API there.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+
+/** A piece of a body. The receiver calls `release` once, or `abandon` if something may still read the memory. */
+type Piece = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
+
+export type ForwardedRequest = {
+  /** The site at the other end: the home if the request is sent, and the replica if it is received. */
+  readonly site: string;
+  readonly requestId: string;
+  readonly method: string;
+  /** The path and the query, exactly as the client signed them. */
+  readonly target: string;
+  /** Names alternate with their values. */
+  readonly headers: readonly string[];
+  /** The domains of the replica's virtual-hosted names. The home may have others. */
+  readonly domains: readonly string[];
+  readonly clientAddress: string;
+  /** Whether the client uses TLS. */
+  readonly isSecure: boolean;
+};
+
+export type ForwardOptions = CallOptions & {
+  /** The access key that is charged for the request. It is empty for an anonymous request. */
+  readonly key?: string | undefined;
+  /** If the home may have changed this bucket, the reply waits until this site has the change. */
+  readonly changes?: string | undefined;
+  /** With `on request`, the body is read only when the home asks for it. The default is `none`. */
+  readonly body?: 'none' | 'at once' | 'on request' | undefined;
+};
+
+export type ForwardedReply = {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
+  readonly body: AsyncIterable<Piece>;
+};
+
+/** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */
+export type Forward = (
+  request: ForwardedRequest,
+  body: AsyncIterable<Piece>,
+  options?: ForwardOptions,
+) => Promise<ForwardedReply>;
