@@ -93,7 +93,7 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     const { status, headers, body } = await store.forward(request, source, options);
     return { status, headers, body: { kind: 'stream', buffers: body } };
   } catch (cause) {
-    if (!isCopysetError(cause, 'site.unreachable', 'site.refused')) throw cause;
+    if (!isCopysetError(cause, 'site.unreachable', 'site.refused', 'not_serving')) throw cause;
     const problem = cause.code === 'site.refused' ? 'refuses this site' : 'cannot be reached';
     const message = `This request needs the bucket's home site ${home}, which ${problem}; try again`;
     throw new CopysetError(cause.code, message, { cause, details: { s3: 'ServiceUnavailable' } });

@@ -5,13 +5,16 @@ import type { AccessKey, Account } from '../access/credentials.ts';
 import type { StoreStatus } from '../admin/contract.ts';
 import { systemClock } from '../base/clock.ts';
 import { createObjectStore } from '../object/object-store.ts';
+import type { ObjectStore } from '../object/store.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
 import type { Address, Certificate, HttpServer } from '../s3/http/http-server.ts';
-import type { S3Limits } from '../s3/limits.ts';
+import { defaultS3Limits, minHeldBytes, type S3Limits } from '../s3/limits.ts';
+import { forwardedS3 } from '../s3/server.ts';
+import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
-import { type S3Settings, startOnStore } from './start-on-store.ts';
+import { apiOnStore, type S3Settings, startOnStore } from './start-on-store.ts';
 import { startS3Threads } from './threads/s3-threads.ts';
 
 type RunningS3Server = {
@@ -31,6 +34,7 @@ type ServeS3Options = {
   readonly dataKey: Uint8Array | undefined;
   readonly monitoring: Monitoring;
   readonly storage: Storage;
+  readonly sites: Pick<Sites, 'forward' | 'serveForwarded'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
 };
@@ -51,17 +55,45 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
   return { ...server, drain };
 }
 
-function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
+async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
   const { threads, s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
   const { key, accountId, dataKey } = parts;
   const settings = { key, accountId, dataKey, httpServer, domains, trustedProxies, region, signatureV2, tls };
   const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
-  return wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted);
+  const server = await (wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted));
+  const forwarded = serveReplicas(parts, settings);
+  const setAccount = (account: Account) => {
+    server.setAccount(account);
+    forwarded.setAccount(account);
+  };
+  return { ...server, setAccount };
+}
+
+function storeOf({ storage, sites }: ServeS3Options): ObjectStore {
+  return { ...createObjectStore(storage.context), forward: sites.forward };
+}
+
+/**
+ * Serves the requests that replicas forward. They run in the main thread, where the connections of other sites arrive.
+ * Their signed chunks and documents get the smallest possible memory budgets, in addition to those of the S3 API.
+ */
+function serveReplicas({ storage, sites, monitoring }: ServeS3Options, settings: S3Settings) {
+  const { api, setAccount } = apiOnStore(createObjectStore(storage.context), settings);
+  const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
+  sites.serveForwarded(
+    forwardedS3({
+      ...api,
+      log: (record) => monitoring.record(record),
+      waiting: () => storage.context.memory.waiting,
+      limits: { heldChunkBytes, heldDocumentBytes },
+    }),
+  );
+  return { setAccount };
 }
 
 async function serveInMainThread(parts: ServeS3Options, settings: S3Settings): Promise<ReloadableS3Server> {
   const { monitoring, storage, limits, options } = parts;
-  const server = await startOnStore(createObjectStore(storage.context), settings, {
+  const server = await startOnStore(storeOf(parts), settings, {
     log: (record) => monitoring.record(record),
     listen: options.listen,
     waiting: () => storage.context.memory.waiting,
@@ -86,7 +118,7 @@ async function serveInThreads(
   const server = await startS3Threads({
     settings,
     threads: wanted,
-    store: createObjectStore(storage.context),
+    store: storeOf(parts),
     listen: parts.options.listen,
     limits,
     clock: systemClock,

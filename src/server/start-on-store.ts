@@ -37,28 +37,33 @@ export type StoreS3Server = S3Server & {
 
 export async function startOnStore(
   store: ObjectStore,
-  { key, accountId, dataKey, ...settings }: S3Settings,
+  settings: S3Settings,
   threadOptions: ThreadOptions,
 ): Promise<StoreS3Server> {
+  const { api, setAccount } = apiOnStore(store, settings);
+  return Object.assign(await startS3({ ...api, ...threadOptions }), { setAccount });
+}
+
+/** Returns the options of an S3 API on the store, and the function that changes its root key and account id. */
+export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...settings }: S3Settings) {
   const open = ({ key: root, accountId }: Account) => ({
     accountId,
     credentials: storeCredentials({ root, accountId, dataKey, store }),
   });
   let current = open({ key, accountId });
-  const server = await startS3({
+  const api: Omit<S3Options, 'log' | 'listen'> = {
     ...settings,
-    ...threadOptions,
     ...bucketRules(store),
     store,
     credentials: { find: (accessKeyId, options) => current.credentials.find(accessKeyId, options) },
     accountId: () => current.accountId,
     clock: systemClock,
     random: systemRandom,
-  });
+  };
   const setAccount = (account: Account) => {
     current = open(account);
   };
-  return Object.assign(server, { setAccount });
+  return { api, setAccount };
 }
 
 /** The configuration of a thread. */

@@ -109,7 +109,7 @@ async function startInto(
   const account = new ServerAccount(opened, options, monitoring.log);
   const sites = await connectSites({ ...opened, ...started, account, options, log: monitoring.log }, call);
   stack.defer(() => sites.stop());
-  const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, options, limits: shares.s3Api });
+  const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const scheme = options.tls === undefined ? 'http' : 'https';

@@ -35,7 +35,14 @@ async function startSite(bucket: Partial<BucketInfo>) {
   };
   const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
   const record = (request: RequestRecord) => void site.records.push(request);
-  const api = { ...bucketRules(store), store, credentials, accountId: testAccountId, clock: systemClock, log: record };
+  const api = {
+    ...bucketRules(store),
+    store,
+    credentials,
+    accountId: () => testAccountId,
+    clock: systemClock,
+    log: record,
+  };
   return Object.assign(site, { storage, api });
 }
 

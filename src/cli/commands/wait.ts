@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { printDuration } from '../../command/print.ts';
 import type { S3Client } from '../../s3-client/client.ts';
@@ -98,13 +98,18 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
     if (Math.max(1, durableIn.length) >= wanted) return { etag, durableIn, siteCount };
     return `is durable in ${durableIn.length} of ${counted(wanted, 'site')} (${durableIn.join(', ')})`;
   } catch (error) {
-    if (isDenied(error)) throw await explainDenial(client, path, withHint(error as CopysetError, deniedHint));
+    if (isDenied(error)) {
+      const denial = toCopysetError(await explainDenial(client, path, error));
+      throw isDenied(denial) ? withHint(denial, deniedHint) : denial;
+    }
     if (!isCopysetError(error, 'not_found')) throw error;
   }
   // The answer to HEAD does not say whether the object or the bucket is missing.
   try {
     wantedSites(goal, await client.countSites(path.bucket, options));
   } catch (error) {
+    if (isCopysetError(error, 'not_found'))
+      throw new CopysetError('not_found', error.message, { details: { what: 'bucket', bucket: path.bucket } });
     if (!isDenied(error)) throw error;
   }
   return 'does not exist yet';
