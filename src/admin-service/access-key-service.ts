@@ -19,7 +19,9 @@ export function accessKeyService(parts: Parts): AccessKeyService {
   const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
     const { accessKeyId, name, createdAtMs, policy, parent } = record;
     const state = isRefused(record) ? 'disabled' : 'active';
-    return { accessKeyId, name, arn: userArn(account().accountId, name), state, createdAtMs, policy, parent };
+    const isDisabledOnlyHere = (record.isDisabledHere === true && record.isDisabled !== true) || undefined;
+    const arn = userArn(account().accountId, name);
+    return { accessKeyId, name, arn, state, isDisabledOnlyHere, createdAtMs, policy, parent };
   };
   return {
     createKey: async ({ name, policy, parent }, options) => {

@@ -230,6 +230,8 @@ export type AccessKeyStatus = {
   /** The key's ARN, for use as `Principal` in bucket policies. */
   readonly arn: string;
   readonly state: 'active' | 'disabled';
+  /** True if the key is disabled at this site, but still works at the other sites of its group. */
+  readonly isDisabledOnlyHere?: true | undefined;
   readonly createdAtMs: number;
   /** The policy document. */
   readonly policy: string;

@@ -1,4 +1,4 @@
-/** The records of a site that belongs to a group of sites. site/group/README.md explains how they are used. */
+/** The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used. */
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';

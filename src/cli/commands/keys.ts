@@ -10,7 +10,10 @@ import { reasonOf } from '../report-error.ts';
 const columns: readonly Column<AccessKeyStatus>[] = [
   { head: 'ACCESS KEY ID', cell: ({ accessKeyId }) => accessKeyId },
   { head: 'NAME', cell: ({ name }) => name },
-  { head: 'STATE', cell: ({ state }) => state },
+  {
+    head: 'STATE',
+    cell: ({ state, isDisabledOnlyHere }) => (isDisabledOnlyHere ? 'disabled at this site only' : state),
+  },
   { head: 'CREATED UNDER', cell: ({ parent }) => parent ?? '' },
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString() },
 ];

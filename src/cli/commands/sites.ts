@@ -41,7 +41,9 @@ const join = defineCommand({
       group,
       () =>
         `This site has joined the group as ${group.self}.\n` +
-        (group.tookRootKey ? `It now has the root key of site ${group.home}; its own no longer works.\n` : '') +
+        (group.tookRootKey
+          ? `It now has the root key of site ${group.home}, which is in root-key.json. The old one no longer works.\n`
+          : '') +
         `\n${printGroup(group)}\n` +
         'To replicate a bucket, run this at the site that has it:\n\n' +
         `  copyset bucket replicate BUCKET --sites ${group.home},${group.self}\n`,

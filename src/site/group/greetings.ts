@@ -5,6 +5,7 @@
  */
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { SiteEntry } from '../../catalog/records/group.ts';
@@ -26,6 +27,8 @@ export type Contact = {
   readonly copyFailure?: CopysetError | undefined;
   /** When the first of the latest failures of either kind began. */
   readonly failingSinceMs?: number | undefined;
+  /** Whether the failures have lasted long enough to be reported. */
+  readonly isFailing?: boolean;
 };
 
 export type GreetingParts = {
@@ -38,6 +41,8 @@ export type GreetingParts = {
 };
 
 const answerWithinMs = 10_000;
+/** Greetings fail for a moment while a site joins or restarts. */
+const graceMs = 5_000;
 
 export class Greetings {
   readonly #parts: GreetingParts;
@@ -91,13 +96,10 @@ export class Greetings {
       const isGone = request.isLeaving === true || sites.some((site) => site.id === id && site.isRemoved === true);
       return isGone ? withoutSite(known, id) : withSite(known, id, { addresses: request.addresses });
     }, options);
-    const { group, position } = await records.require(options);
-    const { nonce } = position.record.latest;
-    // A site that is behind its home copies at once, and a home tells the other sites about a new address at once.
-    const hasNews = isHome(group)
-      ? nonce !== before.position.record.latest.nonce
-      : id === group.home && nonce !== request.nonce;
-    if (hasNews) wake();
+    const { group, position, stored } = await records.require(options);
+    // A site that is behind its home copies at once. A home tells the others at once about a new site or address.
+    const isBehind = id === group.home && request.nonce !== position.record.latest.nonce;
+    if (isBehind || (isHome(group) && !equalBytes(stored.value, before.stored.value))) wake();
     const isRemoved = isHome(group) && group.sites.some((site) => site.id === id && site.isRemoved === true);
     return { wallMs: Math.round(records.parts.clock.wallMs()), position: position.record, isRemoved };
   }
@@ -110,24 +112,24 @@ export class Greetings {
   async #run(site: SiteEntry, mustCopy: boolean): Promise<void> {
     const { clock, log, isCoordinator } = this.#parts.records.parts;
     const { signal } = this.#stopping;
-    const before = this.contactWith(site);
+    const startedAtMs = clock.wallMs();
     const note = (change: Contact) => this.#contacts.set(site.id, { ...this.contactWith(site), ...change });
-    const failingSinceMs = before.failingSinceMs ?? clock.wallMs();
     let hasAnswered = false;
     try {
       const { answer, clockSkewMs } = await this.#ask(site, {}, { signal });
       hasAnswered = true;
       note({ lastContactMs: clock.wallMs(), clockSkewMs, failure: undefined });
-      if (before.failure !== undefined) log.info('Site answers again.', { site: site.name });
       if (mustCopy || isCoordinator()) await this.#follow(site, answer, { signal });
-      note({ copyFailure: undefined, failingSinceMs: undefined });
+      if (this.contactWith(site).isFailing === true) log.info('Contact with site is restored.', { site: site.name });
+      note({ copyFailure: undefined, failingSinceMs: undefined, isFailing: false });
     } catch (thrown) {
       if (signal.aborted || isCopysetError(thrown, 'conflict')) return;
       const error = toCopysetError(thrown);
-      note(hasAnswered ? { copyFailure: error, failingSinceMs } : { failure: error, failingSinceMs });
-      const fields = { site: site.name, error };
-      if (!hasAnswered && before.failure === undefined) log.warn('Site does not answer.', fields);
-      if (hasAnswered && before.copyFailure === undefined) log.warn('Access keys could not be copied.', fields);
+      const { failingSinceMs = startedAtMs, isFailing: wasFailing } = this.contactWith(site);
+      const isFailing = clock.wallMs() - failingSinceMs >= graceMs;
+      note({ [hasAnswered ? 'copyFailure' : 'failure']: error, failingSinceMs, isFailing });
+      const message = hasAnswered ? 'Access keys cannot be copied from site.' : 'Site does not answer.';
+      if (isFailing && wasFailing !== true) log.warn(message, { site: site.name, error });
     }
   }
 

@@ -7,9 +7,6 @@ import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts
 /** Watermarks are times of another site's clock, so they mislead if the clocks differ by more than this. */
 const maxSkewMs = 5_000;
 
-/** Greetings fail for a moment while a site joins or restarts. */
-const graceMs = 5_000;
-
 export type GroupFacts = {
   readonly contactWith: (site: SiteEntry) => Contact;
   readonly nowMs: number;
@@ -19,7 +16,7 @@ export type GroupFacts = {
 
 export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatus {
   const { contactWith, nowMs, ownFailure } = facts;
-  const isFailing = (site: SiteEntry) => nowMs - (contactWith(site).failingSinceMs ?? nowMs) >= graceMs;
+  const isFailing = (site: SiteEntry) => contactWith(site).isFailing === true;
   const isRemoved = selfOf(group).isRemoved === true;
   const describe = (site: SiteEntry): GroupSiteStatus => {
     const { name, number, addresses } = site;

@@ -57,7 +57,7 @@ export class SiteListener {
   /** Writes the addresses into this site's own entry in the list of sites. */
   async publish(options: CallOptions): Promise<void> {
     const addresses = await this.readAddresses(options);
-    const group = this.#records.latest?.group;
+    const group = (await this.#records.read(options))?.record;
     if (group === undefined || selfOf(group).addresses.join() === addresses.join()) return;
     await this.#records.change((state) => withSite(state.group, state.group.self, { addresses }), options);
   }

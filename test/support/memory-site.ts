@@ -1,0 +1,170 @@
+/** A site that has only its group: the real code on a catalog in memory, with TLS on the loopback interface. */
+import { type AccessKey, type Account, SecretBox } from '../../src/access/credentials.ts';
+import { openDataKey } from '../../src/access/data-key.ts';
+import type { GroupService, GroupStatus } from '../../src/admin/group-service.ts';
+import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { hashAlgorithms } from '../../src/base/hash.ts';
+import { newId, type StoreId } from '../../src/base/ids.ts';
+import { systemRandom as random } from '../../src/base/random.ts';
+import { addAccessKey, isRefused, listAccessKeys } from '../../src/catalog/access-keys.ts';
+import { copyCatalog } from '../../src/catalog/copy-catalog.ts';
+import { readStore } from '../../src/catalog/format-level.ts';
+import { accountIdOfStore, storeCodec, storeKey } from '../../src/catalog/records/store-entry.ts';
+import { type Commit, type Kv, withCommit } from '../../src/kv/kv.ts';
+import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
+import { silentLog } from '../../src/observe/log.ts';
+import { Group } from '../../src/site/group/group.ts';
+import { newAccessKey } from '../../src/storage/directory/root-key.ts';
+
+export type MemorySiteOptions = {
+  /** A root key from the configuration, which the site cannot replace. */
+  readonly rootKey?: AccessKey;
+  readonly hashAlgorithm?: number;
+};
+
+/** The pauses of the group are this many times shorter than in production. */
+const speed = 10;
+
+export class MemorySite implements AsyncDisposable {
+  readonly name: string;
+  readonly kv: Kv;
+  /** Added to the site's clock. */
+  offsetMs = 0;
+  /** The catalog rejects the commits for which this returns true. */
+  refuses: (commit: Commit) => boolean = () => false;
+  /** Port 0 lets the site choose. */
+  port = 0;
+  account: Account;
+  /** The root key that the next start would find. */
+  storedKey: AccessKey;
+  readonly #isConfigured: boolean;
+  #running: { readonly group: Group; readonly box: SecretBox } | undefined;
+
+  private constructor(name: string, rootKey: AccessKey | undefined) {
+    const kv = new MemoryKv({ random });
+    this.kv = withCommit(kv, async (commit, options) => {
+      if (this.refuses(commit)) throw new Error('the catalog has failed');
+      return kv.commit(commit, options);
+    });
+    [this.name, this.storedKey, this.#isConfigured] = [name, rootKey ?? newAccessKey(random), rootKey !== undefined];
+    this.account = { key: this.storedKey, accountId: '' };
+  }
+
+  static async start(name: string, { rootKey, hashAlgorithm = hashAlgorithms.blake3 }: MemorySiteOptions = {}) {
+    const site = new MemorySite(name, rootKey);
+    const store = { id: newId<StoreId>(random), createdAtMs: 0, hashAlgorithm, copies: 1 };
+    await site.kv.commit({ put: [{ key: storeKey, value: storeCodec.encode(store) }] });
+    await site.start();
+    return site;
+  }
+
+  get group(): Group {
+    return this.#whenRunning().group;
+  }
+
+  get admin(): GroupService {
+    return this.group.service;
+  }
+
+  status(): Promise<GroupStatus> {
+    return this.admin.listSites({});
+  }
+
+  async start(): Promise<void> {
+    const { kv, storedKey: key } = this;
+    const dataKey = await openDataKey({ kv, random }, key.secretAccessKey);
+    this.account = { key, accountId: accountIdOfStore((await readStore(kv, {})).record) };
+    const current = () => this.account;
+    const account = {
+      get current() {
+        return current();
+      },
+      saveRootKey: this.#isConfigured
+        ? undefined
+        : async (storedKey: AccessKey) => void Object.assign(this, { storedKey }),
+      switchTo: (next: Account) => void Object.assign(this, { account: next }),
+    };
+    const findAddresses = async () => {
+      const address = { host: '127.0.0.1', port: this.port };
+      return { listen: address, address };
+    };
+    const alone = { node: undefined, nodes: () => [], isCoordinator: () => true };
+    const group = new Group({
+      kv,
+      clock: this.#clock(),
+      random,
+      log: silentLog,
+      dataKey,
+      account,
+      findAddresses,
+      ...alone,
+    });
+    this.#running = { group, box: new SecretBox({ dataKey, rootSecret: key.secretAccessKey }) };
+    await group.start([], {});
+  }
+
+  async stop(): Promise<void> {
+    await this.#running?.group.stop();
+    this.#running = undefined;
+  }
+
+  /** Returns a function that stops the site and puts the present catalog back. */
+  async backUp(): Promise<() => Promise<void>> {
+    const copy = new MemoryKv({ random });
+    await this.stop();
+    await copyCatalog(this.kv, copy);
+    await this.start();
+    return async () => {
+      await this.stop();
+      await copyCatalog(copy, this.kv);
+    };
+  }
+
+  async invite(name: string, { replace = false } = {}): Promise<{ invitation: string }> {
+    return { invitation: (await this.admin.inviteSite({ name, as: this.name, replace })).invitation };
+  }
+
+  async admit(...others: readonly MemorySite[]): Promise<void> {
+    for (const other of others) await other.admin.joinSite(await this.invite(other.name));
+  }
+
+  /** Creates an access key and returns its id. Its secret is `secret of NAME`. */
+  async addKey(name: string, policy = '{}'): Promise<string> {
+    const { accessKeyId } = newAccessKey(random);
+    const encryptedSecret = this.#whenRunning().box.encrypt(accessKeyId, `secret of ${name}`, random);
+    const createdAtMs = this.#clock().wallMs();
+    await addAccessKey(this.group.keyCatalog, { accessKeyId, name, createdAtMs, encryptedSecret, policy });
+    return accessKeyId;
+  }
+
+  /** Returns the sorted user names of the keys that are enabled and have the right secret. */
+  async users(): Promise<string[]> {
+    const { box } = this.#whenRunning();
+    return (await listAccessKeys(this.kv))
+      .filter((key) => !isRefused(key) && box.decrypt(key.accessKeyId, key.encryptedSecret) === `secret of ${key.name}`)
+      .map(({ name }) => name)
+      .sort();
+  }
+
+  async siteNames(): Promise<string[]> {
+    return (await this.status()).sites.map(({ name }) => name);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  #whenRunning() {
+    if (this.#running === undefined) throw new Error(`site ${this.name} is stopped`);
+    return this.#running;
+  }
+
+  /** Time limits keep their length, so that they do not expire on a busy machine. */
+  #clock(): Clock {
+    return {
+      ...systemClock,
+      wallMs: () => systemClock.wallMs() + this.offsetMs,
+      sleep: (ms, options) => systemClock.sleep(ms / speed, options),
+    };
+  }
+}
