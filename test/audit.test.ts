@@ -17,7 +17,7 @@ test('changes and refused calls of the admin API are recorded, without secrets',
   await admin.setKey({ accessKeyId, enabled: false });
   await Array.fromAsync(admin.scrub({}));
   await Array.fromAsync(admin.drainVolume({ volume: 'none' }));
-  await expect(admin.replaceRootKey({ secretAccessKey: 'top-secret-of-the-root-key' })).rejects.toThrow();
+  await admin.replaceRootKey({ secretAccessKey: 'top-secret-of-the-root-key' });
   await expect(admin.addVolume({ path: 'ftp://ann:top-secret@127.0.0.1:1/a' })).rejects.toThrow();
   expect((await fetch(new URL('/v1/listKeys', dev.ready.admin), { method: 'POST' })).ok).toBe(false);
 
@@ -31,7 +31,7 @@ test('changes and refused calls of the admin API are recorded, without secrets',
       { ...operator, action: 'admin:scrub', result: 'ok' },
       { ...operator, action: 'admin:drainVolume', result: 'started' },
       { ...operator, action: 'admin:drainVolume', result: 'failed' },
-      { ...operator, action: 'admin:replaceRootKey', result: 'refused' },
+      { ...operator, action: 'admin:replaceRootKey', result: 'ok' },
       { ...operator, action: 'admin:addVolume', result: 'refused' },
       { who: 'anonymous', source: '127.0.0.1', action: 'admin:listKeys', result: 'refused' },
     ]);

@@ -254,8 +254,8 @@ export type AccessKeyService = {
     options?: CallOptions,
   ): Promise<AccessKeyStatus>;
   /**
-   * Replaces the root key at the next start; the other keys stay valid. Pass a secret only if the root key is in the
-   * configuration, and change it there as well.
+   * Replaces the root key at the next start; the other keys stay valid. A secret that is passed is not stored: put it
+   * into the configuration as well. Rejects with `precondition_failed` if the site is in a group.
    */
   replaceRootKey(
     input: { readonly secretAccessKey?: string },

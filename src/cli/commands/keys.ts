@@ -103,8 +103,12 @@ const replaceRoot = defineCommand({
   run: async ({ options: { rootSecretKeyFile: path, dir } }, { connect, output }) => {
     const input = path === undefined ? {} : { secretAccessKey: await readSecret(path) };
     const key = await connect(dir).replaceRootKey(input);
-    const change = path === undefined ? '' : `Set root-secret-key-file to ${path} in the configuration. `;
-    output.value(key, () => `${change}Restart the server to use the new root key ${key.accessKeyId}.\n`);
+    const text =
+      path === undefined
+        ? `Restart the server to use the new root key ${key.accessKeyId}.\n`
+        : `Set root-secret-key-file to ${path} in the configuration, next to root-access-key-id. ` +
+          'Then restart the server.\n';
+    output.value(key, () => text);
     return exitCodes.ok;
   },
 });
