@@ -15,7 +15,7 @@ import type { Commit, Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { checkBucketName } from '../object/names.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
-import { notShared } from './link/serve-links.ts';
+import { notShared } from './link/problems.ts';
 import { ask, type GroupView, type Peer, type Peers } from './peers.ts';
 
 const maxReplicas = 7;

@@ -25,7 +25,7 @@ const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
 /** Dropping tombstones reads all of them, so it runs a few times in their lifetime. */
-const tombstonePauseMs = { min: 1_000, max: 10 * 60_000 };
+const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
 
 type Parts = ReplicationOptions & {
   readonly limits: ReplicationLimits;

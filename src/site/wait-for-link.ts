@@ -8,7 +8,8 @@ import { isReplica, type ReplicatedBucket } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { readHead } from './link/messages.ts';
-import { requestRejoin, setAsideBucketName } from './link/rejoin.ts';
+import { setAsideBucketName } from './link/problems.ts';
+import { requestRejoin } from './link/rejoin.ts';
 import { ask, type Peers } from './peers.ts';
 
 type Site = { readonly context: ObjectContext; readonly peers: Peers };
@@ -20,9 +21,9 @@ export async function catchUp({ context, peers }: Site, name: string, options: C
   const { record: bucket } = await findBucket(context.kv, name, options);
   if (!isReplica(bucket)) return;
   const request = { name, id: bucket.id, beginsScan: false };
-  const { position } = await ask({ peers, site: bucket.sites.home }, readHead, request, options);
+  const { seen } = await ask({ peers, site: bucket.sites.home }, readHead, request, options);
   const isDone = ({ applied, scan }: LinkRecord) =>
-    applied === undefined || (scan !== undefined && scan.phase !== 'replay') || applied.sequence >= position.sequence;
+    applied === undefined || (scan !== undefined && scan.phase !== 'replay') || applied.sequence >= seen.sequence;
   await waitForLink(context, { bucket, isDone, maxProblemMs: 0 }, options);
 }
 

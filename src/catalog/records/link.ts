@@ -21,8 +21,8 @@ const scanFields = {
   phase: required(1, enumField(['check', 'add', 'remove', 'replay'])),
   /** The catalog key of the last version that this phase has finished. */
   after: optional(2, bytesField),
-  /** The replay ends at the batch with this sequence number. */
-  until: optional(3, uintField),
+  /** This position in the home's log covers everything that the scan has seen. The replay ends there. */
+  seen: required(3, logPositionField),
   /** The next two fields estimate what the phase `add` still has to compare. */
   leftVersions: required(4, uintField),
   leftBytes: required(5, uintField),

@@ -8,7 +8,7 @@ import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { readLog } from './messages.ts';
 import { receive, type Step } from './receive.ts';
-import { beginScan, continueScan, endScan, isRemovedUnreadable, rejoinAdvice } from './scan.ts';
+import { beginScan, continueScan, endScan, isRemovedUnreadable } from './scan.ts';
 
 const pollMs = 10_000;
 
@@ -42,16 +42,20 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
 
 /** The pages end if the log has been trimmed, or at the end of a scan's replay. */
 async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
-  const until = run.link.scan?.until ?? Number.POSITIVE_INFINITY;
+  const seen = run.link.scan?.seen;
+  const until = seen?.sequence ?? Number.POSITIVE_INFINITY;
   let after = present(run.link.applied, 'the position of the link');
   let skipped = run.link.appliedOfNext;
   // The first call returns at once, so that a link which had a problem soon knows that it has none.
   for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
-    const { verdict, batches } = await run.ask(readLog, { after, waitMs }, call);
-    if (verdict === 'foreign') throw homeWasRestored(run);
-    outcome.isTrimmed = verdict === 'trimmed';
-    if (outcome.isTrimmed) return;
-    if (batches.length === 0 && waitMs === 0) run.parts.onProgress();
+    const { isTrimmed, batches } = await run.ask(readLog, { after, seen, waitMs }, call);
+    outcome.isTrimmed = isTrimmed;
+    if (isTrimmed) return;
+    if (batches.length === 0 && run.link.applied?.sequence === after.sequence) {
+      // No version is on its way, so any staged block was left by a process that has lost the link to this one.
+      await unstage(run, { all: true });
+      run.parts.onProgress();
+    }
     const steps: Step[] = [];
     for (const batch of batches) {
       if (batch.end.sequence !== after.sequence + 1)
@@ -68,13 +72,4 @@ function stepsOf({ changes, end }: LogBatch, start: LogPosition): Step[] {
     const isLast = at === changes.length - 1;
     return { change, link: isLast ? { applied: end, appliedOfNext: 0 } : { applied: start, appliedOfNext: at + 1 } };
   });
-}
-
-function homeWasRestored({ parts: { bucket, home }, bucket: { sites } }: LinkRun): CopysetError {
-  return new CopysetError(
-    'site.refused',
-    `Site ${home} has lost changes of bucket ${bucket.name} that site ${sites.self} has received. It was probably ` +
-      `restored from an old copy. ${rejoinAdvice(bucket.name, { home, replica: sites.self })}. To keep the ` +
-      `replica as it is instead, run \`copyset bucket replicate ${bucket.name} --stop\` there`,
-  );
 }

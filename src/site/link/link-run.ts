@@ -15,6 +15,7 @@ import type { ObjectContext } from '../../object/context.ts';
 import { ask, type Peers, type Question } from '../peers.ts';
 import { patiently } from './download.ts';
 import type { BucketName } from './messages.ts';
+import type { LinkEnds } from './problems.ts';
 
 /** The resources that all links from one home site share. Waiting links get their turns in order. */
 export class Inbound {
@@ -71,6 +72,10 @@ export class LinkRun {
 
   get link(): LinkRecord {
     return this.#link?.record ?? { token: '', appliedOfNext: 0 };
+  }
+
+  get ends(): LinkEnds {
+    return { bucket: this.bucket.name, home: this.parts.home, replica: this.bucket.sites.self };
   }
 
   /** Asks the home about this bucket. A short loss of the connection is waited out. */

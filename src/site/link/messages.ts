@@ -15,7 +15,6 @@ import { defineRecord, optional, type RecordOf, required } from '../../catalog/c
 import { bucketCodec, bucketSitesField } from '../../catalog/records/bucket.ts';
 import { logBatchCodec, logPositionField } from '../../catalog/records/bucket-log.ts';
 import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
-import { verdicts } from '../log/read-log.ts';
 
 type Fields = Parameters<typeof defineRecord>[2];
 
@@ -29,6 +28,13 @@ function question<Q extends Fields, A extends Fields>(name: string, request: Q, 
 
 const bucketFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };
 export type BucketName = Pick<RecordOf<typeof bucketFields>, 'name' | 'id'>;
+
+/**
+ * A scan presents the position that covers what it has seen so far, and gets one that also covers the answer. The home
+ * refuses a position that is not from its history, so a scan notices if the home is restored while it runs.
+ */
+const scanFields = { ...bucketFields, seen: optional(10, logPositionField) };
+const seenFields = { seen: required(10, logPositionField) };
 
 /** Lists the buckets of which the caller is a replica. */
 export const listReplicated = question(
@@ -45,20 +51,20 @@ export const offerBucket = question(
 );
 
 /**
- * Returns a position that covers everything that was committed before the call, and the bucket's record. With
+ * Returns a position that covers everything that was committed before the call, and the bucket's record there. With
  * `beginsScan`, the home keeps its log after that position for the caller.
  */
 export const readHead = question(
   'head',
-  { ...bucketFields, beginsScan: required(3, flagField) },
-  { position: required(1, logPositionField), bucket: required(2, recordField(bucketCodec)) },
+  { ...scanFields, beginsScan: required(3, flagField) },
+  { ...seenFields, bucket: required(2, recordField(bucketCodec)) },
 );
 
 /** Returns the batches after a position. If there are none, the home waits for up to `waitMs`. */
 export const readLog = question(
   'log',
-  { ...bucketFields, after: required(3, logPositionField), waitMs: required(4, uintField) },
-  { verdict: required(1, enumField(verdicts)), batches: required(2, listField(recordField(logBatchCodec))) },
+  { ...scanFields, after: required(3, logPositionField), waitMs: required(4, uintField) },
+  { isTrimmed: required(1, flagField), batches: required(2, listField(recordField(logBatchCodec))) },
 );
 
 const progressFields = {
@@ -85,10 +91,11 @@ export const reportProgress = question('progress', progressFields, {
 });
 
 /** `after` is the catalog key of a version. It is the same in all sites. */
-const pageFields = { ...bucketFields, after: optional(3, bytesField) };
+const pageFields = { ...scanFields, after: optional(3, bytesField) };
 
 /** Returns the next versions in key order. An empty page ends the bucket. */
 export const readVersions = question('versions', pageFields, {
+  ...seenFields,
   versions: required(1, listField(recordField(versionCodec))),
 });
 
@@ -102,8 +109,8 @@ export const countVersions = question('count', pageFields, {
 /** Says for each version whether the home stores it, has its tombstone, or has neither. */
 export const lookUpVersions = question(
   'lookup',
-  { ...bucketFields, versions: required(3, listField(recordField(versionNameCodec))) },
-  { states: required(1, listField(enumField(['stored', 'removed', 'unknown']))) },
+  { ...scanFields, versions: required(3, listField(recordField(versionNameCodec))) },
+  { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown']))) },
 );
 
 const wantedFields = {

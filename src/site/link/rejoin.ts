@@ -16,13 +16,7 @@ import { asRead, readRecord, type Stored, transact, unchanged } from '../../cata
 import type { ObjectContext } from '../../object/context.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
-
-const suffix = '.unreplicated';
-const maxBucketNameLength = 63;
-
-export function setAsideBucketName(bucket: string): string {
-  return bucket.slice(0, maxBucketNameLength - suffix.length).replace(/[.-]+$/, '') + suffix;
-}
+import { setAsideBucketName } from './problems.ts';
 
 /** Makes the link begin a new scan as a rejoin. A run of the link that is in progress fails at its next commit. */
 export function requestRejoin({ kv, random }: ObjectContext, bucket: BucketId, options: CallOptions): Promise<void> {

@@ -19,7 +19,6 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { CopysetError } from '../../base/errors.ts';
 import type { ScanState } from '../../catalog/records/link.ts';
 import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
 import { sharedSettings } from '../../catalog/replicated.ts';
@@ -28,18 +27,20 @@ import { readLocal } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { countVersions, lookUpVersions, readHead, readVersions } from './messages.ts';
+import { diverged, unreadableInHome } from './problems.ts';
 import { receive, type Step } from './receive.ts';
-import { discardLocalState, setAside, setAsideBucketName } from './rejoin.ts';
+import { discardLocalState, setAside } from './rejoin.ts';
 import { versionsAfter } from './serve-links.ts';
 
 const lookupsPerPage = 500;
 const readsAtOnce = 16;
 
 export async function beginScan(run: LinkRun): Promise<void> {
-  const { position, bucket: settings } = await run.ask(readHead, { beginsScan: true });
-  const scan = { phase: 'check', leftVersions: 0, leftBytes: 0 } as const;
+  const { scan: earlier, applied } = run.link;
+  const { seen, bucket: settings } = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied });
+  const scan = { phase: 'check', seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
-    link: { applied: position, appliedOfNext: 0, scan },
+    link: { applied: seen, appliedOfNext: 0, scan },
     bucket: { ...run.bucket, ...sharedSettings(settings), sites: { ...run.bucket.sites, isIncomplete: true } },
   }));
 }
@@ -48,19 +49,23 @@ export async function beginScan(run: LinkRun): Promise<void> {
 export async function continueScan(run: LinkRun): Promise<void> {
   if (run.link.scan?.phase === 'check') {
     await compareOwnVersions(run);
-    const left = await countHomeVersions(run);
-    await run.transact(() => ({ link: { scan: { phase: 'add', ...left } } }));
+    await enter(run, { phase: 'add', ...(await countHomeVersions(run)) });
   }
   if (run.link.scan?.phase === 'add') {
     await addVersions(run);
     await unstage(run, { all: true });
-    await run.transact(() => ({ link: { scan: { phase: 'remove', leftVersions: 0, leftBytes: 0 } } }));
+    await enter(run, { phase: 'remove' });
   }
   if (run.link.scan?.phase === 'remove') {
     await compareOwnVersions(run);
-    const until = (await run.ask(readHead, { beginsScan: false })).position.sequence;
-    await run.transact(() => ({ link: { scan: { phase: 'replay', until, leftVersions: 0, leftBytes: 0 } } }));
+    const { seen } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
+    await enter(run, { phase: 'replay', seen });
   }
+}
+
+function enter(run: LinkRun, next: Pick<ScanState, 'phase'> & Partial<ScanState>): Promise<void> {
+  const { seen } = present(run.link.scan, 'the state of the scan');
+  return run.transact(() => ({ link: { scan: { seen, leftVersions: 0, leftBytes: 0, ...next } } }));
 }
 
 /** Marks the bucket as complete. Call this when the replay has reached its end. */
@@ -83,17 +88,16 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     const { entries } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
     if (entries.length === 0) return;
     const versions = entries.map(({ value }) => nameOf(versionCodec.decode(value)));
-    const { states } = await run.ask(lookUpVersions, { versions });
+    const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
-      if (run.link.rejoin?.isRunning !== true)
-        throw diverged(run, `a version of "${version.key}" that the home does not know`);
+      if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a version of "${version.key}"`);
       await setAside(run, version);
     }
     const removed = scan.phase === 'remove' ? versions.filter((_, at) => states[at] === 'removed') : [];
     await receive(run, async function* () {
-      yield removed.map((version) => ({ change: { removed: version }, link: {} }));
+      yield removed.map((version) => ({ change: { removed: version }, link: { scan: { ...scan, seen } } }));
     });
-    await run.transact(() => ({ link: { scan: { ...scan, after: entries.at(-1)?.key } } }));
+    await run.transact(() => ({ link: { scan: { ...scan, seen, after: entries.at(-1)?.key } } }));
     run.parts.onProgress();
   }
 }
@@ -124,20 +128,21 @@ async function addVersions(run: LinkRun): Promise<void> {
   }
 }
 
-async function* pagesOfHome(run: LinkRun, call: CallOptions): AsyncGenerator<Step[]> {
+async function* pagesOfHome(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
   let scan = present(run.link.scan, 'the state of the scan');
   // A rejoin counts what it changes, and so compares one version at a time.
   const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
   for (;;) {
-    const { versions } = await run.ask(readVersions, { after: scan.after }, call);
-    if (versions.length === 0) return;
+    const { versions, seen } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
+    // Even an empty page says something about the home's state, so its position is stored.
+    if (versions.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
     yield versions.flatMap((version, at): Step[] => {
       const [leftVersions, leftBytes] = [
         Math.max(0, scan.leftVersions - 1),
         Math.max(0, scan.leftBytes - version.bytes),
       ];
-      scan = { phase: 'add', after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
+      scan = { phase: 'add', seen, after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
       if (isWanted[at]) return [{ change: { version }, link: { scan } }];
       return at === versions.length - 1 ? [{ change: {}, link: { scan } }] : [];
     });
@@ -150,8 +155,7 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
   if (!local.isRemoved && (local.record === undefined || isNewer(version, local.record))) return true;
   if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
     return false;
-  if (run.link.rejoin?.isRunning !== true)
-    throw diverged(run, `a change of "${version.key}" that the home does not know`);
+  if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a change of "${version.key}"`);
   await discardLocalState(run, local, version);
   return true;
 }
@@ -169,30 +173,5 @@ export async function isRemovedUnreadable(run: LinkRun, error: unknown): Promise
   if (version === undefined) return false;
   const { states } = await run.ask(lookUpVersions, { versions: [version] });
   if (states[0] !== 'stored') return true;
-  const { home, bucket } = run.parts;
-  const object = `s3://${bucket.name}/${version.key}`;
-  throw new CopysetError(
-    'site.refused',
-    `Site ${home} cannot read the data of ${object}, and later changes wait for it. Reconnect its volumes in site ` +
-      `${home}; \`copyset status\` there names them. If the data is lost, delete that version of the object`,
-  );
-}
-
-function diverged({ parts: { bucket, home }, bucket: { sites } }: LinkRun, what: string): CopysetError {
-  const advice = rejoinAdvice(bucket.name, { home, replica: sites.self });
-  return new CopysetError(
-    'site.refused',
-    `The replica of bucket ${bucket.name} in site ${sites.self} has ${what}. One of the two sites was restored from ` +
-      `an old copy, or the replica was an independent bucket. ${advice}`,
-  );
-}
-
-export function rejoinAdvice(
-  bucket: string,
-  { home, replica }: { readonly home: string; readonly replica: string },
-): string {
-  return (
-    `Run \`copyset bucket rejoin ${bucket}\` in site ${replica}. It makes the replica equal to the bucket in site ` +
-    `${home}, and moves what only the replica has to bucket ${setAsideBucketName(bucket)}`
-  );
+  throw unreadableInHome(run.ends, version.key);
 }

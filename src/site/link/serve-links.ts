@@ -1,7 +1,7 @@
 /** The home's side of links: it answers the calls of messages.ts. Any node of the site can do so. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { compareBytes, successor } from '../../base/bytes.ts';
+import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
@@ -18,7 +18,7 @@ import {
   versionsIn,
 } from '../../catalog/records/version.ts';
 import { isHome, type ReplicatedBucket } from '../../catalog/replicated.ts';
-import { type KeyRange, readRecord, scanRecords } from '../../catalog/stored.ts';
+import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { judgePosition, readBatches } from '../log/read-log.ts';
@@ -33,6 +33,7 @@ import {
   readVersions,
   reportProgress,
 } from './messages.ts';
+import { homeWasRestored, type LinkEnds, notShared } from './problems.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
 
 export type Home = {
@@ -50,24 +51,20 @@ const versionsPerCount = 20_000;
 const lookupsAtOnce = 16;
 
 export function serveLinks(home: Home): PeerMethod[] {
-  const { kv, writer } = home;
+  const { kv } = home;
   return [
     answering(listReplicated, async (_request, peer, options) => {
       const own = (await listBuckets(kv, options)).filter(isHome);
       const shared = own.filter(({ sites }) => sites.replicas.includes(peer.name));
       return { buckets: shared.map(({ name, id }) => ({ name, id })) };
     }),
-    answering(readHead, async (request, peer, options) => {
-      await findShared(kv, request, peer, options);
-      const position = (await writer.open(request.id, options)).head.record.end;
-      // The record is read after the position, so the log has every later change of it.
-      const bucket = await findShared(kv, request, peer, options);
-      if (request.beginsScan) await recordScanStart(home, { bucket, peer, position }, options);
-      return { position, bucket };
-    }),
+    answering(readHead, (request, peer, options) => answerHead(home, request, peer, options)),
     answering(readLog, async (request, peer, options) => {
-      await findShared(kv, request, peer, options);
-      return pollLog(home, request, options);
+      const before = await findShared(kv, request, peer, options);
+      const answer = await pollLog(home, { ...request, ends: endsOf(before, peer) }, options);
+      // If the replication has ended during the poll, the log may have new versions but lack their removals.
+      const after = await findShared(kv, request, peer, options);
+      return after.sites.changeCount === before.sites.changeCount ? answer : { isTrimmed: false, batches: [] };
     }),
     answering(reportProgress, async (progress, peer, options) => {
       const bucket = await findOwn(kv, progress, options);
@@ -77,7 +74,8 @@ export function serveLinks(home: Home): PeerMethod[] {
     }),
     answering(readVersions, async (request, peer, options) => {
       await findShared(kv, request, peer, options);
-      return { versions: await readPage(kv, versionsAfter(request), options) };
+      const versions = await readPage(kv, versionsAfter(request), options);
+      return { versions, seen: await coverAnswer(home, request, peer, options) };
     }),
     answering(countVersions, async (request, peer, options) => {
       await findShared(kv, request, peer, options);
@@ -85,9 +83,8 @@ export function serveLinks(home: Home): PeerMethod[] {
     }),
     answering(lookUpVersions, async (request, peer, options) => {
       await findShared(kv, request, peer, options);
-      return {
-        states: await mapBounded(request.versions, lookupsAtOnce, (each) => lookUp(kv, request, each, options)),
-      };
+      const states = await mapBounded(request.versions, lookupsAtOnce, (each) => lookUp(kv, request, each, options));
+      return { states, seen: await coverAnswer(home, request, peer, options) };
     }),
   ];
 }
@@ -106,18 +103,42 @@ async function findShared(kv: Kv, name: BucketName, peer: Peer, options: CallOpt
   return bucket;
 }
 
-export function notShared(bucket: string): CopysetError {
-  return new CopysetError(
-    'site.refused',
-    `The home no longer replicates bucket ${bucket} to this replica. The bucket may have been deleted there, or the ` +
-      `home was rebuilt or restored from an old copy. To keep the replica as an independent bucket, run \`copyset ` +
-      `bucket replicate ${bucket} --stop\` in the replica's site`,
-  );
+type ScanRequest = BucketName & { readonly seen?: LogPosition | undefined };
+
+function endsOf({ name, sites }: ReplicatedBucket, peer: Peer): LinkEnds {
+  return { bucket: name, home: sites.home, replica: peer.name };
+}
+
+/** Returns a position that covers everything that was read before. Throws if the scan has seen another history. */
+async function coverAnswer({ kv, writer }: Home, request: ScanRequest, peer: Peer, options: CallOptions) {
+  const bucket = await findShared(kv, request, peer, options);
+  const head = (await writer.open(bucket.id, options)).head.record;
+  const verdict = request.seen && (await judgePosition({ kv, bucket: bucket.id, head }, request.seen, options));
+  if (verdict === 'foreign') throw homeWasRestored(endsOf(bucket, peer));
+  return head.end;
+}
+
+/** The bucket's record is read before and after the position, so that it is the record at that position. */
+async function answerHead(
+  home: Home,
+  request: ScanRequest & { readonly beginsScan: boolean },
+  peer: Peer,
+  options: CallOptions,
+) {
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const before = await findShared(home.kv, request, peer, options);
+    const seen = await coverAnswer(home, request, peer, options);
+    const bucket = await findShared(home.kv, request, peer, options);
+    if (!equalBytes(bucketCodec.encode(before), bucketCodec.encode(bucket))) continue;
+    if (request.beginsScan) await recordScanStart(home, { bucket, peer, position: seen }, options);
+    return { seen, bucket };
+  }
+  throw new CopysetError('busy', `the settings of bucket ${request.name} keep changing`);
 }
 
 async function pollLog(
   { kv, clock, writer }: Home,
-  { id, after, waitMs }: BucketName & { readonly after: LogPosition; readonly waitMs: number },
+  { id, after, seen, waitMs, ends }: ScanRequest & { after: LogPosition; waitMs: number; ends: LinkEnds },
   options: CallOptions,
 ) {
   const grown = Promise.withResolvers<void>();
@@ -126,11 +147,13 @@ async function pollLog(
     const head = await readRecord(kv, logHeadCodec, logHeadKey(id), options);
     const log = { kv, bucket: id, head: (head ?? (await writer.open(id, options)).head).record };
     const verdict = await judgePosition(log, after, options);
-    const batches = verdict === 'valid' ? await readBatches(log, after, options) : [];
-    return batches === undefined ? { verdict: 'trimmed' as const, batches: [] } : { verdict, batches };
+    if (verdict === 'foreign' || (seen && (await judgePosition(log, seen, options))) === 'foreign')
+      throw homeWasRestored(ends);
+    const batches = verdict === 'valid' ? await readBatches(log, after, options) : undefined;
+    return { isTrimmed: batches === undefined, batches: batches ?? [] };
   };
   const first = await read();
-  if (first.verdict !== 'valid' || first.batches.length > 0) return first;
+  if (first.isTrimmed || first.batches.length > 0) return first;
   await settlesWithin(grown.promise, Math.min(waitMs, maxWaitMs), { clock, signal: options.signal });
   return await read();
 }

@@ -146,7 +146,8 @@ export class LogWriter {
       try {
         if (!(await this.#logUpTo(stored, this.#skipAhead(stored.record, incarnation), coverage, options))) continue;
       } catch (error) {
-        if (!isCopysetError(error, 'kv.compacted', 'disk.full')) throw error;
+        // A version of nearly the maximum size does not fit into a batch, but a scan can transfer it.
+        if (!isCopysetError(error, 'kv.compacted', 'disk.full', 'request.too_large')) throw error;
         await this.#abandon(stored, error, options);
         continue;
       }

@@ -18,8 +18,7 @@ import type { Kv } from '../../kv/kv.ts';
  * - `trimmed`: the log no longer reaches back that far.
  * - `foreign`: the log never had this position, so this site has been restored from an older copy.
  */
-export const verdicts = ['valid', 'trimmed', 'foreign'] as const;
-export type Verdict = (typeof verdicts)[number];
+type Verdict = 'valid' | 'trimmed' | 'foreign';
 
 export type BucketLog = { readonly kv: Kv; readonly bucket: BucketId; readonly head: LogHead };
 

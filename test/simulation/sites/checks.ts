@@ -1,0 +1,79 @@
+/** Checks of what the sites claim and store. history.ts has the checks that run with every commit. */
+import type { LinkStatus } from '../../../src/admin/replication-status.ts';
+import { present } from '../../../src/base/assert.ts';
+import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
+import { versionIdOf } from '../../../src/catalog/stamps.ts';
+import { boundsOf } from '../../../src/kv/draft.ts';
+import { ascend } from '../../../src/kv/ordered-map.ts';
+import { walkContent } from '../../../src/object/content/manifest.ts';
+import { idOf } from '../../../src/site/core/merge.ts';
+import type { SimSite } from './site.ts';
+import { bucket, type World } from './world.ts';
+
+export async function linksOf(world: World, site: SimSite): Promise<readonly LinkStatus[]> {
+  const statuses = await world.inSite(site, ({ nodes }) => present(nodes[0], 'a node').status());
+  return statuses.find((status) => status.bucket === bucket)?.links ?? [];
+}
+
+/**
+ * Checks the watermarks and the replication status of versions that a site reports. `isTrusted` says whether the site
+ * can know the state of a replica. Resolves with the number of claims that were checked.
+ */
+export async function checkClaims(
+  world: World,
+  site: SimSite,
+  isTrusted: (link: LinkStatus) => boolean,
+): Promise<number> {
+  const { history } = world;
+  const fail = (what: string) => history.violations.push(`at ${world.time.nowMs} ms, site ${site.name} claims ${what}`);
+  const links = (await linksOf(world, site)).filter(isTrusted);
+  const claims = links.filter(({ watermarkMs }) => watermarkMs !== undefined);
+  for (const { to, watermarkMs = 0 } of claims)
+    if (!history.hasReachedTime(world.site(to), watermarkMs)) fail(`the watermark ${watermarkMs} for ${to}`);
+  const version = history
+    .stateOf(site)
+    .versions.find(({ isDeleteMarker }) => !isDeleteMarker && world.random.float() < 0.3);
+  if (site !== world.home || version === undefined) return claims.length;
+  const info = await world.inSite(site, ({ store }) =>
+    store.head(bucket, version.key, { versionId: versionIdOf(version) }),
+  );
+  const isSame = info.modifiedAtMs === version.modifiedAtMs && info.etag === version.etag;
+  for (const link of links.filter(isTrusted).filter(({ to }) => isSame && info.replication?.durableIn.includes(to)))
+    if (!history.hasReachedVersion(world.site(link.to), version)) fail(`that ${link.to} has ${idOf(version)}`);
+  return claims.length + 1;
+}
+
+/** Reads and verifies every block of every version in the site. */
+export async function checkBlocks(world: World, site: SimSite): Promise<void> {
+  const has = (id: string) => world.history.stateOf(site).versions.some((version) => idOf(version) === id);
+  await world.inSite(site, async ({ storage: { context } }) => {
+    for (const version of world.history.stateOf(site).versions) {
+      try {
+        for await (const { ref } of walkContent(context.blocks, version))
+          await context.blocks.read({ name: ref.name, classId: version.classId });
+      } catch (error) {
+        if (has(idOf(version)))
+          world.history.violations.push(`site ${site.name} cannot read ${idOf(version)}: ${String(error)}`);
+      }
+    }
+  });
+}
+
+/** Whether both ends of every link say that it is in sync, and the replicas really equal the home. */
+export async function areInSync(world: World, replicas = world.replicas): Promise<boolean> {
+  const { text } = world.history.stateOf(world.home);
+  if (replicas.some((site) => world.history.stateOf(site).text !== text)) return false;
+  const links = (await Promise.all([world.home, ...replicas].map((site) => linksOf(world, site)))).flat();
+  const named = links.filter(({ to }) => replicas.some(({ name }) => name === to));
+  return named.length === 2 * replicas.length && named.every(({ state }) => state === 'in-sync');
+}
+
+/** Counts the site's records of one kind. */
+export function countRecords({ disks }: SimSite, kind: keyof typeof keyPrefixes): number {
+  const prefix = keyPrefixes[kind].charCodeAt(0);
+  return [...ascend(disks.file.state.entries, boundsOf(Uint8Array.of(prefix), Uint8Array.of(prefix + 1)))].length;
+}
+
+export function countBlocks({ disks }: SimSite): number {
+  return Math.max(...[...disks.volumes.values()].map(({ blocks }) => blocks));
+}

@@ -1,0 +1,172 @@
+/**
+ * One seed of the simulation of sites. Clients write to the home while faults strike, garbage is collected everywhere,
+ * and an operator does what the status says. In the end all sites must be equal and nothing may be left behind.
+ */
+import { present } from '../../../src/base/assert.ts';
+import { throwIfBug } from '../../../src/base/errors.ts';
+import { pick } from '../../../src/base/random.ts';
+import { quotaUsage, setQuota } from '../../../src/catalog/quotas.ts';
+import { versionIdOf } from '../../../src/catalog/stamps.ts';
+import type { Simulation } from '../seed-workers.ts';
+import { Tally } from '../tally.ts';
+import { areInSync, checkBlocks, checkClaims, countBlocks, countRecords, linksOf } from './checks.ts';
+import { Faults, replicateTo } from './faults.ts';
+import type { Running, SimSite } from './site.ts';
+import { randomRequest } from './workload.ts';
+import { bucket, World } from './world.ts';
+
+export const severalSites: Simulation = {
+  runSeed,
+  program: new URL('seed-worker.ts', import.meta.url),
+  seedsPerWorker: 50,
+};
+
+const faultsPerSeed = 5;
+/** A report that was sent before a restore can arrive this much later. */
+const maxDelayMs = 2_000;
+
+export async function runSeed({ seed, trace }: Parameters<Simulation['runSeed']>[0]): Promise<Tally> {
+  const limits = { maxLogChanges: seed % 3 === 0 ? 12 : 1_000_000, keepTombstonesMs: seed % 4 < 2 ? 0 : 86_400_000 };
+  const world = new World({ seed, trace, limits, nodes: seed % 5 === 0 ? 2 : 1 });
+  const story = new Story(world);
+  story.faults.mayDiverge = limits.maxLogChanges < 1_000 && limits.keepTombstonesMs === 0;
+  await world.run(() => story.tell());
+  return story.tally;
+}
+
+class Story {
+  readonly tally = new Tally();
+  readonly faults: Faults;
+  readonly #world: World;
+  #isWriting = true;
+  #isOver = false;
+
+  constructor(world: World) {
+    this.#world = world;
+    this.faults = new Faults(world);
+  }
+
+  async tell(): Promise<void> {
+    const world = this.#world;
+    const { home, random, clock } = world;
+    for (const site of world.sites.values()) await site.start();
+    await world.inSite(home, ({ store }) => store.createBucket(bucket));
+    const clients = [1, 2].map(() =>
+      this.#repeat(
+        home,
+        1_200,
+        (running) => this.#request(running),
+        () => this.#isWriting,
+      ),
+    );
+    const others = [...world.sites.values()].flatMap((site) => [
+      this.#repeat(site, 9_000, ({ storage }) =>
+        storage.collector.collect().then(this.tally.collected.bind(this.tally)),
+      ),
+      this.#repeat(site, 1_000, () => this.#check(site)),
+      this.#repeat(site, 3_000, (running) => this.#operate(site, running)),
+    ]);
+    await clock.sleep(random.integer(5_000));
+    await replicateTo(world, world.replicas);
+    if (random.float() < 0.3)
+      await world.inSite(world.site('b'), ({ storage }) => setQuota(storage.kv, bucket, 5_000, { clock }));
+    for (let count = 0; count < faultsPerSeed; count++) {
+      await clock.sleep(random.integer(3_000));
+      const [name, strike] = pick(random, Object.entries(this.faults.all));
+      world.trace(`fault: ${name}`);
+      this.tally.happened(name, '');
+      await strike();
+    }
+    this.#isWriting = false;
+    await Promise.all(clients);
+    await this.#end();
+    this.#isOver = true;
+    await Promise.all(others);
+  }
+
+  async #end(): Promise<void> {
+    const world = this.#world;
+    const { home, history } = world;
+    await replicateTo(world, world.replicas);
+    await world.until('all sites are equal', () => areInSync(world));
+    for (const site of world.sites.values()) await checkBlocks(world, site);
+    await this.#checkQuota(world.site('b'));
+    for (const version of history.stateOf(home).versions)
+      await world.inSite(home, ({ store }) => store.delete(bucket, version.key, { versionId: versionIdOf(version) }));
+    await world.until('all sites are empty', () => areInSync(world));
+    // Unfinished uploads and versions that were set aside keep their blocks.
+    const leftoversOf = (site: SimSite) => ({
+      blocks: countRecords(site, 'object') + countRecords(site, 'part') > 0 ? 0 : countBlocks(site),
+      staged: countRecords(site, 'staged'),
+      batches: countRecords(site, 'bucketLog'),
+    });
+    const leftovers = () => [...world.sites.values()].map(leftoversOf);
+    await world
+      .until('nothing is left behind', () =>
+        leftovers()
+          .flatMap(Object.values)
+          .every((count) => count === 0),
+      )
+      .catch((error: unknown) => Promise.reject(new Error(`${String(error)}: ${JSON.stringify(leftovers())}`)));
+    this.tally.happened('scans', '', world.logs.filter((line) => line.includes('scan of the bucket began')).length);
+    this.tally.happened('overflowing logs', '', world.logs.filter((line) => line.includes('trimmed before')).length);
+  }
+
+  async #checkQuota(site: SimSite): Promise<void> {
+    const { bucket: record, versions } = this.#world.history.stateOf(site);
+    const usage = await this.#world.inSite(site, ({ storage }) =>
+      quotaUsage(storage.kv, present(record, 'the bucket')),
+    );
+    const bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
+    if (usage !== undefined && usage.bytes !== bytes)
+      throw new Error(`the quota counts ${usage.bytes} of ${bytes} bytes`);
+  }
+
+  /** Repeats the work with random pauses, whenever its site is running. Only bugs count as failures. */
+  async #repeat(
+    site: SimSite,
+    maxPauseMs: number,
+    work: (running: Running) => Promise<unknown>,
+    goesOn = () => !this.#isOver,
+  ): Promise<void> {
+    const world = this.#world;
+    while (goesOn()) {
+      await world.clock.sleep(1 + world.random.integer(maxPauseMs));
+      if (site.running === undefined) continue;
+      try {
+        await world.inSite(site, work).catch(throwIfBug);
+      } catch (error) {
+        world.history.violations.push(error instanceof Error ? (error.stack ?? error.message) : String(error));
+      }
+    }
+  }
+
+  async #request({ store }: Running): Promise<void> {
+    const { name, send } = randomRequest(this.#world);
+    await send(store);
+    this.#world.trace(name);
+    this.tally.operated(name);
+  }
+
+  async #check(site: SimSite): Promise<void> {
+    const world = this.#world;
+    const { forgotMs } = this.faults;
+    const claims = await checkClaims(world, site, ({ to, lastContactMs = 0 }) => {
+      const knowsOfLoss = site.name === to || lastContactMs > (forgotMs.get(to) ?? 0) + maxDelayMs;
+      return knowsOfLoss && !this.faults.wasHomeRestored;
+    });
+    if (claims > 0) this.tally.operated('check of claims');
+    if (site.running !== undefined && world.random.float() < 0.2) await checkBlocks(world, site);
+  }
+
+  async #operate(site: SimSite, { nodes }: Running): Promise<void> {
+    const [link] = site === this.#world.home ? [] : await linksOf(this.#world, site);
+    if (link?.problem?.includes('copyset bucket rejoin') !== true) return;
+    if (!this.faults.mayDiverge) throw new Error(`a link has stopped without a cause: ${link.problem}`);
+    this.#world.trace(`rejoin of ${site.name}`);
+    const report = await present(nodes[0], 'a node').rejoin(bucket);
+    this.tally.operated('rejoin');
+    this.tally.happened('versions set aside', '', report.setAside);
+    this.tally.happened('undone deletes', '', report.undoneDeletes);
+  }
+}

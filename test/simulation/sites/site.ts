@@ -1,0 +1,148 @@
+/** One simulated site: the production code of objects and replication, on a catalog and volumes in memory. */
+import type { CallOptions } from '../../../src/base/async/abort.ts';
+import { Semaphore } from '../../../src/base/async/semaphore.ts';
+import type { VolumeId } from '../../../src/base/ids.ts';
+import { type Random, seededRandom } from '../../../src/base/random.ts';
+import type { Commit, Kv } from '../../../src/kv/kv.ts';
+import { MemoryKv, MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
+import type { ObjectContext } from '../../../src/object/context.ts';
+import { createObjectStore } from '../../../src/object/object-store.ts';
+import type { ObjectStore } from '../../../src/object/store.ts';
+import { createLog } from '../../../src/observe/log.ts';
+import type { GroupView, Peers } from '../../../src/site/peers.ts';
+import type { Replication, ReplicationLimits } from '../../../src/site/replication.ts';
+import { startReplication } from '../../../src/site/start-replication.ts';
+import { MemoryVolume } from '../../../src/volume/memory/memory-volume.ts';
+import { readWholeBlock } from '../../../src/volume/read-block.ts';
+import { sealNamed } from '../../../src/volume/stored-form.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
+import type { SimClock, SimTime } from '../../support/sim-clock.ts';
+
+export type Surroundings = {
+  readonly time: SimTime;
+  readonly random: Random;
+  readonly limits: ReplicationLimits;
+  /** How many nodes of each site run the jobs of replication. They all believe that they are the coordinator. */
+  readonly nodes: number;
+  readonly peersOf: (site: SimSite) => Peers;
+  readonly groupOf: (site: SimSite) => GroupView | undefined;
+  /** Called after each commit and before the next one, so that no state escapes the checks. */
+  readonly onCommit: (site: SimSite, commit: Commit) => void;
+  readonly onLog: (site: SimSite, line: string) => void;
+};
+
+/** Everything that survives a crash. */
+export type Disks = { readonly file: MemoryKvFile; readonly volumes: Map<VolumeId, MemoryVolume> };
+
+export type Running = {
+  readonly clock: SimClock;
+  readonly storage: MemoryStorage;
+  readonly store: ObjectStore;
+  readonly nodes: readonly Replication[];
+  /** The signal aborts when the site crashes. Only callers outside the site use it. */
+  readonly crashed: AbortController;
+};
+
+export class SimSite {
+  readonly name: string;
+  number: number;
+  disks: Disks = emptyDisks();
+  running: Running | undefined;
+  isSpaceNeeded = false;
+  readonly #around: Surroundings;
+
+  constructor(around: Surroundings, name: string, number: number) {
+    this.#around = around;
+    this.name = name;
+    this.number = number;
+  }
+
+  async start(): Promise<Running> {
+    const { time, random, limits, peersOf, groupOf, onLog } = this.#around;
+    const clock = time.clock();
+    const { file, volumes } = this.disks;
+    const storage = await startMemoryStorage({
+      clock,
+      kv: this.#delayed(new MemoryKv({ random, file }), clock),
+      volumes: 1,
+      graceMs: 0,
+      limits: { maxInlineBlocks: 2, minPartBytes: 1024 },
+      bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 1024 },
+      openVolume: async (id) => {
+        const volume = volumes.get(id) ?? new MemoryVolume({ id, clock: time.clock() });
+        volumes.set(id, volume);
+        return volume;
+      },
+    });
+    const context: ObjectContext = { ...storage.context, random: seededRandom(random.integer(2 ** 31)) };
+    const nodes = Array.from({ length: this.#around.nodes }, () =>
+      startReplication({
+        context,
+        limits,
+        peers: peersOf(this),
+        readGroup: async () => groupOf(this),
+        isCoordinator: () => true,
+        isSpaceNeeded: () => this.isSpaceNeeded,
+        wallMs: () => clock.wallMs(),
+        log: createLog({ level: 'info', clock, write: (line) => onLog(this, line) }),
+      }),
+    );
+    this.running = { clock, storage, store: createObjectStore(context), nodes, crashed: new AbortController() };
+    return this.running;
+  }
+
+  /** The process stops in the middle of its work: none of its timers fires again, and none of its calls returns. */
+  crash(): void {
+    this.running?.clock.stop();
+    this.running?.crashed.abort();
+    this.running = undefined;
+  }
+
+  /** Copies the disks of a site that is not running. */
+  async copyDisks(from = this.disks): Promise<Disks> {
+    const volumes = new Map<VolumeId, MemoryVolume>();
+    for (const [id, volume] of from.volumes) {
+      const copy = new MemoryVolume({ id, clock: this.#around.time.clock() });
+      for (const { address } of await volume.list({ limit: Number.MAX_SAFE_INTEGER }))
+        await copy.put(sealNamed(address.name, [await readWholeBlock(volume, address)], address.classId));
+      volumes.set(id, copy);
+    }
+    return { file: from.file.clone(), volumes };
+  }
+
+  /** Some calls take a moment, so that they interleave in many ways and a crash can fall between any two. */
+  #delayed(kv: MemoryKv, clock: SimClock): Kv {
+    const { random, onCommit } = this.#around;
+    const pause = async (options?: CallOptions) => {
+      if (clock.isStopped || random.float() < 0.1) await clock.sleep(random.integer(20), options);
+    };
+    const turn = new Semaphore('commits', 1, Number.POSITIVE_INFINITY);
+    const delayed =
+      <A extends unknown[], R>(call: (...args: A) => Promise<R>) =>
+      async (...args: A) => {
+        const result = await call(...args);
+        await pause();
+        return result;
+      };
+    return {
+      limits: kv.limits,
+      get: delayed(kv.get.bind(kv)),
+      range: delayed(kv.range.bind(kv)),
+      changes: delayed(kv.changes.bind(kv)),
+      status: delayed(kv.status.bind(kv)),
+      trim: kv.trim.bind(kv),
+      close: kv.close.bind(kv),
+      commit: delayed(async (commit: Commit, options?: CallOptions) => {
+        await pause(options);
+        using _ = await turn.acquire();
+        const result = await kv.commit(commit, options);
+        if (result.committed) onCommit(this, commit);
+        return result;
+      }),
+    };
+  }
+}
+
+export function emptyDisks(): Disks {
+  return { file: new MemoryKvFile('simulated'), volumes: new Map() };
+}
