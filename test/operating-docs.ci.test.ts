@@ -37,6 +37,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'deploy/docker-image.long.test.ts': [/^docker /, /^image=/],
   'deploy/helm-chart.test.ts': [/^(helm|kubectl) /],
   'nodes/dev-site.ci.test.ts': ['npm start -- --nodes 3'],
+  'sites/dev-sites.ci.test.ts': [/^npm start -- --sites /],
   'nodes/node-commands.ci.test.ts': [/^copyset node (drain|forget|replace) /],
   'failover/migrate.test.ts': [/^copyset catalog migrate /],
   'engines/secure-hdfs.long.test.ts': [/^curl .*op=GETDELEGATIONTOKEN/],

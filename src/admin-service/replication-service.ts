@@ -31,6 +31,10 @@ export function replicationService(parts: ServiceParts): ReplicationService {
     rejoinBucket: async function* ({ bucket }, options) {
       const replication = await replicationOf(parts);
       const status = await statusOf(replication, bucket, options);
+      if (status.home === (await parts.sites.group.view())?.self.name) {
+        const advice = `Run the command in a site that has a replica: ${status.sites.slice(1).join(', ')}`;
+        throw new CopysetError('precondition_failed', `this site is the home of bucket ${bucket}. ${advice}`);
+      }
       const work = (job: JobControl) => rejoin(parts, { replication, status }, job);
       yield* parts.jobs.follow(parts.jobs.start({ kind: 'rejoin', bucket, unit: 'bytes' }, work), options);
     },

@@ -55,7 +55,7 @@ export function describeProgress(progress: JobProgress): string {
   const name = subject === undefined ? kind : `${kind} of ${subject}`;
   if (state === 'failed') return `${name} failed: ${error ?? 'unknown reason'}`;
   if (state === 'done') return `${name} done: ${amountOf(progress)}`;
-  const part = total === undefined ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;
+  const part = total === undefined || total === 0 ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;
   const eta = etaMs === undefined ? '' : `, ${printDuration(etaMs)} left`;
   return `${name}: ${amountOf(progress)}${part}${eta}`;
 }

@@ -16,7 +16,7 @@ const exitCodeOf: Readonly<Record<ErrorKind, ExitCode>> = {
   bug: exitCodes.failed,
 };
 
-const selfExplanatory: readonly ErrorCode[] = ['request.invalid', 'precondition_failed'];
+const selfExplanatory: readonly ErrorCode[] = ['request.invalid', 'precondition_failed', 'site.not_home'];
 
 export function reportError(thrown: unknown, terminal: Terminal, json: boolean): ExitCode {
   const error = toCommandError(thrown);

@@ -49,7 +49,9 @@ function checkReplicas({ sites, self }: GroupView, replicas: readonly string[]):
   const names = sites.map((site) => site.name);
   const unknown = replicas.find((site) => !names.includes(site));
   if (unknown !== undefined)
-    throw new CopysetError('not_found', `The group has no site ${unknown}. Its sites are: ${names.join(', ')}`);
+    throw new CopysetError('not_found', `The group has no site ${unknown}. Its sites are: ${names.join(', ')}`, {
+      details: { hint: '`copyset site invite` adds a site' },
+    });
   if (replicas.length === 0)
     throw new CopysetError('request.invalid', `Name at least one site besides ${self.name}, or use --stop`);
   if (replicas.length > maxReplicas)

@@ -47,8 +47,13 @@ const bucketRejoin = defineCommand({
   text: "make this site's replica equal to the home's bucket; what the home lacks moves to BUCKET.unreplicated",
   arguments: [bucketArgument],
   options: ['dir', 'json'],
-  run: ({ args: [name = ''], options }, context) =>
-    followProgress(context.connect(options.dir).rejoinBucket({ bucket: parseBucket(name) }), context),
+  run: async ({ args: [name = ''], options }, context) => {
+    const { connect, output } = context;
+    const bucket = parseBucket(name);
+    const exitCode = await followProgress(connect(options.dir).rejoinBucket({ bucket }), context);
+    if (exitCode === exitCodes.ok && !output.lines) output.note(`s3://${bucket} is equal to the bucket at its home.`);
+    return exitCode;
+  },
 });
 
 export const replicationCommands: readonly Command[] = [bucketReplicate, bucketRejoin];

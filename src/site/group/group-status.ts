@@ -55,7 +55,8 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
       site.id === group.home
         ? "It is the group's home, so this site does not learn about changes of access keys. `copyset key disable` " +
           'still works here. If the home is gone for good, run `copyset site leave`'
-        : `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
+        : 'Replication continues by itself when the site is back. ' +
+          `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
           `\`copyset site remove ${name}\`${where}`;
     return [`No contact with site ${name}: ${sentence(failure.message)} ${advice}`];
   }
