@@ -7,6 +7,7 @@ import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn } from '../catalog/records/version.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { isReplicated } from '../catalog/replicated.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { type PlacementRule, parseRule, printRule } from '../layout/layout.ts';
@@ -15,14 +16,13 @@ import { changeBucket, createBucket, defaultQuorum } from '../object/buckets.ts'
 import { createObjectStore } from '../object/object-store.ts';
 import { classWithRule } from '../replica/change-volumes.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { ServiceParts } from './service-parts.ts';
 
 /**
  * Creates the bucket operations. A call counts at most `maxCountedVersions` object versions to determine sizes, which
  * takes a fraction of a second.
  */
 export function bucketService(
-  { storage, jobs, sites }: Pick<ServiceParts, 'storage' | 'jobs'> & Partial<Pick<ServiceParts, 'sites'>>,
+  { storage, jobs }: { readonly storage: Storage; readonly jobs: Jobs },
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const store = createObjectStore(storage.context);
@@ -31,14 +31,11 @@ export function bucketService(
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
     const size = { ...(await sizeOf(storage, bucket, maxCounted, options)), quotaBytes };
     const { rule } = await storage.layouts.current(classOf(bucket), options);
-    return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size };
+    const sites = isReplicated(bucket) ? [bucket.sites.home, ...bucket.sites.replicas] : undefined;
+    return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size, sites };
   };
-  const readSites = async (options?: CallOptions) =>
-    new Map((await sites?.replication.status(options))?.map((each) => [each.bucket, each.sites]));
-  const read = async (name: string, options?: CallOptions) => ({
-    ...(await statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options)),
-    sites: (await readSites(options)).get(name),
-  });
+  const read = async (name: string, options?: CallOptions) =>
+    statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
   return {
     createBucket: async ({ bucket, ...set }, options) => {
       checkPlacement(storage, { copies: set.copies ?? 1, rule: [] });
@@ -48,9 +45,7 @@ export function bucketService(
     listBuckets: async ({ withoutCounting }, options) => {
       const buckets = await listBuckets(kv, options);
       const maxCounted = withoutCounting ? 0 : Math.ceil(maxCountedVersions / buckets.length);
-      const statuses = await Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
-      const sitesOf = await readSites(options);
-      return statuses.map((status) => ({ ...status, sites: sitesOf.get(status.name) }));
+      return Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
     },
     setBucket: async ({ bucket, ...set }, options) => {
       await changeBucket(storage.context, bucket, { ...options, change: { options: withoutUndefined(set) } });

@@ -73,10 +73,7 @@ async function rejoin(
 }
 
 function describeRejoin({ setAside, setAsideIn, undoneDeletes }: RejoinReport, home: string): string[] {
-  const moved = `${counted(setAside, 'version')} that site ${home} does not have moved to s3://${setAsideIn}`;
-  const restored = `${counted(undoneDeletes, 'version')} that only this site had deleted came back from site ${home}`;
-  return [
-    ...(setAside === 0 ? [] : [`${moved}, which only the root key can read`]),
-    ...(undoneDeletes === 0 ? [] : [restored]),
-  ];
+  const moved = `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, because site ${home} has no such version`;
+  const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted`;
+  return [...(setAside === 0 ? [] : [moved]), ...(undoneDeletes === 0 ? [] : [restored])];
 }

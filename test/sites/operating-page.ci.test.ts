@@ -35,6 +35,10 @@ test('the commands of the page work', async () => {
     const result = await run(place === 'east' ? east : west, line.replace('INVITATION', invitation));
     expect(result, line).toMatchObject({ code: 0 });
     printed += result.out;
+    if (line.startsWith('bucket rejoin')) {
+      expect(await run(east, line)).toMatchObject({ code: 2, err: expect.stringContaining('has a replica: west') });
+      expect((await run(west, 'bucket set runs --md5-etags off')).err).toMatch(/its home site east\n$/);
+    }
     if (place !== 'the new west') continue;
     const links = async () => (await west.admin.status()).replication?.flatMap((each) => each.links);
     await expect.poll(links, { timeout: 30_000 }).toMatchObject([{ state: 'in-sync' }]);

@@ -22,8 +22,12 @@ const bucketReplicate = defineCommand({
       const before = await connect(dir).stopReplicating({ bucket });
       output.value({ bucket, stopped: before.links }, () => describeStopped(before));
     } else {
-      const status = await connect(dir).replicateBucket({ bucket, sites: siteNames });
+      const service = connect(dir);
+      const before = (await service.listBuckets({ withoutCounting: true })).find((each) => each.name === bucket);
+      const status = await service.replicateBucket({ bucket, sites: siteNames });
       output.value(status, () => describeStarted(status));
+      for (const site of before?.sites?.filter((each) => !status.sites.includes(each)) ?? [])
+        output.note(`Site ${site} is no longer in the list. It keeps an independent copy of s3://${bucket}.`);
     }
     return exitCodes.ok;
   },
