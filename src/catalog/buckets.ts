@@ -78,6 +78,7 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
         throw new CopysetError(
           'not_empty',
           `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it`,
+          { details: { what: 'replicated' } },
         );
       const versions = versionsIn(bucket.record.id);
       const { entries } = await kv.range({ ...versions, limit: 1 }, options);

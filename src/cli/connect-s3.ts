@@ -31,7 +31,11 @@ export type Connection = S3Client & {
   [Symbol.dispose](): void;
 };
 
-export type ConnectionUse = { readonly maxConnections: number; readonly userAgent?: string };
+export type ConnectionUse = {
+  readonly maxConnections: number;
+  readonly maxAttempts?: number;
+  readonly userAgent?: string;
+};
 
 export async function connectS3(
   call: EndpointCall,
@@ -69,9 +73,9 @@ export function blameService(error: unknown, { endpoint }: Connection, side: '--
   throw withHint(error, `this concerns ${endpoint}; ${advice}`);
 }
 
-async function open(endpoint: Endpoint, { maxConnections, userAgent }: ConnectionUse): Promise<Connection> {
+async function open(endpoint: Endpoint, { userAgent, ...limits }: ConnectionUse): Promise<Connection> {
   const { openS3Client } = await import('../s3-client/open-s3-client.ts');
-  const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), limits: { maxConnections } };
+  const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), limits };
   const client = openS3Client({ ...options, clock: systemClock, random: systemRandom });
   return { ...withExactKeys(client), endpoint: endpoint.endpoint, [Symbol.dispose]: () => client.close() };
 }

@@ -193,8 +193,8 @@ export function toFailure(thrown: unknown): S3Failure {
   const own = ownCode(error);
   const code = own ?? subjectCode(error) ?? byCode[error.code] ?? byKind[error.kind];
   const { status, text } = s3Codes[code];
-  const message =
-    own !== undefined || codesWithSafeMessages.has(error.code) ? error.message : (texts[error.code] ?? text);
+  const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || error.details.what === 'replicated';
+  const message = isSafe ? error.message : (texts[error.code] ?? text);
   return { code, status, message, fields: fieldsOf(code, error.details), headers: headersOf(code, error.details) };
 }
 

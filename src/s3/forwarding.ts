@@ -50,9 +50,7 @@ export function chooseDestination(request: Request): Destination | undefined {
     throw s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
   }
   if (uploadOperations.has(operation.name)) return { home, changes: undefined };
-  // While the replica is incomplete, reads go to the home too, so a write need not wait until it is visible here.
-  if (operation.method !== 'GET' && operation.method !== 'HEAD')
-    return { home, changes: isIncomplete ? undefined : bucket };
+  if (operation.method !== 'GET' && operation.method !== 'HEAD') return { home, changes: bucket };
   return isIncomplete || head.headers.get('x-copyset-read') === 'home' ? { home, changes: undefined } : undefined;
 }
 

@@ -5,7 +5,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { storeCredentials } from '../../src/access/credentials.ts';
 import { raceAbort } from '../../src/base/async/abort.ts';
-import { type Clock, systemClock } from '../../src/base/clock.ts';
+import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import type { BucketInfo, ObjectStore } from '../../src/object/store.ts';
 import { silentLog as log } from '../../src/observe/log.ts';
@@ -15,12 +15,12 @@ import { forwardedS3, startS3 } from '../../src/s3/server.ts';
 import { answerForwarded, forwardToHomes } from '../../src/site/forward.ts';
 import { connectToPeers } from '../../src/site/wire/connect.ts';
 import { listenForPeers } from '../../src/site/wire/listen.ts';
+import { hurriedClock } from '../support/hurried-clock.ts';
 import { startMemoryStorage } from '../support/memory-storage.ts';
 import { elementTexts, errorCode, TestS3Api, testAccountId, testKey } from '../support/s3-api.ts';
 import { TcpProxy } from '../support/tcp-proxy.ts';
 
-/** The time limits of forwarding pass five times as fast. */
-const clock: Clock = { ...systemClock, timer: (ms, act) => systemClock.timer(ms / 5, act) };
+const clock = hurriedClock();
 
 async function startSite(bucket: Partial<BucketInfo>) {
   const storage = await startMemoryStorage({ volumes: 3 });
@@ -63,17 +63,23 @@ async function start() {
     ...wire,
     findRoute: () => ({ addresses: [`127.0.0.1:${link.address.port}`], identity: 'b', key }),
   });
-  const catching = { calls: 0, done: Promise.resolve() };
+  const progress = { forwarded: 0, catchUps: 0, caughtUp: Promise.resolve() };
   const forward = forwardToHomes({
     ...{ peers, clock, log },
     catchUp: (_, options) => {
-      catching.calls += 1;
-      return raceAbort(catching.done, options?.signal);
+      progress.catchUps += 1;
+      return raceAbort(progress.caughtUp, options?.signal);
     },
   });
   const server = await startS3({
     ...replica.api,
-    store: { ...replica.api.store, forward },
+    store: {
+      ...replica.api.store,
+      forward: (...request) => {
+        progress.forwarded += 1;
+        return forward(...request);
+      },
+    },
     random: seededRandom(1),
     listen: { host: '127.0.0.1', port: 0 },
     limits: { minConcurrentRequests: 2, maxProcessingMs: 0 },
@@ -82,16 +88,16 @@ async function start() {
     link.close();
     await Promise.all([server.abort(), peers.close(), listener.close()]);
   });
-  return { home, replica, link, catching, s3: new TestS3Api(replica.storage, server, replica.records) };
+  return { home, replica, link, progress, s3: new TestS3Api(replica.storage, server, replica.records) };
 }
 
 const copyOf = (source: string) => [['x-amz-copy-source', source]] as const;
 
-test('an incomplete replica reads from the home, does not wait to catch up, and is no source of copies', async () => {
-  const { replica, catching, s3 } = await start();
+test('an incomplete replica reads from the home, and is no source of copies', async () => {
+  const { replica, s3 } = await start();
   replica.bucket = { replicaOf: { home: 'a', isIncomplete: true } };
   await s3.put('/bucket/key', 'data');
-  expect([catching.calls, (await s3.get('/bucket/key')).text]).toEqual([0, 'data']);
+  expect((await s3.get('/bucket/key')).text).toBe('data');
   expect(elementTexts((await s3.get('/bucket')).text, 'Key')).toEqual(['key']);
   expect((await s3.put('/other/key', '', copyOf('/bucket/key'))).text).toMatch(
     /ServiceUnavailable.*still being copied/,
@@ -114,17 +120,19 @@ test('a site that is no longer the home of this replica neither writes nor forwa
 });
 
 test('a write succeeds although the replica cannot catch up, and parts and refusals never wait', async () => {
-  const { catching, s3 } = await start();
-  catching.done = new Promise(() => undefined);
+  const { progress, s3 } = await start();
+  progress.caughtUp = new Promise(() => undefined);
   const [id] = elementTexts((await s3.post('/bucket/key?uploads')).text, 'UploadId');
   expect((await s3.put(`/bucket/key?partNumber=1&uploadId=${id}`, 'data')).status).toBe(200);
   expect((await s3.put('/bucket?versioning', 'garbage')).status).toBe(400);
-  expect(catching.calls).toBe(0);
-  expect([(await s3.put('/bucket/key', 'data')).status, catching.calls]).toEqual([200, 1]);
+  expect(progress.catchUps).toBe(0);
+  const write = s3.put('/bucket/key', 'data');
+  await expect.poll(() => progress.catchUps).toBe(1);
+  expect((await clock.expiring(10_000, write)).status).toBe(200);
 });
 
 test('a slow operation catches up after it has ended, not when its reply begins', async () => {
-  const { home, catching, s3 } = await start();
+  const { home, progress, s3 } = await start();
   await s3.put('/bucket/key', 'data');
   const copying = Promise.withResolvers<void>();
   home.beforeCopy = copying.promise;
@@ -132,24 +140,25 @@ test('a slow operation catches up after it has ended, not when its reply begins'
   const { headers } = s3.sign({ method: 'PUT', target: '/bucket/copy', headers: copyOf('/bucket/key') });
   connection.sendHead('PUT', '/bucket/copy', headers);
   await connection.readAtLeast(1);
-  expect(catching.calls).toBe(1);
+  expect(progress.catchUps).toBe(1);
   copying.resolve();
   connection.resume();
   expect((await connection.receive()).body.toString()).toContain('<CopyObjectResult');
-  expect(catching.calls).toBe(2);
+  expect(progress.catchUps).toBe(2);
 });
 
 test('writes that wait for a silent home fail, and do not count as load against local reads', async () => {
-  const { link, s3 } = await start();
+  const { link, progress, s3 } = await start();
   await s3.put('/bucket/key', 'data');
   link.blackhole();
   const writes = [];
   for (let count = 0; count < 6; count++) {
     writes.push(s3.put('/bucket/key', 'data'));
-    await systemClock.sleep(20);
+    await expect.poll(() => progress.forwarded).toBe(count + 2);
   }
   expect((await s3.get('/bucket')).status).toBe(200);
-  for (const { text } of await Promise.all(writes)) expect(text).toContain('home site a, which cannot be reached');
+  for (const { text } of await clock.expiring(5_000, Promise.all(writes)))
+    expect(text).toContain('home site a, which cannot be reached');
   link.heal();
   expect((await s3.put('/bucket/key', 'data')).status).toBe(200);
 });

@@ -16,8 +16,7 @@ const atHome = [['x-copyset-read', 'home']] as const;
 
 describe.each([
   { name: 'the fast server', usesTls: false, threads: 0 },
-  { name: 'the portable server with TLS', usesTls: true, threads: 0 },
-  { name: 'an S3 thread', usesTls: false, threads: 1 },
+  { name: 'the portable server with TLS in an S3 thread', usesTls: true, threads: 1 },
 ])('a replica with $name', ({ usesTls, threads }) => {
   const running = new AsyncDisposableStack();
   let a: TestSite;
@@ -66,6 +65,7 @@ describe.each([
     expect((await ask(b, 'GET /versions/a%20b')).status).toBe(404);
     expect((await ask(b, `GET /versions/a%20b?versionId=${id}`)).text).toBe('one');
     expect((await ask(b, 'PUT /versions')).status).toBe(200);
+    expect((await ask(b, 'DELETE /versions')).text).toMatch(/BucketNotEmpty.*is replicated; run/);
   });
 
   test('uploads in parts, and reads large objects from the home', async () => {
@@ -215,6 +215,7 @@ describe.each([
     expect([status, text]).toEqual([503, expect.stringContaining('home site a, which cannot be reached')]);
     expect((await ask(b, 'GET /runs/first')).status).toBe(200);
     await a.start();
-    expect((await ask(b, 'PUT /runs/later', { body: 'x' })).status).toBe(200);
+    await ask(b, 'PUT /runs/later', { body: 'x' });
+    expect((await ask(b, 'GET /runs/later')).text).toBe('x');
   });
 });

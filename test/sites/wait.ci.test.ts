@@ -77,4 +77,5 @@ test('waits for the object, for a replica that is down, and through a restart', 
   expect((await ask(a, 'GET /runs/step-2')).headers.get('x-amz-replication-status')).toBe('COMPLETED');
   await a.stop();
   expect((await ask(b, 'GET /runs/step-2')).text).toBe('weights');
+  expect((await wait(b, 's3://runs/step-2', '--timeout', '1s')).err).toContain("the bucket's home is unavailable");
 });

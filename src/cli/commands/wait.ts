@@ -69,7 +69,8 @@ async function* watch(
   try {
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
       try {
-        client ??= await connectS3(call, context, 1);
+        // The client's own retries would hide the reason for the delay.
+        client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 });
         yield await check(client, goal, options);
       } catch (error) {
         if (options.signal?.aborted === true || !isTemporary(error)) throw error;

@@ -32,6 +32,7 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
   const received = metrics.counter('copyset_s3_received_bytes_total', 'Received bytes of request bodies.');
   const sent = metrics.counter('copyset_s3_sent_bytes_total', 'Sent bytes of response bodies.');
   const objects = metrics.counter('copyset_requests_total', 'Successful reads and writes of objects.');
+  const forwarded = metrics.counter('copyset_s3_forwarded_total', 'Requests that were forwarded to a home site.');
   const seriesOf = (operation: string, status: number) => {
     const labels = { op: operation };
     const op = status >= 200 && status < 300 ? objectRequests[operation] : undefined;
@@ -45,7 +46,7 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
     };
   };
   const known = new Map<string, Map<number, ReturnType<typeof seriesOf>>>();
-  return ({ operation = 'refused', status, durationMs, firstByteMs, receivedBytes, sentBytes }) => {
+  return ({ operation = 'refused', status, durationMs, firstByteMs, receivedBytes, sentBytes, forwardedTo }) => {
     const byStatus = getOrCreate(known, operation, () => new Map());
     const series = getOrCreate(byStatus, status, () => seriesOf(operation, status));
     series.requests.add();
@@ -53,7 +54,8 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
     series.sent.add(sentBytes);
     series.seconds.observe(durationMs / 1000);
     if (firstByteMs !== undefined) series.ttfb.observe(firstByteMs / 1000);
-    series.objects?.add();
+    if (forwardedTo === undefined) series.objects?.add();
+    else forwarded.with({ peer: forwardedTo, code: String(status) }).add();
   };
 }
 

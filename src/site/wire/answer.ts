@@ -7,7 +7,7 @@ import { KiB, MiB } from '../../base/units.ts';
 import type { Log } from '../../observe/log.ts';
 import { maxMessageBytes, type Peer, type PeerMethod } from '../peers.ts';
 import type { Bandwidth } from './bandwidth.ts';
-import { complete, encodeError, fields, limitMethod, protocolVersion } from './protocol.ts';
+import { complete, encodeError, fields, limitMethod, protocolVersion, stallMs } from './protocol.ts';
 import { type Patience, piecesOf, unlessStalled } from './stall.ts';
 
 export type Caller = {
@@ -41,7 +41,6 @@ export class PeerShare {
 export type Answering = {
   readonly clock: Clock;
   readonly log: Log;
-  readonly stallMs: number;
   readonly methods: ReadonlyMap<string, PeerMethod>;
   readonly share: PeerShare;
   /** Throws `site.refused` if the caller's key is no longer valid. */
@@ -52,7 +51,7 @@ export type Answering = {
 export async function answerCall(request: IncomingMessage, response: ServerResponse, answering: Answering) {
   const gone = new AbortController();
   response.once('close', () => gone.abort(new CopysetError('request.aborted', 'The calling site has gone')));
-  const patience = { clock: answering.clock, ms: answering.stallMs, signal: gone.signal };
+  const patience = { clock: answering.clock, ms: stallMs, signal: gone.signal };
   response.writeHead(200, { 'transfer-encoding': 'chunked' }).flushHeaders();
   let outcome = complete;
   try {

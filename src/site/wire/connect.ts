@@ -16,12 +16,12 @@ import { dial, type Route } from './dial.ts';
 import {
   complete,
   decodeError,
-  defaultStallMs,
   fields,
   limitMethod,
   newSecureContext,
   plainBytes,
   protocolVersion,
+  stallMs,
 } from './protocol.ts';
 import { piecesOf, unlessStalled } from './stall.ts';
 
@@ -32,8 +32,6 @@ export type PeerClientOptions = {
   readonly limitOf: (site: string) => number | undefined;
   /** It is asked for every call. Returns undefined if the site is not in the group. */
   readonly findRoute: (site: string) => Route | undefined;
-  /** The default is 30 seconds. */
-  readonly stallMs?: number;
 };
 
 export type PeerClient = Peers & {
@@ -47,7 +45,7 @@ const idleStalls = 2;
 
 /** Does not connect before the first call. */
 export function connectToPeers(options: PeerClientOptions): PeerClient {
-  const settings = { stallMs: defaultStallMs, ...options, secureContext: newSecureContext() };
+  const settings = { ...options, secureContext: newSecureContext() };
   const pools = new Map<string, Pool>();
   let isClosed = false;
   return {
@@ -75,7 +73,7 @@ function stopping(): CopysetError {
   return new CopysetError('closed', 'The server is stopping');
 }
 
-type Settings = Required<PeerClientOptions> & { readonly secureContext: SecureContext };
+type Settings = PeerClientOptions & { readonly secureContext: SecureContext };
 
 /** The connections to one site. They all lead to one of its nodes if possible, because each node limits on its own. */
 class Pool {
@@ -106,7 +104,7 @@ class Pool {
   }
 
   async *call(method: string, message: Uint8Array, options: PeerCallOptions): AsyncGenerator<Uint8Array> {
-    const { clock, stallMs } = this.#settings;
+    const { clock } = this.#settings;
     const { upload, reachMs = stallMs } = options;
     using call = new LinkedAbort(options.signal);
     const { signal } = call;
@@ -192,7 +190,6 @@ class Pool {
   }
 
   #newAgent(): Agent {
-    const { stallMs } = this.#settings;
     const agent = new http.Agent({
       keepAlive: true,
       maxFreeSockets: maxIdleConnections,
@@ -210,7 +207,7 @@ class Pool {
 
   async #dial(agent: Agent): Promise<Duplex> {
     const route = { ...this.#route, addresses: this.#addresses() };
-    const dialing = { ...this.#settings, timeoutMs: this.#settings.stallMs / 3, signal: this.#closing.signal };
+    const dialing = { ...this.#settings, timeoutMs: stallMs / 3, signal: this.#closing.signal };
     const { address, socket } = await dial(this.#site, route, dialing);
     if (agent !== this.#agent) {
       if (!this.#retired.includes(agent)) this.#retired.push(agent);

@@ -12,7 +12,7 @@ import type { PeerMethod } from '../peers.ts';
 import { answerCall, type Caller, PeerShare } from './answer.ts';
 import { Bandwidth } from './bandwidth.ts';
 import { Gate, type Proof } from './gate.ts';
-import { defaultStallMs } from './protocol.ts';
+import { stallMs } from './protocol.ts';
 
 type Address = { readonly host: string; readonly port: number };
 
@@ -31,8 +31,6 @@ export type PeerListenerOptions = {
   readonly refreshCallers: () => Promise<void>;
   /** This site's limit for bulk answers to a peer, in bytes per second. The peer's own limit applies if it is lower. */
   readonly limitOf: (site: string) => number | undefined;
-  /** The default is 30 seconds. */
-  readonly stallMs?: number;
 };
 
 export type PeerListener = {
@@ -48,8 +46,8 @@ const closeWaitMs = 5000;
 
 /** Rejects with `already_exists` if the address is in use, and with `request.invalid` if it cannot be bound. */
 export async function listenForPeers(options: PeerListenerOptions): Promise<PeerListener> {
-  const { listen, clock, log, findCaller, refreshCallers, stallMs = defaultStallMs } = options;
-  const connections = new Connections({ ...options, stallMs });
+  const { listen, clock, log, findCaller, refreshCallers } = options;
+  const connections = new Connections(options);
   const gate = new Gate({
     clock,
     log,
@@ -58,7 +56,7 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
     refreshKeys: refreshCallers,
     onSecure: (socket, proof) => connections.add(socket, proof),
   });
-  const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: defaultStallMs };
+  const tcp = { noDelay: true, pauseOnConnect: true, keepAlive: true, keepAliveInitialDelay: stallMs };
   const server = createServer(tcp, (socket) => void gate.admit(socket));
   try {
     await once(server.listen({ host: listen.host, port: listen.port }), 'listening');
@@ -84,7 +82,7 @@ type Connection = { readonly proof: Proof; readonly account: Account; isBusy: bo
 
 /** The authenticated connections. */
 class Connections {
-  readonly #options: Required<PeerListenerOptions>;
+  readonly #options: PeerListenerOptions;
   readonly #methods: ReadonlyMap<string, PeerMethod>;
   /** This server only parses. The time limits of node:http apply to whole requests, so they are turned off. */
   readonly #parser = http.createServer({ requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 });
@@ -92,7 +90,7 @@ class Connections {
   readonly #connections = new Map<Socket, Connection>();
   readonly #running = new Set<Promise<void>>();
 
-  constructor(options: Required<PeerListenerOptions>) {
+  constructor(options: PeerListenerOptions) {
     this.#options = options;
     this.#methods = new Map(options.methods.map((method) => [method.name, method]));
     assert(this.#methods.size === options.methods.length, 'the names of methods are unique');
@@ -112,10 +110,11 @@ class Connections {
       this.#connections.delete(socket);
       if (sockets.delete(socket) && sockets.size === 0) this.#accounts.delete(proof.identity);
     });
-    // A cut link leaves dead connections behind, so the oldest one gives way to the new one.
+    // A cut link leaves dead connections behind, so an old one gives way to the new one. Idle ones go first.
     if (sockets.size > maxConnections[caller.onlyMethods === undefined ? 'member' : 'guest']) {
-      const [oldest] = sockets;
-      sockets.delete((oldest as Socket).destroy());
+      const [oldest = socket] = sockets;
+      const idle = sockets.values().find((each) => each !== socket && this.#connections.get(each)?.isBusy === false);
+      sockets.delete((idle ?? oldest).destroy());
     }
     this.#parser.emit('connection', socket);
   }
@@ -136,7 +135,7 @@ class Connections {
   }
 
   #closeWhenIdle(socket: Socket): () => void {
-    return this.#options.clock.timer(idleStalls * this.#options.stallMs, () => socket.destroy());
+    return this.#options.clock.timer(idleStalls * stallMs, () => socket.destroy());
   }
 
   #serve(request: IncomingMessage, response: ServerResponse): void {

@@ -28,7 +28,7 @@ export const complete = 'complete';
 export const limitMethod = 'set-limit';
 
 /** A call fails if nothing arrives for this long. The other time limits are multiples of it. */
-export const defaultStallMs = 30_000;
+export const stallMs = 30_000;
 
 /** OpenSSL uses SHA-256 for pre-shared keys that come from Node.js, so the cipher suite must use it too. */
 export function newSecureContext(): SecureContext {

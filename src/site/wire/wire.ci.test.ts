@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { hurriedClock } from '../../../test/support/hurried-clock.ts';
 import { concatBytes, utf8 } from '../../base/bytes.ts';
-import { systemClock as clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { silentLog as log } from '../../observe/log.ts';
@@ -14,6 +14,7 @@ import { Gate, maxHandshakes } from './gate.ts';
 import { listenForPeers, maxConnections } from './listen.ts';
 import { decodeError, newSecureContext } from './protocol.ts';
 
+const clock = hurriedClock();
 const key = new Uint8Array(32).fill(7);
 const empty = new Uint8Array(0);
 
@@ -71,7 +72,7 @@ function testMethods() {
   return { seen, methods };
 }
 
-async function start({ stallMs = 30_000 } = {}) {
+async function start() {
   const callers = new Map<string, Caller>([['b', { key, peer: { name: 'b', number: 2 } }]]);
   const state = { ownLimit: undefined, callerLimit: undefined } as Record<string, number | undefined>;
   const { seen, methods } = testMethods();
@@ -80,14 +81,13 @@ async function start({ stallMs = 30_000 } = {}) {
     await seen.onRefresh();
   };
   const listen = { host: '127.0.0.1', port: 0 };
-  const shared = { clock, log, stallMs, methods, refreshCallers, findCaller: (name: string) => callers.get(name) };
+  const shared = { clock, log, methods, refreshCallers, findCaller: (name: string) => callers.get(name) };
   const listener = await listenForPeers({ ...shared, listen, limitOf: () => state.ownLimit });
   const { port } = listener.address;
   const route = { addresses: [`127.0.0.1:${port}`], identity: 'b', key };
   const peers = connectToPeers({
     clock,
     log,
-    stallMs,
     limitOf: () => state.callerLimit,
     findRoute: () => ({ ...route }),
   });
@@ -160,11 +160,11 @@ describe('calls', () => {
   });
 
   test('end when they are aborted, stall or are cut off', async () => {
-    const { call, open, peers, listener } = await start({ stallMs: 600 });
+    const { call, open, peers, listener } = await start();
     const signal = AbortSignal.timeout(20);
     const aborted = Array.fromAsync(peers.call('a', 'silent', empty, { signal }));
     await expect(aborted).rejects.toMatchObject({ code: 'request.aborted' });
-    await expect(call('silent')).rejects.toMatchObject({ code: 'site.unreachable' });
+    await expect(clock.expiring(30_000, call('silent'))).rejects.toMatchObject({ code: 'site.unreachable' });
     const answer = open('endless');
     await answer.next();
     await listener.close();
@@ -280,13 +280,15 @@ describe('hostile callers', () => {
   });
 
   test('are disconnected if they never finish the handshake, the head or the message', async () => {
-    const { port } = await start({ stallMs: 300 });
+    const { port } = await start();
     const [plain, dripping] = [watch(connect(port, '127.0.0.1')), await rawTls(port)];
     dripping.socket.write('POST /echo HTTP/1.1\r\nx: ');
     const drip = setInterval(() => dripping.socket.write('x'), 20);
     onTestFinished(() => clearInterval(drip));
-    expect((await rawError(port, head('copyset-protocol: 1\r\ncontent-length: 5'))).code).toBe('timeout');
-    await Promise.all([plain.closed, dripping.closed]);
+    const unfinished = rawError(port, head('copyset-protocol: 1\r\ncontent-length: 5'));
+    expect((await clock.expiring(30_000, unfinished)).code).toBe('timeout');
+    await clock.expiring(10_000, plain.closed);
+    await clock.expiring(120_000, dripping.closed);
   });
 
   test('cannot lock out a peer with idle connections, or make the site read its keys for each', async () => {
