@@ -325,7 +325,7 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
-  as: optional(nodeName, 'name of this site, if it founds the group; by default `home`'),
+  as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
   replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
   exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),

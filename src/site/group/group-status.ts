@@ -58,7 +58,8 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
         : 'Replication continues by itself when the site is back. ' +
           `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
           `\`copyset site remove ${name}\`${where}`;
-    return [`No contact with site ${name}: ${sentence(failure.message)} ${advice}`];
+    const subject = failure.message.includes(`site ${name}`) ? '' : `No contact with site ${name}: `;
+    return [`${subject}${sentence(failure.message)} ${advice}`];
   }
   return copyFailure ? [`The access keys cannot be copied from site ${name}: ${copyFailure.message}`] : [];
 }

@@ -27,7 +27,7 @@ const validForMs = 3_600_000;
 const maxInvitations = 64;
 /** An invitation names only this many nodes, so that it stays short. */
 const maxAddresses = 4;
-const defaultHomeName = 'home';
+const defaultHomeName = 'main';
 
 export async function invite(
   { records, listener }: { readonly records: GroupRecords; readonly listener: SiteListener },
