@@ -45,7 +45,7 @@ export class Links {
   #plan(group: GroupView, replicas: readonly ReplicatedBucket[]): Map<string, () => { stop(): Promise<void> }> {
     const { context, peers, log, wallMs } = this.#options;
     const { self } = group;
-    const periodMs = Math.max(minReportPeriodMs, reportPeriodMsPerLink * replicas.length);
+    const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#running.size);
     const wanted = new Map<string, () => { stop(): Promise<void> }>();
     for (const { name, id, sites } of replicas) {
       const inbound = getOrCreate(this.#inbound, sites.home, () => new Inbound());

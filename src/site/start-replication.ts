@@ -142,13 +142,14 @@ async function runLinks(parts: Parts, group: GroupView | undefined, call: CallOp
 async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
   const { context, log, writer, limits, wallMs } = parts;
   const { kv } = context;
-  await writer.catchUp(call);
+  const generation = (await writer.catchUp(call))?.generation;
   const group = await parts.readGroup(call);
   const rules = { kv, log, nowMs: wallMs(), maxLogChanges: limits.maxLogChanges, isSpaceNeeded: parts.isSpaceNeeded() };
   for (const bucket of (await listBuckets(kv, call)).filter(isHome)) {
     // The log is opened even if no replica has asked for it, because it counts the pending changes.
-    const head =
-      (await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), call)) ?? (await writer.open(bucket.id, call)).head;
+    const stored = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), call);
+    const isOpen = stored !== undefined && stored.record.generation === generation;
+    const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
     const reports = await readLinkReports(kv, bucket.id, call);
     for (const report of reports.values()) {
       // A site that was rebuilt has a new number, and has nothing of what its predecessor reported.

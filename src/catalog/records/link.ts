@@ -45,6 +45,8 @@ const linkFields = {
   /** The number of changes of the next batch that are applied, too. */
   appliedOfNext: required(3, uintField),
   scan: optional(4, recordField(defineRecord('scan', 1, scanFields))),
+  /** The home has said that the replica's position is not from its history. Only a rejoin may then begin a scan. */
+  isForeign: optional(6, flagField),
   /** The running or the last rejoin. */
   rejoin: optional(5, recordField(defineRecord('rejoin', 1, rejoinFields))),
 };

@@ -8,7 +8,7 @@
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
-import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { epochKey } from '../../catalog/records/layout-entry.ts';
@@ -95,7 +95,7 @@ export class ContentFetcher {
       classId: this.classId,
     };
     const key = stagedBlockKey(bucket.id, record);
-    if ((await kv.get(key, this.#call)) !== undefined) return;
+    if ((await kv.get(key, this.#call)) !== undefined && (await this.#isReadable(block))) return;
     const session = this.newSession();
     try {
       await this.store(session, version, block);
@@ -110,16 +110,26 @@ export class ContentFetcher {
     onProgress();
   }
 
+  /** A block that was staged long ago may have been lost with its disk. Reading its first byte shows that cheaply. */
+  async #isReadable({ name, bytes = 0 }: Block): Promise<boolean> {
+    const options = { ...this.#call, skipsTiers: true, ...(bytes > 0 && { range: { from: 0, to: 1, of: bytes } }) };
+    try {
+      await this.#run.parts.context.blocks.read({ name, classId: this.classId }, options);
+      return true;
+    } catch (error) {
+      if (isCopysetError(error, 'block.unavailable')) return false;
+      throw error;
+    }
+  }
+
   /** Resolves with false if this site has no intact copy of the block. */
   async #adopt(session: WriteSession, { name, bytes = 0 }: Block): Promise<boolean> {
     try {
       await session.adopt({ name, bytes }, this.#call);
       return true;
     } catch (error) {
-      throwIfBug(error);
       throwIfAborted(this.#call.signal);
-      if (error instanceof CopysetError && (error.code === 'block.unavailable' || error.code === 'timeout'))
-        return false;
+      if (isCopysetError(error, 'block.unavailable', 'timeout')) return false;
       throw error;
     }
   }
@@ -129,7 +139,7 @@ export class ContentFetcher {
     const content = await this.#downloader
       .download({ name, bytes, classId: version.classId })
       .catch((error: unknown) => {
-        throw error instanceof CopysetError && error.code === 'block.unavailable' ? unreadable(version, error) : error;
+        throw isCopysetError(error, 'block.unavailable') ? unreadable(version, error) : error;
       });
     // A block is stored under the hash of its content, so wrong bytes only become garbage.
     const { ref } = await session.write([content], this.#call);
@@ -138,15 +148,19 @@ export class ContentFetcher {
   }
 }
 
-function unreadable({ key, stamp, site }: VersionName, cause: CopysetError): CopysetError {
-  return new CopysetError('block.unavailable', cause.message, { details: { key, stamp, site } });
+/** The name of a version, and the placement class in which the home had its blocks. */
+type UnreadableVersion = VersionName & { readonly classId: number };
+
+function unreadable({ key, stamp, site, classId }: UnreadableVersion, cause: CopysetError): CopysetError {
+  return new CopysetError('block.unavailable', cause.message, { details: { key, stamp, site, classId } });
 }
 
 /** Returns the version of which the home could not read a block, or undefined if the error has another cause. */
-export function unreadableVersion(error: unknown): VersionName | undefined {
-  if (!(error instanceof CopysetError) || error.code !== 'block.unavailable') return undefined;
-  const { key, stamp, site } = error.details;
-  return typeof key === 'string' ? { key, stamp: Number(stamp), site: Number(site) } : undefined;
+export function unreadableVersion(error: unknown): UnreadableVersion | undefined {
+  if (!isCopysetError(error, 'block.unavailable')) return undefined;
+  const { key, stamp, site, classId } = error.details;
+  if (typeof key !== 'string') return undefined;
+  return { key, stamp: Number(stamp), site: Number(site), classId: Number(classId) };
 }
 
 /**

@@ -7,13 +7,34 @@ import type { LogBatch, LogPosition } from '../../catalog/records/bucket-log.ts'
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { readLog } from './messages.ts';
+import { homeWasRestored, isHomeRestored } from './problems.ts';
 import { receive, type Step } from './receive.ts';
-import { beginScan, continueScan, endScan, isRemovedUnreadable } from './scan.ts';
+import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
 
 const pollMs = 10_000;
 
 /** Runs until it fails or is aborted. `onScan` is called when a scan begins or ends. */
 export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
+  if (run.link.isForeign === true) await checkHistory(run);
+  try {
+    return await scanAndFollow(run, onScan);
+  } catch (error) {
+    if (isHomeRestored(error)) await run.transact(() => ({ link: { isForeign: true } }));
+    throw error;
+  }
+}
+
+/**
+ * Throws unless the home knows the replica's position again, as after a restore from a better copy. Once the home has
+ * trimmed its log beyond that position, it can no longer tell that the position is foreign, so the replica remembers.
+ */
+async function checkHistory(run: LinkRun): Promise<void> {
+  const after = present(run.link.scan?.seen ?? run.link.applied, 'the position of the link');
+  if ((await run.ask(readLog, { after, waitMs: 0 })).isTrimmed) throw homeWasRestored(run.ends);
+  await run.transact(() => ({ link: { isForeign: undefined } }));
+}
+
+async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
   await unstage(run);
   for (let needsScan = run.link.applied === undefined; ; ) {
     if (needsScan) {
@@ -34,7 +55,7 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
     await receive(run, (call) => pagesOfLog(run, outcome, call));
   } catch (error) {
     // Skipping the version would apply later deletes without it, and could leave no whole checkpoint. A scan is safe.
-    if (await isRemovedUnreadable(run, error)) return 'needs-scan';
+    if (await isOutdatedVersion(run, error)) return 'needs-scan';
     throw error;
   }
   return outcome.isTrimmed ? 'needs-scan' : 'replayed';

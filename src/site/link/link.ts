@@ -24,8 +24,8 @@ export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
   readonly self: Peer;
   readonly log: Log;
   readonly wallMs: () => number;
-  /** How often the link reports while nothing changes. */
-  readonly periodMs: number;
+  /** Returns how often the link should report while nothing changes. */
+  readonly periodMs: () => number;
 };
 
 const retryPauseMs = 1_000;
@@ -46,7 +46,14 @@ export class Link {
     const { context, bucket, home, periodMs } = options;
     const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, home }) };
     const round = (signal: AbortSignal) => this.#report(signal);
-    this.#reporting = new BackgroundJob({ ...shared, name: 'link report', pauseMs: periodMs, round });
+    this.#reporting = new BackgroundJob({
+      ...shared,
+      name: 'link report',
+      round,
+      get pauseMs() {
+        return periodMs();
+      },
+    });
     const follow = (signal: AbortSignal) => this.#follow(shared.log, signal);
     this.#following = new BackgroundJob({ ...shared, name: 'link', pauseMs: retryPauseMs, round: follow });
   }
@@ -93,7 +100,7 @@ export class Link {
     const before = (await readRecord(kv, linkReportCodec, key, { signal }))?.record;
     const link = await this.#readLink(signal);
     const isScanning = link?.applied === undefined || link.scan !== undefined;
-    const own = { applied: link?.applied, isScanning, periodMs, problem: this.#problem };
+    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
     const progress = { ...bucket, ...own, watermarkMs, leftVersions, leftBytes };

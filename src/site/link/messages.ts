@@ -106,11 +106,14 @@ export const countVersions = question('count', pageFields, {
   last: optional(3, bytesField),
 });
 
-/** Says for each version whether the home stores it, has its tombstone, or has neither. */
+/**
+ * Says for each version whether the home stores it, has its tombstone, or has neither. If the request has a placement
+ * class, a version that is stored in another one is `moved`.
+ */
 export const lookUpVersions = question(
   'lookup',
-  { ...scanFields, versions: required(3, listField(recordField(versionNameCodec))) },
-  { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown']))) },
+  { ...scanFields, versions: required(3, listField(recordField(versionNameCodec))), classId: optional(4, uintField) },
+  { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))) },
 );
 
 const wantedFields = {

@@ -1,5 +1,5 @@
 /** The reasons for which a link stops. Operators read these messages in both sites, so each names its sites. */
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
 
@@ -19,12 +19,17 @@ export function notShared(bucket: string): CopysetError {
   );
 }
 
+export function isHomeRestored(error: unknown): boolean {
+  return isCopysetError(error, 'site.refused') && error.details.reason === 'restored-home';
+}
+
 export function homeWasRestored(link: LinkEnds): CopysetError {
-  return stop(
+  const { message } = stop(
     `Site ${link.home} has lost changes of bucket ${link.bucket} that site ${link.replica} has received. It was`,
     `probably restored from an old copy. ${rejoinAdvice(link)}. To keep the replica as it is instead, run`,
     `\`copyset bucket replicate ${link.bucket} --stop\` there`,
   );
+  return new CopysetError('site.refused', message, { details: { reason: 'restored-home' } });
 }
 
 /** `what` names something that only the replica has, such as `a version of "key"`. */

@@ -4,10 +4,11 @@
  * blocks are durable and the unit before it has committed. A failure therefore leaves a prefix of the stream applied,
  * and the link's record says exactly which.
  */
+import { present } from '../../base/assert.ts';
 import { LinkedAbort } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../catalog/records/bucket-log.ts';
@@ -49,6 +50,10 @@ function isSmall({ bytes, manifest }: VersionRecord): boolean {
   return bytes <= maxSmallBytes && manifest === undefined;
 }
 
+function endsOverwrite(before: Step | undefined, { change: { removed } }: Step): boolean {
+  return removed !== undefined && removed.key === before?.change.version?.key;
+}
+
 /** A large version begins a new unit, so that it does not delay the changes before it. */
 function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Generator<Step[]> {
   const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
@@ -56,14 +61,13 @@ function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Gene
   let unit: Step[] = [];
   let [operations, recordBytes, contentBytes] = [0, 0, 0];
   for (const step of steps) {
-    const { version, removed } = step.change;
+    const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
     // An overwrite is one commit, as it was in the home. So a version leaves room for the tombstone that may follow.
-    const endsOverwrite = removed !== undefined && removed.key === unit.at(-1)?.change.version?.key;
     const needed = operationsOf(step.change) + (version === undefined ? 0 : operationsOf({ removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
-    if (unit.length > 0 && !endsOverwrite && (isFull || isLarge)) {
+    if (unit.length > 0 && !endsOverwrite(unit.at(-1), step) && (isFull || isLarge)) {
       yield unit;
       [unit, operations, recordBytes, contentBytes] = [[], 0, 0, 0];
     }
@@ -171,7 +175,7 @@ class Pipeline {
     if (this.#failure !== undefined) return;
     try {
       if (unit.failure !== undefined) throw unit.failure.error;
-      await this.#commit(unit, unit.session as WriteSession);
+      await this.#commitInParts(unit, unit.steps);
       this.#run.parts.onProgress();
       if (unit.hasStaged) await unstage(this.#run);
     } catch (error) {
@@ -180,14 +184,27 @@ class Pipeline {
     }
   }
 
-  #commit({ steps, fetched }: Unit, session: WriteSession): Promise<void> {
+  /** A commit expects the records that it removes. Their size is not known when the stream is cut into units. */
+  async #commitInParts(unit: Unit, steps: readonly Step[]): Promise<void> {
+    try {
+      await this.#commit(unit, steps);
+    } catch (error) {
+      if (!isCopysetError(error, 'request.too_large') || steps.length === 1) throw error;
+      const middle = Math.floor(steps.length / 2);
+      const cut = middle > 1 && endsOverwrite(steps[middle - 1], steps[middle] as Step) ? middle - 1 : middle;
+      await this.#commitInParts(unit, steps.slice(0, cut));
+      await this.#commitInParts(unit, steps.slice(cut));
+    }
+  }
+
+  #commit({ fetched, session }: Unit, steps: readonly Step[]): Promise<void> {
     const run = this.#run;
     const { classId } = this.#fetcher;
     const { kv } = run.parts.context;
     const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
     const { link } = steps.at(-1) as Step;
     const { quotaBytes } = run.bucket;
-    return session.commit(async (guard, repairs) => {
+    return present(session, 'the session of the unit').commit(async (guard, repairs) => {
       // Entries of the repair queue may precede the commit that needs them, and would not fit into it.
       if (repairs.length > 0) await kv.commit({ put: repairs }, run.call);
       const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;

@@ -33,7 +33,8 @@ export async function recordProgress(
     // A replica that was restored from an old copy reports an earlier position, and loses its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
     const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
-    const times = known.filter((time) => time !== undefined);
+    // A time in the future was read from a clock that has since been corrected.
+    const times = known.filter((time) => time !== undefined).filter((time) => time <= coverage.atMs);
     return {
       // A report that was sent before a scan began must not release the log that the scan needs.
       applied: valid ?? before?.applied,

@@ -122,8 +122,8 @@ async function addVersions(run: LinkRun): Promise<void> {
     try {
       return await receive(run, (call) => pagesOfHome(run, call));
     } catch (error) {
-      // The version was removed after its page was read. The page no longer has it when it is read again.
-      if (!(await isRemovedUnreadable(run, error))) throw error;
+      // The version was removed or moved after its page was read, so the page is read again.
+      if (!(await isOutdatedVersion(run, error))) throw error;
     }
   }
 }
@@ -165,13 +165,13 @@ function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {
 }
 
 /**
- * Resolves with true if `error` says that the home cannot read a version, and the home has removed that version. If
- * the home still has it, the link cannot continue, and this function throws an error that says what to do.
+ * Resolves with true if `error` says that the home cannot read a version, and the home has since removed or moved
+ * that version. If the home still has it as it was, the link cannot continue, and the function throws to say so.
  */
-export async function isRemovedUnreadable(run: LinkRun, error: unknown): Promise<boolean> {
+export async function isOutdatedVersion(run: LinkRun, error: unknown): Promise<boolean> {
   const version = unreadableVersion(error);
   if (version === undefined) return false;
-  const { states } = await run.ask(lookUpVersions, { versions: [version] });
+  const { states } = await run.ask(lookUpVersions, { versions: [version], classId: version.classId });
   if (states[0] !== 'stored') return true;
   throw unreadableInHome(run.ends, version.key);
 }

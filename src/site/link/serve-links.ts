@@ -10,6 +10,7 @@ import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { type LogPosition, logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
 import {
+  contentDecoder,
   listedVersionDecoder,
   type VersionName,
   type VersionRecord,
@@ -190,7 +191,13 @@ async function countPage(kv: Kv, range: KeyRange, options: CallOptions) {
 }
 
 /** The version is read before the tombstone, because a removal in between replaces the former with the latter. */
-async function lookUp(kv: Kv, { id }: BucketName, version: VersionName, options: CallOptions) {
-  if ((await kv.get(versionKey(id, version), options)) !== undefined) return 'stored' as const;
-  return (await kv.get(tombstoneKey(id, version), options)) === undefined ? ('unknown' as const) : ('removed' as const);
+async function lookUp(
+  kv: Kv,
+  { id, classId }: BucketName & { readonly classId?: number | undefined },
+  version: VersionName,
+  options: CallOptions,
+): Promise<'stored' | 'moved' | 'removed' | 'unknown'> {
+  const stored = (await readRecord(kv, contentDecoder, versionKey(id, version), options))?.record;
+  if (stored !== undefined) return classId === undefined || classId === stored.classId ? 'stored' : 'moved';
+  return (await kv.get(tombstoneKey(id, version), options)) === undefined ? 'unknown' : 'removed';
 }

@@ -3,6 +3,7 @@
  * collected, so a replica that is down must not hold it forever. If the replica is too far behind, or if its deletes
  * occupy space that is needed, the log is trimmed without it, and the replica scans when it returns.
  */
+import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
 import { type LogHead, type LogPosition, logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
@@ -11,6 +12,7 @@ import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Expectation, Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
+import { type BucketLog, readBatchHeader } from './read-log.ts';
 
 export type TrimRules = {
   readonly kv: Kv;
@@ -38,7 +40,9 @@ export async function trimLog(
   const { kv, log } = rules;
   const known = bucket.sites.replicas.flatMap((site) => reports.get(site)?.record ?? []);
   const readers = known.filter((report) => isInLog(report, head.record));
-  const abandoned = readers.filter((report) => mustGiveWay(rules, report, head.record));
+  const abandoned: LinkReport[] = [];
+  for (const report of readers)
+    if (await mustGiveWay(rules, report, { kv, bucket: bucket.id, head: head.record }, options)) abandoned.push(report);
   const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
   const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
   if (start.sequence > head.record.start.sequence) {
@@ -72,15 +76,20 @@ export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
   return applied !== undefined && applied.sequence >= start.sequence;
 }
 
-function mustGiveWay(
+async function mustGiveWay(
   rules: TrimRules,
-  { applied, contactMs = 0, watermarkMs = 0 }: LinkReport,
-  { end }: LogHead,
-): boolean {
-  if (end.changes - (applied?.changes ?? 0) > rules.maxLogChanges) return true;
-  if (!rules.isSpaceNeeded || end.removals <= (applied?.removals ?? 0)) return false;
-  const { maxSilenceMs, maxLagMs } = whenSpaceIsNeeded;
-  return rules.nowMs - contactMs > maxSilenceMs || rules.nowMs - watermarkMs > maxLagMs;
+  report: LinkReport,
+  log: BucketLog,
+  options: CallOptions,
+): Promise<boolean> {
+  const { changes, removals, sequence } = present(report.applied, 'the position of a reader');
+  const { end } = log.head;
+  if (end.changes - changes > rules.maxLogChanges) return true;
+  if (!rules.isSpaceNeeded || end.removals <= removals) return false;
+  if (rules.nowMs - (report.contactMs ?? 0) > whenSpaceIsNeeded.maxSilenceMs) return true;
+  // The watermark cannot tell the lag, because a replica that scans has none, and would have to scan forever.
+  const next = await readBatchHeader(log, sequence + 1, options);
+  return next !== undefined && rules.nowMs - next.sinceMs > whenSpaceIsNeeded.maxLagMs;
 }
 
 /** Deletes all records of the range. It stops early if an expectation fails. */

@@ -7,6 +7,7 @@ import { type VersionRecord, versionCodec, versionsIn } from '../../../src/catal
 import { isReplica } from '../../../src/catalog/replicated.ts';
 import { boundsOf, mapKey } from '../../../src/kv/draft.ts';
 import type { Commit } from '../../../src/kv/kv.ts';
+import type { MemoryState } from '../../../src/kv/memory/memory-kv.ts';
 import { ascend, find } from '../../../src/kv/ordered-map.ts';
 import { idOf } from '../../../src/site/core/merge.ts';
 import type { SimSite } from './site.ts';
@@ -63,14 +64,17 @@ export class History {
   }
 
   stateOf({ disks }: SimSite): BucketState {
-    const { entries } = disks.file.state;
+    return this.#stateAt(disks.file.state);
+  }
+
+  readonly #stateAt = memoize(({ entries }: MemoryState): BucketState => {
     const stored = find(entries, mapKey(bucketKey(this.#bucket)));
     if (stored === undefined) return { bucket: undefined, versions: [], text: '' };
     const bucket = bucketCodec.decode(stored.value);
     const { from, to } = versionsIn(bucket.id);
     const versions = [...ascend(entries, boundsOf(from, to))].map(({ value }) => decode(value));
     return { bucket, versions, text: [bucket.versioning, bucket.policy, ...versions.map(describe)].join('\n') };
-  }
+  });
 
   /** Whether the replica has had the last state that the home committed before this time. */
   hasReachedTime(site: SimSite, timeMs: number): boolean {

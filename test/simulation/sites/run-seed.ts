@@ -21,7 +21,7 @@ export const severalSites: Simulation = {
   seedsPerWorker: 50,
 };
 
-const faultsPerSeed = 5;
+const faultsPerSeed = 4;
 /** A report that was sent before a restore can arrive this much later. */
 const maxDelayMs = 2_000;
 

@@ -1,11 +1,17 @@
 /** What happens to a link when sites are down, full, restored or changed, and what it tells the operator. */
 import { expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import { partitionCount } from '../../../src/base/block-name.ts';
+import { findBucket } from '../../../src/catalog/buckets.ts';
 import { copyCatalog } from '../../../src/catalog/copy-catalog.ts';
+import { findCurrent } from '../../../src/catalog/find-version.ts';
+import { Stamps } from '../../../src/catalog/stamps.ts';
+import { changeContent, putVersion } from '../../../src/catalog/versions.ts';
 import { MemoryKv } from '../../../src/kv/memory/memory-kv.ts';
+import { classWithRule } from '../../../src/replica/change-volumes.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { countBlocks, countRecords } from './checks.ts';
-import { emptyDisks } from './site.ts';
+import { emptyDisks, type SimSite } from './site.ts';
 import { contentOf, type Story, tell } from './story.ts';
 import { bucket } from './world.ts';
 
@@ -15,6 +21,12 @@ async function withReplica(sites: Story, ...keys: readonly string[]): Promise<vo
   for (const key of keys) await sites.put(key);
   await sites.replicate('b');
   await sites.inSync('b');
+}
+
+async function loseBlocks({ disks }: SimSite): Promise<void> {
+  for (const volume of disks.volumes.values())
+    for (const { address } of await volume.list({ limit: partitionCount }))
+      await volume.delete(address, { token: await volume.deleteToken() });
 }
 
 test('a replica refuses every change, and a replicated bucket cannot be deleted', () =>
@@ -161,9 +173,7 @@ test('a block that the home has lost stops the link and names the object, until 
     await withReplica(sites);
     sites.network.isolated.add('b');
     await sites.put('lost');
-    for (const volume of sites.home.disks.volumes.values())
-      for (const { address } of await volume.list({ limit: partitionCount }))
-        await volume.delete(address, { token: await volume.deleteToken() });
+    await loseBlocks(sites.home);
     await sites.put('later');
     sites.network.isolated.clear();
     expect(await sites.stopped()).toContain('cannot read the data of s3://runs/lost');
@@ -214,4 +224,100 @@ test('when a site leaves the group, its replica and the home become independent 
     await sites.until('the records are deleted', () => isClean('a') && isClean('b'));
     await sites.store('b').delete(bucket, 'kept');
     expect([sites.keys('a'), sites.keys('b')]).toEqual([['kept'], []]);
+  }));
+
+test('versions with very large records can be deleted together', () =>
+  tell({}, async (sites) => {
+    await withReplica(sites);
+    const { kv, context } = present(sites.home.running, 'the home').storage;
+    const [stored, guard] = [await findBucket(kv, bucket), await context.blocks.guard(1)];
+    const keys = Array.from({ length: 24 }, (_, at) => `shard-${at}`);
+    const content = { bytes: 0, etag: '', classId: 1, blocks: [], partDigests: new Uint8Array(100_000) };
+    for (const key of keys) {
+      const version = { key, homeEpoch: 0, isDeleteMarker: false, metadata: {}, ...content };
+      await putVersion(kv, { bucket: stored, guard, version, stamps: new Stamps(sites.clock) });
+    }
+    await sites.inSync('b');
+    sites.network.isolated.add('b');
+    await sites.clock.sleep(11_000);
+    for (const key of keys) await sites.store().delete(bucket, key);
+    await sites.clock.sleep(3_000);
+    sites.network.isolated.clear();
+    await sites.inSync('b');
+  }));
+
+test('a scan ends although the home needs space and keeps overwriting', () =>
+  tell({}, async (sites) => {
+    sites.home.isSpaceNeeded = true;
+    sites.network.bytesPerSecond = 100;
+    await sites.put('old', 600);
+    await sites.replicate('b');
+    for (let count = 0; count < 20; count++) await sites.put('key', 10 + count).then(() => sites.clock.sleep(1_000));
+    expect([(await sites.store('b').headBucket(bucket)).replicaOf?.isIncomplete, sites.scans]).toEqual([false, 1]);
+  }));
+
+test('a staged block that the replica has lost is fetched again', () =>
+  tell({}, async (sites) => {
+    await withReplica(sites);
+    sites.network.bytesPerSecond = 1_000;
+    await sites.put('large', 30_000);
+    await sites.until('blocks are staged', () => countRecords(sites.site('b'), 'staged') > 3);
+    sites.site('b').crash();
+    await loseBlocks(sites.site('b'));
+    await sites.site('b').start();
+    await sites.inSync('b');
+    expect(await sites.read('b', 'large')).toEqual(contentOf('large', 30_000));
+  }));
+
+test('the watermark returns from the future when the clock of the home is corrected', () =>
+  tell({}, async (sites) => {
+    await withReplica(sites);
+    for (const errorMs of [3_600_000, 0]) {
+      sites.home.clockErrorMs = errorMs;
+      await sites.clock.sleep(5_000);
+    }
+    for (const site of ['a', 'b']) expect((await sites.link(site)).watermarkMs).toBeLessThan(sites.clock.wallMs());
+  }));
+
+test('a link that a restored home has stopped stays stopped when the home trims its log', () =>
+  tell({ limits: { keepTombstonesMs: 0, maxLogChanges: 3 } }, async (sites) => {
+    await withReplica(sites, 'deleted');
+    const restore = await sites.backUp('a');
+    await sites.store().delete(bucket, 'deleted');
+    await sites.inSync('b');
+    await sites.clock.sleep(5_000);
+    await restore();
+    await sites.stopped();
+    for (const key of 'uvwxyz') await sites.put(key).then(() => sites.clock.sleep(2_000));
+    expect([await sites.stopped(), sites.keys('b')]).toEqual([expect.stringContaining('has lost changes'), []]);
+  }));
+
+test('a version whose old copies were lost after a move to another class is replicated from the new ones', () =>
+  tell({}, async (sites) => {
+    await withReplica(sites);
+    const { kv, context } = present(sites.home.running, 'the home').storage;
+    sites.network.isolated.add('b');
+    await sites.put('moved');
+    await loseBlocks(sites.home);
+    const classId = await classWithRule(kv, { copies: 1, rule: [{ kind: 'disk', copies: 1 }] });
+    const { ref } = await context.blocks.write(context.blocks.seal([contentOf('moved')], classId), { quorum: 1 });
+    const version = present((await findCurrent(kv, (await findBucket(kv, bucket)).record, 'moved')).current, 'it');
+    const guard = await context.blocks.guard(classId);
+    await changeContent(kv, { version, content: { classId, blocks: [ref] }, guard, put: [] });
+    sites.network.isolated.clear();
+    await sites.inSync('b');
+    expect(await sites.read('b', 'moved')).toEqual(contentOf('moved'));
+  }));
+
+test('pending changes are counted after the home has lost its change log while the replica is down', () =>
+  tell({}, async (sites) => {
+    await withReplica(sites);
+    sites.site('b').crash();
+    await sites.clock.sleep(3_000);
+    sites.home.crash();
+    sites.home.disks.file.trim(sites.home.disks.file.status.revision);
+    await sites.home.start();
+    await sites.clock.sleep(5_000);
+    await sites.put('key');
+    expect((await sites.link('a')).pendingChanges).toBe(1);
   }));

@@ -49,6 +49,8 @@ export class SimSite {
   disks: Disks = emptyDisks();
   running: Running | undefined;
   isSpaceNeeded = false;
+  /** How far the system time of the site is ahead. */
+  clockErrorMs = 0;
   readonly #around: Surroundings;
 
   constructor(around: Surroundings, name: string, number: number) {
@@ -83,7 +85,7 @@ export class SimSite {
         readGroup: async () => groupOf(this),
         isCoordinator: () => true,
         isSpaceNeeded: () => this.isSpaceNeeded,
-        wallMs: () => clock.wallMs(),
+        wallMs: () => clock.wallMs() + this.clockErrorMs,
         log: createLog({ level: 'info', clock, write: (line) => onLog(this, line) }),
       }),
     );
