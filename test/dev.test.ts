@@ -42,6 +42,14 @@ test.each(['SIGTERM', 'SIGINT'] as const)('stops cleanly after %s and can be sta
   expect(again.ready.volumes.map(({ id }) => id).toSorted()).toEqual(ready.volumes.map(({ id }) => id).toSorted());
 });
 
+test('saves its compiled code while it runs, so that it starts quickly after it was killed', async () => {
+  const cache = join(folder, 'cache');
+  await using _ = await whenReady(
+    launchDev(join(folder, 'store'), [], { under: ['env', `NODE_COMPILE_CACHE=${cache}`] }),
+  );
+  await expect.poll(async () => (await readdir(cache, { recursive: true })).length).toBeGreaterThan(100);
+});
+
 test('stops cleanly if a signal arrives twice, as it does from a terminal and npm', async () => {
   const program = launchDev(folder, []);
   await whenReady(program);

@@ -1,4 +1,5 @@
 /** Runs the server of `dev` and `serve` until a signal stops it. */
+import { flushCompileCache } from 'node:module';
 import { raceAbort } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { type CopysetError, isCopysetError } from '../base/errors.ts';
@@ -45,6 +46,8 @@ export async function runServer(
   const server = await start(options);
   if (server === undefined) return stoppedEarly(terminal);
   onReady(server);
+  // Node writes its compile cache at exit. A server that is killed would never get the faster start.
+  flushCompileCache();
   const again = { ...options, ...onSameAddresses(server) };
   return serve(server, { stopping, terminal, onFailure, startAgain: () => start(again) });
 }
