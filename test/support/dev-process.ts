@@ -59,7 +59,9 @@ export class CopysetProgram {
 
   constructor(args: readonly string[], { root = projectRoot, under = [] }: Launch = {}) {
     const [command = '', ...rest] = [...under, process.execPath, `${root}bin/copyset.mjs`, ...args];
-    this.#child = spawn(command, rest, { stdio: ['ignore', 'pipe', 'pipe'] });
+    // The tests' own variable would be refused as a misspelling of COPYSET_RACK.
+    const env = { ...process.env, COPYSET_TRACE: undefined };
+    this.#child = spawn(command, rest, { stdio: ['ignore', 'pipe', 'pipe'], env });
     this.#child.stdout?.on('data', (chunk: Buffer) => {
       this.out += chunk.toString();
     });
