@@ -1,4 +1,7 @@
-/** The catalog's databases on three machines of their own. Both choose a new leader without help from the test. */
+/**
+ * The catalog's databases on machines of their own. Those with three machines choose a new leader without help from the
+ * test.
+ */
 import { realpathSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -60,6 +63,21 @@ export const patroniPair: DatabaseKind = {
   },
 };
 
+/** Starts an etcd of one member on the machine. Returns its URL before it answers. */
+export function launchSingleEtcd(machine: Machine): string {
+  launchEtcd(machine, [machine]);
+  return `etcd://${machine.address}:2379/copyset`;
+}
+
+/** Starts a PostgreSQL without a standby on the machine. Returns its URL before it answers. */
+export function launchSinglePostgres(machine: Machine): string {
+  const { initdb = '', postgres = '' } = findPostgres() ?? {};
+  const script = `"$1" --no-sync -U copyset -A trust "$3" && echo 'host all all all trust' >> "$3/pg_hba.conf" &&
+    exec "$2" -D "$3" -h 0.0.0.0 -k ''`;
+  machine.launch([...asUser, 'sh', '-c', script, 'sh', initdb, postgres, join(machine.local, 'postgres')]);
+  return `postgres://copyset@${machine.address}:5432/postgres`;
+}
+
 function launchEtcd(machine: Machine, members: readonly Machine[]): void {
   const [clients, peers] = [`http://${machine.address}:2379`, `http://${machine.address}:2380`];
   const cluster = members.map(({ name, address }) => `${name}=http://${address}:2380`).join();
@@ -71,8 +89,9 @@ function launchEtcd(machine: Machine, members: readonly Machine[]): void {
 }
 
 /** PostgreSQL refuses to run as root, so it runs in a user namespace under another user id. */
+const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
+
 function launchPatroni(machine: Machine): void {
-  const asUser = ['unshare', '--user', '--map-user=65534', '--map-group=65534', 'env', 'LC_ALL=C'];
   machine.launch([...asUser, 'patroni', join(machine.local, 'patroni.yaml')]);
 }
 
