@@ -15,6 +15,7 @@ export type ResultSection =
   | 'engines'
   | 'nodes'
   | 'repair'
+  | 'sites'
   | 'baseline'
   | 'start';
 

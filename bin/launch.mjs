@@ -18,6 +18,7 @@ const programs = {
   'bench:engines': ['bench/engines/main.ts'],
   'bench:repair': ['bench/repair/main.ts'],
   'bench:nodes': ['bench/nodes/main.ts'],
+  'bench:sites': ['bench/sites/main.ts'],
   'bench:start': ['bench/start/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],
