@@ -17,15 +17,15 @@ export function replicationService(parts: ServiceParts): ReplicationService {
     throw new CopysetError('precondition_failed', `bucket ${bucket} is not replicated`);
   };
   return {
-    replicateBucket: async ({ bucket, sites }, options) => {
+    replicateBucket: async ({ bucket, sites, force }, options) => {
       const replication = await replicationOf(parts);
-      await replication.replicate(bucket, sites, options);
+      await replication.replicate(bucket, sites, { ...options, force });
       return statusOf(replication, bucket, options);
     },
-    stopReplicating: async ({ bucket }, options) => {
+    stopReplicating: async ({ bucket, force }, options) => {
       const replication = await replicationOf(parts);
       const before = await statusOf(replication, bucket, options);
-      await replication.stopReplicating(bucket, options);
+      await replication.stopReplicating(bucket, { ...options, force });
       return before;
     },
     rejoinBucket: async function* ({ bucket }, options) {
@@ -72,8 +72,14 @@ async function rejoin(
   for (const problem of describeRejoin(report, home)) job.find({ where: `s3://${bucket}`, problem });
 }
 
-function describeRejoin({ setAside, setAsideIn, undoneDeletes }: RejoinReport, home: string): string[] {
+function describeRejoin(
+  { setAside, setAsideIn, undoneDeletes, changedSettings }: RejoinReport,
+  home: string,
+): string[] {
   const moved = `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, because site ${home} has no such version`;
-  const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted`;
-  return [...(setAside === 0 ? [] : [moved]), ...(undoneDeletes === 0 ? [] : [restored])];
+  const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted (see the log)`;
+  const changed = `replaced these settings with those of site ${home}: ${changedSettings.join(', ')}`;
+  return [setAside > 0 && moved, undoneDeletes > 0 && restored, changedSettings.length > 0 && changed].filter(
+    (line) => line !== false,
+  );
 }

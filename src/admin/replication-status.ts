@@ -46,6 +46,8 @@ export type RejoinReport = {
   readonly setAsideIn: string;
   /** The number of versions that were deleted in the replica and that the home still has. */
   readonly undoneDeletes: number;
+  /** The names of the bucket's settings that now have another value, such as `policy`. */
+  readonly changedSettings: readonly string[];
 };
 
 export type BucketLink = LinkStatus & { readonly bucket: string };

@@ -318,7 +318,7 @@ export const options = {
     false,
     'delete what the target has and the source has not; `import` and `export` delete only what they copied before',
   ),
-  force: option(switchValue, false, 'also copy what looks unchanged, for example to restore objects that are lost'),
+  force: option(switchValue, false, 'copy what looks unchanged, too; or override a refusal that names this flag'),
   currentOnly: option(
     switchValue,
     false,

@@ -4,8 +4,8 @@
  * the group, becomes an independent bucket. No change of the sites ever deletes an object.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import { CopysetError } from '../base/errors.ts';
-import { findBucket } from '../catalog/buckets.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { findBucket, isEmpty } from '../catalog/buckets.ts';
 import { type BucketRecord, type BucketSites, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { logHeadKey } from '../catalog/records/bucket-log.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
@@ -15,8 +15,9 @@ import type { Commit, Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { checkBucketName } from '../object/names.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
-import { notShared } from './link/problems.ts';
+import { independentCopy, notShared } from './link/problems.ts';
 import { ask, type GroupView, type Peer, type Peers } from './peers.ts';
+import type { ForcedOptions } from './replication.ts';
 
 const maxReplicas = 7;
 
@@ -26,7 +27,7 @@ export type GroupMember = { readonly context: ObjectContext; readonly peers: Pee
 export async function setReplicas(
   { context: { kv }, peers, group }: GroupMember,
   { name, sites }: { readonly name: string; readonly sites: readonly string[] },
-  options: CallOptions,
+  { force, ...options }: ForcedOptions,
 ): Promise<void> {
   const replicas = [...new Set(sites)].filter((site) => site !== group.self.name);
   checkReplicas(group, replicas);
@@ -34,15 +35,18 @@ export async function setReplicas(
   checkHome(record);
   const added = replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
   const planned = { ...record, sites: withReplicas(record, group.self, replicas) };
-  for (const site of added) await ask({ peers, site }, offerBucket, { bucket: planned, onlyChecks: true }, options);
-  const bucket = await changeReplicas(kv, { bucket: record, self: group.self, change: () => replicas }, options);
-  for (const site of replicas) {
-    const offer = ask({ peers, site }, offerBucket, { bucket, onlyChecks: false }, options);
-    // An earlier replica gets the offer in case an earlier call was interrupted. It need not be reachable.
-    await offer.catch((error: unknown) => {
-      if (added.includes(site) || !(error instanceof CopysetError && error.code === 'site.unreachable')) throw error;
-    });
-  }
+  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable.
+  const offerToAll = async (bucket: BucketRecord, onlyChecks: boolean) => {
+    for (const site of replicas)
+      await ask({ peers, site }, offerBucket, { bucket, onlyChecks, force }, options).catch((error: unknown) => {
+        if (added.includes(site) || !isCopysetError(error, 'site.unreachable')) throw error;
+      });
+  };
+  await offerToAll(planned, true);
+  await offerToAll(
+    await changeReplicas(kv, { bucket: record, self: group.self, change: () => replicas }, options),
+    false,
+  );
 }
 
 function checkReplicas({ sites, self }: GroupView, replicas: readonly string[]): void {
@@ -103,15 +107,21 @@ function withReplicas({ sites }: BucketRecord, self: Peer, replicas: readonly st
   return { self: self.name, selfNumber: self.number, home: self.name, replicas, epoch, changeCount: changeCount + 1 };
 }
 
-export type Offer = { readonly bucket: BucketRecord; readonly home: string; readonly onlyChecks?: boolean };
+export type Offer = {
+  readonly bucket: BucketRecord;
+  readonly home: string;
+  readonly onlyChecks?: boolean;
+  readonly force?: boolean | undefined;
+};
 
 /**
- * Creates the replica. An independent copy of the same bucket becomes a replica again; its scan stops if the copy has
- * changed. Rejects with `already_exists` if another bucket has the name.
+ * Creates the replica. An independent copy of the same bucket may be in use, so it becomes a replica again only if it
+ * is empty or with `force`. Its scan stops if it has versions of its own. Rejects with `already_exists` if another
+ * bucket has the name.
  */
 export function acceptOffer(
   { context, group: { self } }: Omit<GroupMember, 'peers'>,
-  { bucket: offered, home, onlyChecks }: Offer,
+  { bucket: offered, home, onlyChecks, force }: Offer,
   options: CallOptions,
 ): Promise<void> {
   const { name, id, createdAtMs } = offered;
@@ -128,7 +138,10 @@ export function acceptOffer(
       throw new CopysetError(
         'already_exists',
         `Site ${self.name} has another bucket named ${name}. Delete it there first`,
+        { details: { hint: 'or leave that site out' } },
       );
+    if (!isKnown && force !== true && !(await isEmpty(context.kv, own, options)))
+      throw independentCopy(name, self.name);
     if (isKnown || onlyChecks === true) return { commit: {}, value: undefined };
     const put = [{ key, value: bucketCodec.encode({ ...own, ...sharedSettings(offered), sites }) }];
     const stale = [linkKey(id), linkReportKey(id, self.name)];
@@ -148,6 +161,17 @@ export async function followHome(kv: Kv, bucket: BucketName, home: BucketSites, 
   if (home.changeCount === record.sites.changeCount && home.replicas.join() === record.sites.replicas.join()) return;
   const sites = { ...record.sites, replicas: home.replicas, changeCount: home.changeCount };
   await kv.commit(replacing(stored, { ...record, sites: isListed ? sites : independent(sites) }), options);
+}
+
+/** Throws if this site's replica is in a scan, which may have copied objects out of order. */
+export async function refuseUnfinishedScan(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  if (bucket.sites?.isIncomplete !== true || (await isEmpty(kv, bucket, options))) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `This replica of bucket ${bucket.name} is in the middle of a scan, which copies objects out of order. ` +
+      "It may have a checkpoint's last file without the others; trust only what was written before its watermark. " +
+      `To keep it anyway, run \`copyset bucket replicate ${bucket.name} --stop --force\``,
+  );
 }
 
 /** Makes this site's copy an independent bucket, whether it is the home or a replica. */

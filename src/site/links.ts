@@ -4,13 +4,15 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { isCopysetError } from '../base/errors.ts';
 import { getOrCreate } from '../base/memoize.ts';
-import { bucketKey } from '../catalog/records/bucket.ts';
+import { bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import type { ReplicatedBucket } from '../catalog/replicated.ts';
+import { readRecord } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
 import { acceptOffer } from './bucket-sites.ts';
 import { Link } from './link/link.ts';
 import { Inbound } from './link/link-run.ts';
-import { listReplicated, readHead } from './link/messages.ts';
+import { listReplicated, readHead, reportProgress } from './link/messages.ts';
+import { independentCopy } from './link/problems.ts';
 import { ask, type GroupView } from './peers.ts';
 import type { ReplicationOptions } from './replication.ts';
 
@@ -67,7 +69,15 @@ export class Links {
     const { context, peers } = this.#options;
     try {
       for (const name of (await ask({ peers, site }, listReplicated, {}, options)).buckets) {
-        if ((await context.kv.get(bucketKey(name.name), options)) !== undefined) continue;
+        const own = (await readRecord(context.kv, bucketCodec, bucketKey(name.name), options))?.record;
+        if (own?.id === name.id && own.sites?.home === site) continue;
+        if (own !== undefined) {
+          // Without a report, the home would take this site for unreachable.
+          const problem = `${independentCopy(name.name, group.self.name).message}.`;
+          const progress = { isScanning: true, leftVersions: 0, leftBytes: 0, periodMs: discoveryPauseMs, problem };
+          await ask({ peers, site }, reportProgress, { ...name, ...progress }, options);
+          continue;
+        }
         const { bucket } = await ask({ peers, site }, readHead, { ...name, beginsScan: false }, options);
         await acceptOffer({ context, group }, { bucket, home: site }, options);
       }

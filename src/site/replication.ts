@@ -38,6 +38,8 @@ export type ReplicationOptions = {
   readonly limits?: Partial<ReplicationLimits> | undefined;
 };
 
+export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
+
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
@@ -45,14 +47,15 @@ export type Replication = {
    * Sets the replicas of a bucket whose home this site is or becomes. The name of this site may be in the list. A
    * replica that is left out keeps an independent copy; it need not be reachable. New replicas must be reachable.
    * Rejects with `not_found` for an unknown bucket or site, with `already_exists` if a site has another bucket of that
-   * name, and with `precondition_failed` if this site is not the bucket's home.
+   * name, and with `precondition_failed` if this site is not the bucket's home. A site that has an independent copy
+   * with objects becomes a replica only with `force`.
    */
-  replicate(bucket: string, sites: readonly string[], options?: CallOptions): Promise<void>;
+  replicate(bucket: string, sites: readonly string[], options?: ForcedOptions): Promise<void>;
   /**
    * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket, even
-   * if the home is unreachable. No object is deleted.
+   * if the home is unreachable. No object is deleted. If a replica is scanning, the call needs `force`.
    */
-  stopReplicating(bucket: string, options?: CallOptions): Promise<void>;
+  stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
   /**
    * Makes this site's replica equal to the home's bucket, and resolves when that is done. If the call is aborted, the
    * work continues. Rejects with `precondition_failed` if the bucket is no replica or if the link stops.

@@ -6,7 +6,7 @@ import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
 import { isHome, isReplica, isReplicated, type ReplicatedBucket, readLinkReports } from '../catalog/replicated.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
-import { acceptOffer, changeReplicas, detach, setReplicas } from './bucket-sites.ts';
+import { acceptOffer, changeReplicas, detach, refuseUnfinishedScan, setReplicas } from './bucket-sites.ts';
 import { deleteLeftovers, dropTombstones } from './housekeeping.ts';
 import { offerBucket } from './link/messages.ts';
 import { serveBlocks } from './link/serve-blocks.ts';
@@ -49,8 +49,10 @@ export function startReplication(options: ReplicationOptions): Replication {
   return {
     methods: [...serveLinks({ kv, clock, writer, wallMs }), serveBlocks(context.blocks), accept],
     replicate: async (name, sites, call = {}) => setReplicas(await member(call), { name, sites }, call),
-    stopReplicating: async (name, call = {}) => {
-      await detach(kv, (await findBucket(kv, name, call)).record, call);
+    stopReplicating: async (name, { force, ...call } = {}) => {
+      const { record } = await findBucket(kv, name, call);
+      if (force !== true) await refuseUnfinishedScan(kv, record, call);
+      await detach(kv, record, call);
       jobs.links.wake();
     },
     rejoin: (name, call = {}) => rejoin(options, name, call),

@@ -4,7 +4,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { type LinkRecord, linkCodec, linkKey, linkReportCodec, linkReportKey } from '../catalog/records/link.ts';
-import { isReplica, type ReplicatedBucket } from '../catalog/replicated.ts';
+import { isReplica, type ReplicatedBucket, sharedSettings } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { readHead } from './link/messages.ts';
@@ -41,7 +41,11 @@ export async function rejoin({ context, peers }: Site, name: string, options: Ca
   const isDone = (link: LinkRecord) => link.rejoin?.isRunning !== true;
   const link = await waitForLink(context, { bucket, isDone, maxProblemMs: 5_000 }, options);
   const { setAside = 0, undoneDeletes = 0 } = link.rejoin ?? {};
-  return { setAside, setAsideIn: setAsideBucketName(name), undoneDeletes };
+  const before = new Map(Object.entries(sharedSettings(bucket)));
+  const changedSettings = Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record))
+    .filter(([setting, value]) => JSON.stringify(value) !== JSON.stringify(before.get(setting)))
+    .map(([setting]) => setting);
+  return { setAside, setAsideIn: setAsideBucketName(name), undoneDeletes, changedSettings };
 }
 
 type Wait = {

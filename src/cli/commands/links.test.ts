@@ -16,7 +16,7 @@ test('each link says what is durable, and never rounds the time up', () => {
   expect(describeLinks(links, brief)).toEqual([
     's3://models, a → b: in sync; everything written before 14:02:07 UTC is durable in site b',
     expect.stringContaining('unreachable, 3 changes pending (2.0 KiB); everything written before 2026-03-01 14:02:08'),
-    's3://new, a → b: scanning; the first copy to site b is not complete yet',
+    's3://new, a → b: scanning; no complete copy is confirmed in site b',
   ]);
 });
 

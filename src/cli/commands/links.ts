@@ -52,7 +52,7 @@ function describeTogether(links: readonly BucketLink[], nowMs: number): string {
   const watermarks = links.flatMap(({ watermarkMs }) => watermarkMs ?? []);
   const durable =
     watermarks.length < links.length
-      ? `the first copy to site ${site} is not complete yet`
+      ? `no complete copy is confirmed in site ${site}`
       : `everything written before ${printTime(Math.min(...watermarks), nowMs)} is durable in site ${site}`;
   return `${[...states, ...pending].join(', ')}; ${durable}`;
 }

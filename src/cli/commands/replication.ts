@@ -11,20 +11,20 @@ const bucketReplicate = defineCommand({
   name: 'bucket replicate',
   text: 'choose the sites that have a bucket; this site is its home and accepts the writes',
   arguments: [bucketArgument],
-  options: ['siteNames', 'stop', 'dir', 'json'],
-  run: async ({ args: [name = ''], options: { siteNames = [], stop, dir } }, { connect, output }) => {
+  options: ['siteNames', 'stop', 'force', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { siteNames = [], stop, force, dir } }, { connect, output }) => {
     const bucket = parseBucket(name);
     if (stop === siteNames.length > 0) {
       const advice = '`copyset site ls` lists the sites';
       throw new CopysetError('request.invalid', `give either --sites with the names of sites, or --stop; ${advice}`);
     }
     if (stop) {
-      const before = await connect(dir).stopReplicating({ bucket });
+      const before = await connect(dir).stopReplicating({ bucket, force });
       output.value({ bucket, stopped: before.links }, () => describeStopped(before));
     } else {
       const service = connect(dir);
       const before = (await service.listBuckets({ withoutCounting: true })).find((each) => each.name === bucket);
-      const status = await service.replicateBucket({ bucket, sites: siteNames });
+      const status = await service.replicateBucket({ bucket, sites: siteNames, force });
       output.value(status, () => describeStarted(status));
       for (const site of before?.sites?.filter((each) => !status.sites.includes(each)) ?? [])
         output.note(`Site ${site} is no longer in the list. It keeps an independent copy of s3://${bucket}.`);
@@ -40,7 +40,8 @@ function describeStarted({ bucket, home, links }: BucketReplicationStatus): stri
 
 function describeStopped({ bucket, links }: BucketReplicationStatus): string {
   const lines = links.map(({ from, to, state }) => {
-    const gap = state === 'in-sync' ? '' : ' It was not in sync, so it may lack objects.';
+    const behind = state === 'in-sync' ? '' : ' It was not in sync, so it may lack objects.';
+    const gap = state === 'scanning' ? ' It was scanning, so it may lack any file of a checkpoint.' : behind;
     return `s3://${bucket} no longer replicates from site ${from} to ${to}, which keeps an independent copy.${gap}\n`;
   });
   return lines.join('');

@@ -12,6 +12,7 @@ import { isReplica, type ReplicatedBucket } from '../../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Commit } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
+import type { Log } from '../../observe/log.ts';
 import { ask, type Peers, type Question } from '../peers.ts';
 import { patiently } from './download.ts';
 import type { BucketName } from './messages.ts';
@@ -30,6 +31,7 @@ export class Inbound {
 export type LinkParts = {
   readonly context: ObjectContext;
   readonly peers: Peers;
+  readonly log: Log;
   readonly inbound: Inbound;
   readonly bucket: BucketName;
   readonly home: string;

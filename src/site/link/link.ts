@@ -22,7 +22,6 @@ import { reportProgress } from './messages.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
   readonly self: Peer;
-  readonly log: Log;
   readonly wallMs: () => number;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;

@@ -43,10 +43,13 @@ export const listReplicated = question(
   { buckets: required(1, listField(recordField(defineRecord('name of a bucket', 1, bucketFields)))) },
 );
 
-/** The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. */
+/**
+ * The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. With `force`, it
+ * gives up an independent copy that has objects.
+ */
 export const offerBucket = question(
   'offer',
-  { bucket: required(1, recordField(bucketCodec)), onlyChecks: required(2, flagField) },
+  { bucket: required(1, recordField(bucketCodec)), onlyChecks: required(2, flagField), force: optional(3, flagField) },
   {},
 );
 

@@ -40,6 +40,15 @@ export function diverged(link: LinkEnds, what: string): CopysetError {
   );
 }
 
+export function independentCopy(bucket: string, site: string): CopysetError {
+  const { message } = stop(
+    `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,
+    `${bucket}\` in the home with a list of sites that leaves ${site} out. If it is a former replica that should`,
+    'become one again, add --force instead: its own writes then stop being visible, and a rejoin sets them aside',
+  );
+  return new CopysetError('precondition_failed', message);
+}
+
 export function unreadableInHome({ bucket, home }: LinkEnds, key: string): CopysetError {
   return stop(
     `Site ${home} cannot read the data of s3://${bucket}/${key}, and later changes wait for it. Reconnect its volumes`,

@@ -12,6 +12,7 @@ import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records
 import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
 import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import { versionIdOf } from '../../catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import type { ObjectContext } from '../../object/context.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
@@ -53,9 +54,12 @@ export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
 
 /** Drops a tombstone, or tags and an ACL, that the home does not know. The home's record can then be received. */
 export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
-  const { id } = run.bucket;
-  if (local.isRemoved)
+  const { id, name } = run.bucket;
+  if (local.isRemoved) {
+    const fields = { bucket: name, key: home.key, versionId: versionIdOf(home) };
+    run.parts.log.warn('A rejoin brings back a version that only this site had deleted.', fields);
     return run.transact(() => ({ delete: [tombstoneKey(id, home)], link: counted(run, 'undoneDeletes') }));
+  }
   return run.transact(async () => {
     const { stored } = await readLocal(run, home);
     if (stored === undefined) return {};

@@ -106,7 +106,10 @@ function checkVersion({ headers }: IncomingMessage, { name }: Peer): void {
 function findMethod({ method: verb, url = '' }: IncomingMessage, caller: Caller, methods: Answering['methods']) {
   const name = url.slice(1, 100);
   if (caller.onlyMethods?.includes(name) === false)
-    throw new CopysetError('site.refused', `The key of ${caller.peer.name} does not allow the call "${name}"`);
+    throw new CopysetError(
+      'site.refused',
+      'The calling site is not a member of the group; `copyset site ls` there says why',
+    );
   const method = verb === 'POST' ? methods.get(name) : undefined;
   if (method !== undefined) return method;
   throw new CopysetError('site.refused', `The site that was called does not know the call "${name}". Upgrade it`);

@@ -115,5 +115,5 @@ export class Faults {
 
 export function replicateTo(world: World, replicas: readonly SimSite[]): Promise<void> {
   const names = replicas.map(({ name }) => name);
-  return world.inSite(world.home, ({ nodes }) => present(nodes[0], 'a node').replicate(bucket, names));
+  return world.inSite(world.home, ({ nodes }) => present(nodes[0], 'a node').replicate(bucket, names, { force: true }));
 }

@@ -139,6 +139,7 @@ test('a restored home stops the link, and a rejoin keeps the writes that the hom
     await withReplica(sites, 'deleted');
     const restore = await sites.backUp('a');
     await sites.put('forgotten');
+    await sites.store().changeBucket(bucket, { policy: 'forgotten' });
     await sites.store().delete(bucket, 'deleted');
     await sites.inSync('b');
     await restore();
@@ -147,7 +148,12 @@ test('a restored home stops the link, and a rejoin keeps the writes that the hom
     expect(await sites.stopped()).toContain('Site a has lost changes');
     expect([sites.keys('b'), (await sites.link('a')).watermarkMs]).toEqual([['forgotten'], undefined]);
     const report = await sites.replication('b').rejoin(bucket);
-    expect(report).toEqual({ setAside: 1, setAsideIn: 'runs.unreplicated', undoneDeletes: 1 });
+    expect(report).toEqual({
+      setAside: 1,
+      setAsideIn: 'runs.unreplicated',
+      undoneDeletes: 1,
+      changedSettings: ['policy'],
+    });
     await sites.inSync('b');
     await sites.collect('b');
     expect((await sites.store('b').headBucket(report.setAsideIn)).isRootOnly).toBe(true);
