@@ -2,7 +2,7 @@
 
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { LogBatch, LogPosition } from '../../catalog/records/bucket-log.ts';
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
@@ -19,6 +19,8 @@ export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended')
   try {
     return await scanAndFollow(run, onScan);
   } catch (error) {
+    // What another process has applied since this run last committed would look like a difference from the home.
+    if (isCopysetError(error, 'site.refused')) await run.throwIfOvertaken();
     if (isHomeRestored(error)) await run.transact(() => ({ link: { isForeign: true } }));
     throw error;
   }

@@ -105,10 +105,16 @@ export class LinkRun {
     const put = [{ key, value: next.value }, ...bucketPuts, ...(change.put ?? [])];
     const result = await kv.commit({ ...change, expect, put }, this.call);
     if (result.committed) this.#link = next;
-    else if (result.failed === 0) throw new CopysetError('conflict', 'the link was changed by another process');
+    else if (result.failed === 0) throw overtaken();
     if (result.committed ? bucket !== undefined : result.failed === 1)
       this.#bucket = await findReplica(this.parts, this.call);
     return result.committed ? undefined : result.failed - 2;
+  }
+
+  /** Throws `conflict` if another process has changed the link. */
+  async throwIfOvertaken(): Promise<void> {
+    const now = await readRecord(this.parts.context.kv, linkCodec, linkKey(this.bucket.id), this.call);
+    if (now?.record.token !== this.#link?.record.token) throw overtaken();
   }
 
   /** Waits while the bucket's objects are being counted for a new quota. */
@@ -132,6 +138,10 @@ export class LinkRun {
 
 const pausePollMs = 100;
 export const maxTries = 32;
+
+function overtaken(): CopysetError {
+  return new CopysetError('conflict', 'the link was changed by another process');
+}
 
 export function tooManyConflicts(bucket: string): CopysetError {
   return new CopysetError('conflict', `${maxTries} attempts to change bucket ${bucket} conflicted with other changes`);

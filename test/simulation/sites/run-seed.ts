@@ -69,7 +69,9 @@ class Story {
     await clock.sleep(random.integer(5_000));
     await replicateTo(world, world.replicas);
     if (random.float() < 0.3)
-      await world.inSite(world.site('b'), ({ storage }) => setQuota(storage.kv, bucket, 5_000, { clock }));
+      await world
+        .inSite(world.site('b'), ({ storage }) => setQuota(storage.kv, bucket, 5_000, { clock }))
+        .catch(throwIfBug);
     for (let count = 0; count < faultsPerSeed; count++) {
       await clock.sleep(random.integer(3_000));
       const [name, strike] = pick(random, Object.entries(this.faults.all));
