@@ -30,7 +30,7 @@ const flags = ['--block-bytes', '1MiB', '--collect-period', '250ms', '--keep-del
 /** Returns the latest step whose `.metadata` is listed, and checks that its other files are there. */
 async function latestStep(client: S3Client): Promise<number> {
   const keys = (await client.list('runs')).map(({ key }) => key);
-  const step = Math.max(...keys.map((key) => Number(/^step-(\d+)\/\.metadata$/.exec(key)?.[1] ?? 0)));
+  const step = Math.max(0, ...keys.map((key) => Number(/^step-(\d+)\/\.metadata$/.exec(key)?.[1] ?? 0)));
   expect(keys).toEqual(expect.arrayContaining(files.map((file) => `step-${step}/${file}`)));
   return step;
 }

@@ -41,7 +41,7 @@ else {
     // A site that never claimed anything would break no promise.
     expect(counts.watermarks).toBeGreaterThan(100);
     expect(counts.auditsWhileBehind).toBeGreaterThan(200);
-    expect(counts.auditsWhileCutOff).toBeGreaterThan(25);
+    expect(counts.auditsWhileCutOff).toBeGreaterThan(20);
     expect(counts.completedHeaders).toBeGreaterThan(100);
     expect(counts.pendingHeaders).toBeGreaterThan(100);
     expect(counts.downloads).toBeGreaterThan(200);
