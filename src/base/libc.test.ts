@@ -86,7 +86,7 @@ describe.runIf(libc !== undefined)('the system calls', () => {
     expect(calls.isResident({ fd: -1, position: 0, bytes: 10 })).toBe(false);
   });
 
-  test('read only what is in the page cache', ({ skip }) => {
+  test('read only what is in the page cache', async ({ skip }) => {
     const into = Buffer.allocUnsafeSlow(200_000);
     const read = calls.readNow(fd, 100, into);
     if (read === linuxErrors.unsupported) skip('this file system does not support RWF_NOWAIT');
@@ -94,8 +94,12 @@ describe.runIf(libc !== undefined)('the system calls', () => {
     expect(into).toEqual(Buffer.from(content.subarray(100, 200_100)));
     expect(calls.readNow(fd, 250_000, into)).toBe(50_000);
     expect(calls.readNow(-1, 0, into)).toBeLessThan(0);
-    forgetPages(join(directory, 'file'));
-    expect(calls.readNow(fd, 100, into)).toBe(linuxErrors.again);
+    // The kernel may keep the pages, or read them ahead while this thread is preempted in the call.
+    const readAfterForgetting = () => {
+      forgetPages(join(directory, 'file'));
+      return calls.readNow(fd, 100, into);
+    };
+    await expect.poll(readAfterForgetting).toBe(linuxErrors.again);
   });
 
   test('detect a write to the file', async () => {
