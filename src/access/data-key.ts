@@ -9,7 +9,7 @@ import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import { changeAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
 import { type DataKeyRecord, dataKeyCodec, dataKeyKey } from '../catalog/records/data-key.ts';
-import { absent, readRecord, type Stored, transact, unchanged } from '../catalog/stored.ts';
+import { asRead, readRecord, type Stored, transact } from '../catalog/stored.ts';
 import { decrypt, deriveKey, encrypt } from '../encryption/cipher.ts';
 import type { Kv } from '../kv/kv.ts';
 import { SecretBox } from './credentials.ts';
@@ -117,7 +117,7 @@ function encryptKey(dataKey: Uint8Array, rootSecret: string, random: Random): Ui
 
 function replacement(stored: Stored<DataKeyRecord> | undefined, encrypted: readonly Uint8Array[]) {
   const put = [{ key: dataKeyKey, value: dataKeyCodec.encode({ ...stored?.record, encrypted }) }];
-  return { expect: [stored === undefined ? absent(dataKeyKey) : unchanged(stored)], put };
+  return { expect: [asRead(dataKeyKey, stored)], put };
 }
 
 /** Re-encrypts with the data key all secrets that earlier versions encrypted directly with the root key. */

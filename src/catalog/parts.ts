@@ -11,7 +11,7 @@ import { epochKey } from './records/layout-entry.ts';
 import { type PartRecord, partCodec, partKey } from './records/part.ts';
 import { type UploadRecord, uploadCodec } from './records/upload.ts';
 import type { Stamps } from './stamps.ts';
-import { absent, maxAttempts, readRecord, type Stored, unchanged } from './stored.ts';
+import { asRead, maxAttempts, readRecord, type Stored, unchanged } from './stored.ts';
 import { listParts, markCompleting, reloadUpload, totalPartBytes } from './uploads.ts';
 import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
 
@@ -65,7 +65,7 @@ async function planPartUsage(
   const replaced = await readRecord(kv, partCodec, key, options);
   const partBytes = part.bytes - (replaced?.record.bytes ?? 0);
   const { expect, put } = await planUsage(kv, bucket, { partBytes, spread: part.number }, options);
-  return { expect: [replaced === undefined ? absent(key) : unchanged(replaced), ...expect], put };
+  return { expect: [asRead(key, replaced), ...expect], put };
 }
 
 function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {

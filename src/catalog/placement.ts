@@ -15,7 +15,7 @@ import {
   layoutKey,
 } from './records/layout-entry.ts';
 import { allVolumes, type VolumeEntry, volumeCodec, volumeKey } from './records/volume-entry.ts';
-import { absent, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import { asRead, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
 
 /** An upper bound for the number of placement classes, which no store reaches. */
 const maxClasses = 100;
@@ -65,11 +65,11 @@ export async function changePlacement(kv: Kv, change: PlacementChange, options: 
   const expect: Expectation[] = [];
   const put: Put[] = [];
   for (const { before, after } of change.volumes) {
-    expect.push(before === undefined ? absent(volumeKey(after.id)) : unchanged(before));
+    expect.push(asRead(volumeKey(after.id), before));
     put.push({ key: volumeKey(after.id), value: volumeCodec.encode(after) });
   }
   for (const { before, after } of change.layouts) {
-    expect.push(before === undefined ? absent(layoutKey(after.classId)) : unchanged(before));
+    expect.push(asRead(layoutKey(after.classId), before));
     put.push(
       { key: layoutKey(after.classId), value: layoutCodec.encode(after) },
       { key: epochKey(after.classId), value: epochValue(after) },

@@ -9,7 +9,7 @@ import { CopysetError } from '../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
 import type { VersionRecord } from './records/version.ts';
-import { absent, readRecord, unchanged } from './stored.ts';
+import { asRead, readRecord } from './stored.ts';
 
 /** Counter values per millisecond. */
 export const stampsPerMs = 1024;
@@ -68,7 +68,7 @@ export async function reserveRemoved(
   if (removed !== undefined && stamp < removed.record.below) return { expect: [], put: [] };
   const value = removedStampsCodec.encode({ ...removed?.record, below: stamp + reservedStamps });
   return {
-    expect: [removed === undefined ? absent(removedStampsKey) : unchanged(removed)],
+    expect: [asRead(removedStampsKey, removed)],
     put: [{ key: removedStampsKey, value }],
   };
 }

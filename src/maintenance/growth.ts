@@ -7,7 +7,7 @@
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { type GrowthInterval, growthCodec, growthKey } from '../catalog/records/growth.ts';
-import { absent, readRecord, unchanged } from '../catalog/stored.ts';
+import { asRead, readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ReferencedBytes } from '../object/collect/collector.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -58,7 +58,7 @@ async function append(kv: Kv, interval: GrowthInterval, call: CallOptions): Prom
   const intervals = [...(stored?.record.intervals ?? []), interval];
   while (durationOf(intervals.slice(1)) >= historyMs) intervals.shift();
   const value = growthCodec.encode({ ...stored?.record, intervals });
-  const expect = [stored === undefined ? absent(growthKey) : unchanged(stored)];
+  const expect = [asRead(growthKey, stored)];
   await kv.commit({ expect, put: [{ key: growthKey, value }] }, call);
 }
 

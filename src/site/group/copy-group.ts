@@ -19,7 +19,7 @@ import {
   accessKeyRange,
 } from '../../catalog/records/access-key.ts';
 import { type GroupPosition, groupCodec, groupKey, groupPositionCodec } from '../../catalog/records/group.ts';
-import { absent, type Stored, scanRecords, transact, unchanged } from '../../catalog/stored.ts';
+import { asRead, type Stored, scanRecords, transact, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Expectation, Put } from '../../kv/kv.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { GroupRecords } from './group-records.ts';
@@ -201,7 +201,7 @@ async function storeKeys(records: GroupRecords, given: PageToStore, options: Cal
     };
     const [oldValue, value] = [stored?.value ?? new Uint8Array(), chosen ? encode(chosen) : new Uint8Array()];
     if (equalBytes(oldValue, value)) continue;
-    batch.expect.push(stored === undefined ? absent(key) : unchanged(stored));
+    batch.expect.push(asRead(key, stored));
     if (chosen === undefined) batch.delete.push(key);
     else batch.put.push({ key, value });
     batch.bytes += oldValue.byteLength + value.byteLength;

@@ -18,7 +18,7 @@ import {
   groupPositionCodec,
   groupPositionKey,
 } from '../../catalog/records/group.ts';
-import { absent, collectRecords, maxAttempts, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
+import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } from '../../catalog/stored.ts';
 import { type Commit, type Kv, withCommit } from '../../kv/kv.ts';
 import type { GroupParts } from './parts.ts';
 import { requireHome } from './site-list.ts';
@@ -54,7 +54,7 @@ export function countChange({ clock, random }: HistoryParts, commit: Commit, cha
   const recoveredTo = recovered?.counter ?? position?.record.recoveredTo;
   const oldest = latest.counter > keptChanges ? [groupChangeKey(groupId, latest.counter - keptChanges)] : [];
   return {
-    expect: [...(commit.expect ?? []), position === undefined ? absent(groupPositionKey) : unchanged(position)],
+    expect: [...(commit.expect ?? []), asRead(groupPositionKey, position)],
     put: [
       ...(commit.put ?? []),
       { key: groupPositionKey, value: groupPositionCodec.encode({ ...position?.record, latest, recoveredTo }) },
