@@ -34,7 +34,7 @@ export type GroupStatus = {
 };
 
 export type SiteInvitation = {
-  /** The text for `joinSite`. It is a secret: whoever has it can join the group and learn its root key. */
+  /** The text for `joinSite`. It is a secret: anyone who has it can join the group and learn its root key. */
   readonly invitation: string;
   readonly expiresAtMs: number;
 };

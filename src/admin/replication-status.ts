@@ -38,7 +38,7 @@ export type BucketReplicationStatus = {
   readonly links: readonly LinkStatus[];
 };
 
-/** What a rejoin did to make a replica equal to its home. */
+/** The changes that a rejoin has made to a replica. */
 export type RejoinReport = {
   /** The number of versions that the home did not know. They were moved to `setAsideIn`. */
   readonly setAside: number;

@@ -32,9 +32,8 @@ export async function findReplaceable(kv: Kv, bucket: BucketRecord, key: string,
 }
 
 /**
- * What a commit must expect if it relies on `found`: the current version is unchanged, and no newer one was added. In a
- * bucket that never had versioning or replicas, a new version always replaces the current one, so the first check is
- * enough.
+ * Returns the expectations that the current version is unchanged, and that no newer one was added. In a bucket that
+ * never had versioning or replicas, a new version always replaces the current one, so the first check is enough.
  */
 export function stillCurrent(bucket: BucketRecord, { versions, current }: Found): readonly Expectation[] {
   if (current === undefined) return [emptyRange(versions)];

@@ -1,4 +1,4 @@
-/** What the transactions of objects and buckets must know about replication between sites. */
+/** Tells whether a bucket is replicated and which site is its home, and reads the reports of its links. */
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';

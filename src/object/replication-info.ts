@@ -1,4 +1,4 @@
-/** What the object API says about the replication of buckets and versions between sites. */
+/** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { isReplica, isReplicated, readLinkReports } from '../catalog/replicated.ts';

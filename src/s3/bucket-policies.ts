@@ -1,4 +1,4 @@
-/** What the authorizer knows about the buckets of one request. */
+/** The authorizer's view of the buckets that one request uses. */
 import type { BucketAccess } from '../access/decide.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';

@@ -20,7 +20,7 @@ export type ServerOptions = NodeSettings & {
   readonly catalog: string | undefined;
   /** The address that other sites call. By default, a free port on the host of `listen`, which survives restarts. */
   readonly siteListen?: ListenAddress | undefined;
-  /** The address that other sites are told, if it differs from `siteListen`. */
+  /** The address at which other sites reach this node, if it differs from `siteListen`. */
   readonly siteAddress?: ListenAddress | undefined;
   /** These two are explained at `ReplicationLimits` in site/replication.ts. */
   readonly maxLogChanges?: number | undefined;

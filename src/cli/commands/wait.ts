@@ -118,7 +118,7 @@ async function check(client: S3Client, goal: Goal, options: CallOptions): Promis
 
 const deniedHint = 'the key needs s3:GetObject, and also s3:ListBucket to wait for an object that does not exist yet';
 
-/** Throws if the bucket has too few sites. A bucket that nobody has replicated must not pass as safe by default. */
+/** Throws if the bucket has too few sites. By default, a bucket that is not replicated counts as having too few. */
 function wantedSites({ path: { bucket }, siteCount }: Goal, available: number): number {
   const wanted = siteCount ?? Math.max(2, available);
   if (wanted <= available) return wanted;

@@ -6,7 +6,7 @@
  */
 import type { VersionName, VersionRecord } from '../../catalog/records/version.ts';
 
-/** What a site has of one version. A site never has both the record and the tombstone. */
+/** The state of one version in a site. A site never has both the record and the tombstone. */
 export type VersionState = { readonly record?: VersionRecord | undefined; readonly isRemoved: boolean };
 
 export type VersionChange = {

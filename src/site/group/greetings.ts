@@ -17,7 +17,7 @@ import { type Greeting, type GreetingAnswer, greeting } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
 import { isHome, mergeSites, selfOf, withoutSite, withSite } from './site-list.ts';
 
-/** What this node knows from its greetings of one site. */
+/** The outcome of this node's latest greetings to one site. */
 export type Contact = {
   readonly lastContactMs?: number | undefined;
   readonly clockSkewMs?: number | undefined;

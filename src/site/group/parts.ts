@@ -1,4 +1,4 @@
-/** What the group needs from the server in which it runs. */
+/** The parts of the server that the group uses. */
 import type { AccessKey, Account } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';

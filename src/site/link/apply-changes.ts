@@ -17,7 +17,7 @@ export function operationsOf({ removed }: BucketChange): number {
   return removed === undefined ? 3 : 4;
 }
 
-/** What this site has of one version, with the stored record that a commit must expect. */
+/** The state of one version in this site, with the stored record that a commit must expect. */
 export type LocalVersion = VersionState & {
   readonly name: VersionName;
   readonly stored: Stored<VersionRecord> | undefined;

@@ -19,7 +19,7 @@ export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended')
   try {
     return await scanAndFollow(run, onScan);
   } catch (error) {
-    // What another process has applied since this run last committed would look like a difference from the home.
+    // If another process has taken over the link, its changes would look like differences from the home.
     if (isCopysetError(error, 'site.refused')) await run.throwIfOvertaken();
     if (isHomeRestored(error)) await run.transact(() => ({ link: { isForeign: true } }));
     throw error;

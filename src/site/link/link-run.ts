@@ -1,4 +1,4 @@
-/** What the parts of a link in the replica's site share. */
+/** Holds the state of a running link in the replica's site, and fences its commits. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
