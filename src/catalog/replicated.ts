@@ -3,7 +3,8 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
-import type { BucketRecord, BucketSites } from './records/bucket.ts';
+import type { BucketRecord } from './records/bucket.ts';
+import type { BucketSites } from './records/bucket-sites.ts';
 import { type LinkReport, linkReportCodec, linkReportsOf } from './records/link.ts';
 import { type Stored, scanRecords } from './stored.ts';
 
@@ -22,26 +23,40 @@ export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
   return bucket.sites !== undefined && bucket.sites.home !== bucket.sites.self;
 }
 
+/** Whether this site accepts writes to a multi-primary bucket. It may be the home or a replica. */
+export function isWriter({ writers, self, ticket }: BucketSites): boolean {
+  return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
+}
+
 /**
- * Throws `site.not_home` if the bucket is a replica. A transaction must call this for the record that its commit
- * expects, and so again in every retry.
+ * Throws `site.not_home` unless this site may make a change that needs a decision: a conditional write, or a change of
+ * tags, an ACL or settings. A transaction must call this for the record that its commit expects, and so again in every
+ * retry.
  */
 export function requireHome(bucket: BucketRecord): void {
-  if (!isReplica(bucket)) return;
-  const { home } = bucket.sites;
-  throw new CopysetError(
-    'site.not_home',
-    `Bucket ${bucket.name} is a replica here; change it in its home site ${home}`,
-    {
-      details: { home },
-    },
-  );
+  const { name, sites } = bucket;
+  if (sites === undefined) return;
+  const { home, self, hold } = sites;
+  if (home === self && hold === undefined) return;
+  const problem = hold === undefined ? `is a replica here; change it in its home site ${home}` : holds[hold];
+  throw new CopysetError('site.not_home', `Bucket ${name} ${problem}`, { details: { home } });
+}
+
+const holds = {
+  moving: 'is moving to another site; try again',
+  'taking-over': 'is failing over to this site; try again',
+  restored: 'was restored from an old copy in this site, and accepts no writes; `copyset status` says what to do',
+};
+
+/** Works like `requireHome`, for an ordinary write. Every writer of a multi-primary bucket may make those. */
+export function requireWriter(bucket: BucketRecord): void {
+  if (!isReplica(bucket) || !isWriter(bucket.sites)) requireHome(bucket);
 }
 
 /** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */
 export function sharedSettings(bucket: BucketRecord) {
   const { versioning, tags, policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted, md5Etags } = bucket;
-  const { unknownFields = [] } = bucket;
+  const { settingsCount, unknownFields = [] } = bucket;
   return {
     versioning,
     tags,
@@ -52,6 +67,7 @@ export function sharedSettings(bucket: BucketRecord) {
     ownership,
     isOwnershipDeleted,
     md5Etags,
+    settingsCount,
     unknownFields,
   };
 }

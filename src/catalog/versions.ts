@@ -13,11 +13,11 @@ import { endPause, planUsage } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { movePut } from './records/move.ts';
-import { tombstonePut } from './records/tombstone.ts';
+import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
 import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
-import { isReplicated, requireHome } from './replicated.ts';
+import { isReplicated, requireHome, requireWriter } from './replicated.ts';
 import { reserveRemoved, type Stamps } from './stamps.ts';
-import { maxAttempts, type Stored, unchanged } from './stored.ts';
+import { absent, maxAttempts, type Stored, unchanged } from './stored.ts';
 
 /** The layout epoch that the placement of the blocks is based on. */
 export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Array };
@@ -26,6 +26,12 @@ export type NewVersion = Omit<VersionRecord, 'stamp' | 'site' | 'modifiedAtMs' |
 
 /** Throws if the current version does not meet the conditions of the request. A delete marker counts as no version. */
 export type Condition = (current: VersionRecord | undefined) => void;
+
+/** Throws unless this site may make the write. Only the home decides conditions, so that they exclude each other. */
+export function requireSiteFor(bucket: BucketRecord, condition: Condition | undefined): void {
+  if (condition === undefined) requireWriter(bucket);
+  else requireHome(bucket);
+}
 
 export type PutVersion = {
   readonly bucket: Stored<BucketRecord>;
@@ -128,7 +134,7 @@ type PlanRequest = Pick<PutVersion, 'bucket' | 'version' | 'stamps' | 'condition
 async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
   const { stamps } = request;
   const bucket = request.bucket.record;
-  requireHome(bucket);
+  requireSiteFor(bucket, request.condition);
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
@@ -157,6 +163,8 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
       ...replaced.filter((each) => each !== current).map(unchanged),
       ...usage.expect,
       ...tombstones.expect,
+      // Another site may have removed an earlier version with this id. The next attempt then takes a later stamp.
+      ...(bucket.sites?.writers === undefined ? [] : [absent(tombstoneKey(bucket.id, version))]),
     ],
     put: [
       { key: versionKey(bucket.id, version), value: versionCodec.encode(version) },
@@ -235,7 +243,7 @@ async function planRemoval(
   if (keepsVersions(bucket.record) && versionId === undefined) {
     return planVersion(kv, { ...options, bucket, version: deleteMarker(key) }, options);
   }
-  requireHome(bucket.record);
+  requireSiteFor(bucket.record, condition);
   const found = await findCurrent(kv, bucket.record, key, options);
   condition?.(visibleObject(found.current));
   const versions =

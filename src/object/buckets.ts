@@ -10,7 +10,7 @@ import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
-import { requireHome } from '../catalog/replicated.ts';
+import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
 import type { ObjectContext } from './context.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
@@ -56,9 +56,10 @@ export async function changeBucket(
   checkDocuments(rest);
   const change = (bucket: BucketRecord) => {
     const changed = { ...bucket, ...rest, ...set };
-    if (Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags) requireHome(bucket);
+    const isShared = Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags;
+    if (isShared) requireHome(bucket);
     checkOptions(context, changed);
-    return changed;
+    return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
   return bucketInfo(await changeBucketRecord(context.kv, name, change, request));
 }

@@ -8,7 +8,7 @@ import { type Found, findCurrent, findReplaceable, findVersion, stillCurrent } f
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionsOf } from '../catalog/records/version.ts';
-import { isReplicated, requireHome } from '../catalog/replicated.ts';
+import { isReplicated } from '../catalog/replicated.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
 import { maxAttempts, type Scanned, type Stored, unchanged } from '../catalog/stored.ts';
 import {
@@ -18,6 +18,7 @@ import {
   type PutVersion,
   putVersion,
   removeVersion,
+  requireSiteFor,
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
 import { paceDownload } from './content/pace-download.ts';
@@ -69,8 +70,8 @@ export async function putObject(
   const { key } = path;
   checkKey(key);
   const bucket = await findBucket(context.kv, path.bucket, options);
-  requireHome(bucket.record);
   const condition = toCondition(options.condition);
+  requireSiteFor(bucket.record, condition);
   const bytes = object.body.declaredBytes;
   const found = checkPreconditions(context, bucket.record, { key, condition, bytes }, options);
   // Without a condition or a quota, the current version is needed only for the commit, so it is read while the body

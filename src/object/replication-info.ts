@@ -1,7 +1,7 @@
 /** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { isReplica, isReplicated, readLinkReports } from '../catalog/replicated.ts';
+import { isReplica, isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 
 export type ReplicaOf = {
@@ -9,6 +9,8 @@ export type ReplicaOf = {
   readonly home: string;
   /** Whether this site's copy is being scanned. It may then lack objects or have deleted ones. */
   readonly isIncomplete: boolean;
+  /** Whether this site accepts ordinary writes, because the bucket is multi-primary. */
+  readonly isWriter: boolean;
 };
 
 /** Where a version of a replicated bucket is durable. */
@@ -38,5 +40,7 @@ export async function findReplication(
 }
 
 export function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
-  return isReplica(bucket) ? { home: bucket.sites.home, isIncomplete: bucket.sites.isIncomplete === true } : undefined;
+  if (!isReplica(bucket)) return undefined;
+  const { sites } = bucket;
+  return { home: sites.home, isIncomplete: sites.isIncomplete === true, isWriter: isWriter(sites) };
 }

@@ -131,7 +131,7 @@ export type BucketInfo = {
   readonly ownership: ObjectOwnership | undefined;
   /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
   readonly documents: BucketDocuments;
-  /** Set if another site is the bucket's home. All changes in this site then reject with `site.not_home`. */
+  /** Set if another site is the bucket's home. Changes that only the home may make then reject with `site.not_home`. */
   readonly replicaOf?: ReplicaOf | undefined;
   /** The sites that have a replicated bucket, with the home first. */
   readonly sites?: readonly string[] | undefined;

@@ -15,7 +15,7 @@ import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import { type VersionRecord, versionCodec } from '../catalog/records/version.ts';
-import { requireHome } from '../catalog/replicated.ts';
+import { requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../catalog/stored.ts';
 import {
   addUpload,
@@ -70,7 +70,7 @@ export async function createUpload(
   };
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
-    requireHome(bucket.record);
+    requireWriter(bucket.record);
     const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record) };
     if (await addUpload(context.kv, bucket, record, options)) return upload.id;
   }

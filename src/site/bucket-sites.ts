@@ -6,8 +6,9 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { findBucket, isEmpty } from '../catalog/buckets.ts';
-import { type BucketRecord, type BucketSites, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { logHeadKey } from '../catalog/records/bucket-log.ts';
+import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
 import { isReplica, isReplicated, sharedSettings } from '../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../catalog/stored.ts';

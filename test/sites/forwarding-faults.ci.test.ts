@@ -48,7 +48,10 @@ async function startSite(bucket: Partial<BucketInfo>) {
 
 async function start() {
   const home = await startSite({ sites: ['a', 'b'] });
-  const replica = await startSite({ sites: ['a', 'b'], replicaOf: { home: 'a', isIncomplete: false } });
+  const replica = await startSite({
+    sites: ['a', 'b'],
+    replicaOf: { home: 'a', isIncomplete: false, isWriter: false },
+  });
   const key = new Uint8Array(32);
   const wire = { clock, log, limitOf: () => undefined };
   const listener = await listenForPeers({
@@ -95,14 +98,14 @@ const copyOf = (source: string) => [['x-amz-copy-source', source]] as const;
 
 test('an incomplete replica reads from the home, and is no source of copies', async () => {
   const { replica, s3 } = await start();
-  replica.bucket = { replicaOf: { home: 'a', isIncomplete: true } };
+  replica.bucket = { replicaOf: { home: 'a', isIncomplete: true, isWriter: false } };
   await s3.put('/bucket/key', 'data');
   expect((await s3.get('/bucket/key')).text).toBe('data');
   expect(elementTexts((await s3.get('/bucket')).text, 'Key')).toEqual(['key']);
   expect((await s3.put('/other/key', '', copyOf('/bucket/key'))).text).toMatch(
     /ServiceUnavailable.*still being copied/,
   );
-  replica.bucket = { replicaOf: { home: 'a', isIncomplete: false } };
+  replica.bucket = { replicaOf: { home: 'a', isIncomplete: false, isWriter: false } };
   expect((await s3.get('/bucket/key')).status).toBe(404);
 });
 
@@ -111,7 +114,7 @@ test('a site that is no longer the home of this replica neither writes nor forwa
   for (const bucket of [
     {},
     { sites: ['a', 'c'] },
-    { sites: ['c', 'a', 'b'], replicaOf: { home: 'c', isIncomplete: false } },
+    { sites: ['c', 'a', 'b'], replicaOf: { home: 'c', isIncomplete: false, isWriter: false } },
   ]) {
     home.bucket = bucket;
     expect((await s3.put('/bucket/key', 'data')).text).toMatch(/ServiceUnavailable.*no longer replicates it to site b/);

@@ -8,21 +8,8 @@ import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { bucketCodec } from './bucket.ts';
 import { cursorKey } from './cursor.ts';
+import { logPositionField } from './log-position.ts';
 import { versionCodec, versionNameCodec } from './version.ts';
-
-const markFields = {
-  sequence: required(1, uintField),
-  /** A random id. A catalog that is restored from an old copy uses sequence numbers again, but with other nonces. */
-  nonce: required(2, idField<string>()),
-  /** The next three fields are running totals up to this position: all changes, removals, and bytes of versions. */
-  changes: required(3, uintField),
-  removals: required(4, uintField),
-  bytes: required(5, uintField),
-};
-
-/** A position in a bucket log. It is the end of a batch, or the beginning of the log. */
-export type LogPosition = RecordOf<typeof markFields>;
-export const logPositionField = recordField(defineRecord('log position', 1, markFields));
 
 const changeFields = {
   /** A version was added, or its tags or its ACL have changed. */

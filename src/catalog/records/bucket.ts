@@ -1,19 +1,10 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
 import { cannedAcls, objectOwnerships } from '../../base/acl.ts';
 import type { BucketId } from '../../base/ids.ts';
-import {
-  enumField,
-  type FieldCodec,
-  flagField,
-  idField,
-  listField,
-  recordField,
-  textField,
-  textMapField,
-  uintField,
-} from '../codec/fields.ts';
+import { enumField, type FieldCodec, flagField, idField, textField, textMapField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { bucketSitesField } from './bucket-sites.ts';
 
 /**
  * The stored value that turns MD5 ETags off. Version 0.1.0 stored 0 in every bucket and had no way to change it, so 0
@@ -24,26 +15,6 @@ const md5EtagsField: FieldCodec<boolean> = {
   write: (writer, isOn) => writer.byte(isOn ? 0 : md5Off),
   decode: (bytes) => bytes[0] !== md5Off,
 };
-
-const siteFields = {
-  /** The name and the number of this site. */
-  self: required(1, textField),
-  selfNumber: required(2, uintField),
-  /** The site that accepts writes. */
-  home: required(3, textField),
-  /** The other sites that have the bucket. The list is empty if the bucket is no longer replicated. */
-  replicas: required(4, listField(textField)),
-  /** The epoch increases when another site becomes the home. */
-  epoch: required(5, uintField),
-  /** The home increases this count whenever it changes the list of replicas. */
-  changeCount: required(6, uintField),
-  /** This site is a replica, and a scan has not finished comparing its copy with the home's. */
-  isIncomplete: optional(7, flagField),
-};
-
-/** The sites of a bucket, as this site knows them. */
-export type BucketSites = RecordOf<typeof siteFields>;
-export const bucketSitesField = recordField(defineRecord('sites of a bucket', 1, siteFields));
 
 const fields = {
   id: required(1, idField<BucketId>()),
@@ -79,6 +50,8 @@ const fields = {
   sites: optional(19, bucketSitesField),
   /** Only the root key may use the bucket. */
   isRootOnly: optional(20, flagField),
+  /** How often the settings that all sites share have changed while the bucket was replicated. */
+  settingsCount: optional(21, uintField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -13,7 +13,7 @@ import {
 } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, textKey, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
-import { logPositionField } from './bucket-log.ts';
+import { logPositionField } from './log-position.ts';
 import { versionKeyParts, versionNameFields } from './version.ts';
 
 const scanFields = {

@@ -3,7 +3,8 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { LogBatch, LogPosition } from '../../catalog/records/bucket-log.ts';
+import type { LogBatch } from '../../catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { readLog } from './messages.ts';

@@ -12,8 +12,10 @@ import {
   uintField,
 } from '../../catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
-import { bucketCodec, bucketSitesField } from '../../catalog/records/bucket.ts';
-import { logBatchCodec, logPositionField } from '../../catalog/records/bucket-log.ts';
+import { bucketCodec } from '../../catalog/records/bucket.ts';
+import { logBatchCodec } from '../../catalog/records/bucket-log.ts';
+import { bucketSitesField } from '../../catalog/records/bucket-sites.ts';
+import { logPositionField } from '../../catalog/records/log-position.ts';
 import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
 
 type Fields = Parameters<typeof defineRecord>[2];

@@ -4,8 +4,8 @@
  * began. The result is stored in the link's report, from which every node reads the status of links and versions.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import type { LogPosition } from '../../catalog/records/bucket-log.ts';
 import { type LinkReport, linkReportCodec, linkReportKey } from '../../catalog/records/link.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';

@@ -7,7 +7,8 @@ import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
-import { type LogPosition, logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
+import { logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
 import {
   contentDecoder,

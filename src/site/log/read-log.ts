@@ -6,10 +6,10 @@ import {
   batchHeaderDecoder,
   type LogBatch,
   type LogHead,
-  type LogPosition,
   logBatchCodec,
   logBatchKey,
 } from '../../catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 

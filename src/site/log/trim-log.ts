@@ -6,8 +6,9 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
-import { type LogHead, type LogPosition, logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
+import { type LogHead, logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
 import type { LinkReport } from '../../catalog/records/link.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Expectation, Kv } from '../../kv/kv.ts';
