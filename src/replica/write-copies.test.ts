@@ -33,7 +33,7 @@ async function startStorage(hanging: readonly VolumeId[], clock = systemClock) {
   for (const nth of hanging.keys()) schedule.force('put', 'hang', nth + 1);
   const stuck = write('stuck');
   await systemClock.sleep(50);
-  for (const id of hanging) expect(registry.get(id)).toMatchObject({ pendingWrites: 1 });
+  for (const id of hanging) await expect.poll(() => registry.get(id)?.pendingWrites).toBe(1);
   for (const registered of hanging.map((id) => registry.get(id)))
     if (registered !== undefined) registered.isUnreliable = true;
   return { schedule, registry, write, stuck };

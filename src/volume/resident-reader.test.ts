@@ -37,7 +37,7 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     volume = await newFileVolume(join(root, id), id);
     block = sealBlock([payload], 3, 'blake3');
     await volume.put(block);
-    await readBlockChunks(volume, block.address);
+    await untilResident(block, of);
     memory = new ReadBufferPool({ maxFreeBytes: 2 ** 20 });
     reader = new ResidentReader(memory);
   });
@@ -47,6 +47,16 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
   });
 
   const read = (from: number, to: number) => reader.read(volume, block.address, { from, to, of });
+
+  /** The kernel does not promise that a page can be read without waiting as soon as it has been read once. */
+  async function untilResident({ address, payloadBytes }: SealedBlock, to: number): Promise<void> {
+    const probe = new ResidentReader(new ReadBufferPool({ maxFreeBytes: 0 }));
+    const isResident = async () => {
+      await volume.read(address, { from: 0, to: storedBytesOf(payloadBytes) });
+      return probe.read(volume, address, { from: 0, to, of: payloadBytes }) !== undefined;
+    };
+    await expect.poll(isResident).toBe(true);
+  }
 
   async function segmentPath(): Promise<string> {
     const directory = join(root, id, 'segments');
@@ -114,13 +124,13 @@ describe.runIf(readsAtOnce())('data in the page cache', () => {
     forgetPages(await segmentPath());
     expect(read(0, of)).toBeUndefined();
     expect(await readBlockChunks(volume, block.address)).toEqual(payload);
-    expect(read(0, of)).toEqual(payload);
+    await expect.poll(() => read(0, of)).toEqual(payload);
   });
 
   test('is not read if it is large enough to block the thread', async () => {
     const large = sealBlock([new Uint8Array(65 * chunkBytes)], 3, 'blake3');
     await volume.put(large);
-    await volume.read(large.address, { from: 0, to: storedBytesOf(large.payloadBytes) });
+    await untilResident(large, 64 * chunkBytes);
     const part = (to: number) => reader.read(volume, large.address, { from: 0, to, of: large.payloadBytes });
     expect(part(64 * chunkBytes)).toHaveLength(64 * chunkBytes);
     expect(part(64 * chunkBytes + 1)).toBeUndefined();

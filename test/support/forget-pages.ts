@@ -1,12 +1,20 @@
 /** Removes pages from the page cache, so that a test reads from the disk. */
 import { execFileSync } from 'node:child_process';
-import { closeSync, openSync } from 'node:fs';
+import { closeSync, openSync, statSync } from 'node:fs';
 import { libc, pageBytes } from '../../src/base/libc.ts';
 
-/** The file must be on a file system with a device. */
+const maxAttempts = 100;
+
+/** The file must be on a file system with a device. The kernel keeps pages that are busy, so this asks repeatedly. */
 export function forgetPages(path: string): void {
-  execFileSync('sync', [path]);
-  execFileSync('dd', [`if=${path}`, 'iflag=nocache', 'count=0', 'status=none']);
+  const positions = Array.from({ length: Math.ceil(statSync(path).size / pageBytes) }, (_, page) => page * pageBytes);
+  const fd = openSync(path, 'r');
+  for (let attempt = 0; attempt < maxAttempts; attempt++) {
+    execFileSync('sync', [path]);
+    execFileSync('dd', [`if=${path}`, 'iflag=nocache', 'count=0', 'status=none']);
+    if (!positions.some((position) => libc?.isResident({ fd, position, bytes: 1 }))) break;
+  }
+  closeSync(fd);
 }
 
 /** Removes one page, the one at `position`. Returns false if the kernel keeps it as part of a larger unit. */

@@ -77,6 +77,11 @@ export class RawConnection {
     while (!this.#ended) await this.#more.promise;
   }
 
+  /** Resolves when the data that `receive` has not taken yet matches the pattern. */
+  async arrived(pattern: RegExp): Promise<void> {
+    while (!pattern.test(this.#received.toString('latin1'))) await this.#wait();
+  }
+
   pause(): void {
     this.#socket.pause();
   }

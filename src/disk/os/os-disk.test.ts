@@ -45,7 +45,7 @@ describe('the node disk', () => {
     const file = await disk.open('a', 'create');
     await file.write([content], 0);
     const into = new Uint8Array(Buffer.allocUnsafeSlow(4096).buffer);
-    expect(file.readCached?.(into, 500_000)).toBe(true);
+    await expect.poll(() => file.readCached?.(into, 500_000)).toBe(true);
     forgetPages(join(root, 'a'));
     expect(file.readCached?.(into, 500_000)).toBe(false);
     await systemClock.sleep(50);

@@ -85,7 +85,7 @@ describe.skipIf(missing !== undefined)('etcd', () => {
 
   test('with a hung member reads time out and commits have an unknown outcome; both recover', async () => {
     const kv = await open({ callTimeoutMs: 300 });
-    await kv.commit({ put: [put('a', '1')] });
+    await eventually(() => kv.commit({ put: [put('a', '1')] }));
     etcd.signal('SIGSTOP');
     await systemClock.sleep(500); // on a busy machine its threads run on for a while
     await refused(kv.get(utf8('a')), 'timeout');
@@ -93,7 +93,7 @@ describe.skipIf(missing !== undefined)('etcd', () => {
     await refused(kv.changes(0, 1), 'timeout');
     etcd.signal('SIGCONT');
     await eventually(() => kv.commit({ put: [put('b', '3')] }));
-    expect(await kv.get(utf8('b'))).toMatchObject({ value: utf8('3') });
+    expect(await eventually(() => kv.get(utf8('b')))).toMatchObject({ value: utf8('3') });
     await kv.close();
   });
 

@@ -46,7 +46,7 @@ async function linesUntilExit(child: ChildProcess): Promise<string[]> {
 test('kill -9 does not lose or tear acknowledged commits', async () => {
   const path = join(directory, 'killed.db');
   const acknowledged: string[] = [];
-  for (let round = 0; round < 6; round++) {
+  for (let round = 0; round < 6 || (acknowledged.length <= 100 && round < 100); round++) {
     const child = spawn(process.execPath, nodeArguments(path, String(round), '100000'), {
       stdio: ['ignore', 'pipe', 'inherit'],
     });

@@ -265,8 +265,7 @@ describe('under load and errors', () => {
     const shelf = await openShelf({ schedule });
     await shelf.put('epoch', content);
     await askTwice(shelf);
-    await systemClock.sleep(5);
-    expect(shelf.reads).toBeGreaterThan(0);
+    await expect.poll(() => shelf.reads, { interval: 5 }).toBeGreaterThan(0);
     await shelf.ahead.stop();
     schedule.pause();
     expect(await shelf.readsOf(() => askTwice(shelf))).toBe(0);

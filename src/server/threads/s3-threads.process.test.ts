@@ -194,8 +194,7 @@ describe('a thread that fails', () => {
     connection.pause();
     sendHead(connection, 'GET');
     const thread = onlyThread(started);
-    await systemClock.sleep(300); // the socket buffers are full now
-    expect(thread.shares).toBeGreaterThan(0);
+    await expect.poll(() => thread.shares).toBeGreaterThan(0);
     await thread.stop();
     expect([thread.shares, inUse()]).toEqual([0, 0]);
     await expect.poll(() => started.serving).toBe(1);

@@ -167,8 +167,9 @@ describe('a data directory with a hanging volume', () => {
 
   /** Makes the volume respond again. */
   async function goOn(): Promise<void> {
-    await (await openFile(identity, 'w')).close();
+    const pipe = await openFile(identity, 'r+'); // unlike 'w', this mode does not wait for a reader
     await rename(`${identity}-kept`, identity);
+    await pipe.close();
   }
 
   it('opens without it after a short time, and uses it when it responds', async () => {

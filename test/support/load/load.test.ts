@@ -3,14 +3,26 @@ import { S3Client } from '../client.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../s3-api.ts';
 import { Load, loadBucket } from './load.ts';
 
+/** A client whose network loses requests or answers. Unlike a closed connection, it leaves no request under way. */
+class LossyClient extends S3Client {
+  loses: 'nothing' | 'requests' | 'answers' = 'nothing';
+
+  override async ask(...request: Parameters<S3Client['ask']>) {
+    const { loses } = this;
+    const answer = loses === 'requests' ? undefined : await super.ask(...request);
+    if (answer === undefined || loses === 'answers') throw new Error(`the network loses ${loses}`);
+    return answer;
+  }
+}
+
 let s3Api: TestS3Api;
-let client: S3Client;
+let client: LossyClient;
 let load: Load;
 
 beforeEach(async () => {
   s3Api = await startTestS3Api();
   const { port } = s3Api.server.address;
-  client = new S3Client({ endpoint: `http://127.0.0.1:${port}`, ...testKey });
+  client = new LossyClient({ endpoint: `http://127.0.0.1:${port}`, ...testKey });
   await client.createBucket(loadBucket);
   load = new Load({ seed: 1, writers: 4, keysPerWriter: 8, multipartPerMille: 10 });
   await load.runFor(client, 60);
@@ -51,14 +63,18 @@ test('finds an object that nobody wrote', async () => {
   expect(await load.verify(client)).toEqual(['stranger is listed, and nobody wrote it']);
 });
 
-test('takes either outcome of a request without an answer, and then holds the store to it', async () => {
-  const stop = new AbortController();
-  const running = load.run(client, stop.signal);
-  await new Promise((resolve) => setTimeout(resolve, 200));
-  stop.abort();
-  client[Symbol.dispose]();
-  await running;
-  expect(load.report.unanswered).toBeGreaterThan(0);
-  expect(await load.verify(client)).toEqual([]);
-  expect(await load.verify(client)).toEqual([]);
-});
+test.each(['requests', 'answers'] as const)(
+  'takes either outcome of a request without an answer, and then holds the store to it: lost %s',
+  async (loses) => {
+    const stop = new AbortController();
+    client.loses = loses;
+    const running = load.run(client, stop.signal);
+    await expect.poll(() => load.report.unanswered).toBeGreaterThanOrEqual(8);
+    stop.abort();
+    await running;
+    client.loses = 'nothing';
+    expect(await load.verify(client)).toEqual([]);
+    expect(load.report.appeared > 0).toBe(loses === 'answers');
+    expect(await load.verify(client)).toEqual([]);
+  },
+);

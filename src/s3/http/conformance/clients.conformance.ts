@@ -103,10 +103,11 @@ const slowClients = (startTestS3Api: StartS3Api) =>
     });
 
     test('but above the minimum transfer rate is served, however long it takes', async () => {
-      await using s3Api = await startTestS3Api({ limits });
-      const connection = await begin(s3Api, { ...put, body: 'x'.repeat(2_000) });
-      for (let at = 0; at < 20; at++) {
-        connection.send('x'.repeat(100));
+      // The timeout is much longer than a pause, because a busy machine makes the pauses longer.
+      await using s3Api = await startTestS3Api({ limits: { ...limits, idleTimeoutMs: 1_000 } });
+      const connection = await begin(s3Api, { ...put, body: 'x'.repeat(15_000) });
+      for (let at = 0; at < 30; at++) {
+        connection.send('x'.repeat(500));
         await systemClock.sleep(40);
       }
       expect((await connection.receive()).status).toBe(200);
@@ -127,8 +128,7 @@ const slowClients = (startTestS3Api: StartS3Api) =>
         error: { code: 'timeout' },
       });
       connection.end();
-      await systemClock.sleep(50);
-      expect(s3Api.storage.context.memory.inUse).toBe(0);
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(0);
     });
   });
 

@@ -25,17 +25,31 @@ async function openUpload(s3Api: TestS3Api) {
   };
 }
 
+/** Sends the request, and waits until it hangs in the catalog and two chunks of white space have arrived. */
+async function postUntilLate(
+  s3Api: TestS3Api,
+  schedule: FaultSchedule,
+  { target, document }: { readonly target: string; readonly document: string },
+) {
+  await s3Api.recorded(2);
+  schedule.force('commit', 'hang');
+  const connection = await s3Api.connect();
+  connection.sendHead('POST', target, s3Api.sign({ method: 'POST', target, body: document }).headers);
+  connection.send(document);
+  await expect.poll(() => schedule.fired.get('commit:hang'), { interval: 5 }).toBe(1);
+  await connection.arrived(/(1\r\n \r\n){2}/);
+  return connection;
+}
+
 export function lateReplyConformance(startTestS3Api: StartS3Api): void {
   test('white space is sent until a slow operation returns its document', async () => {
     const { s3Api, schedule } = await slowS3Api(startTestS3Api, 10);
     await using _ = s3Api;
     const { target, document } = await openUpload(s3Api);
-    schedule.force('commit', 'hang');
-    const asked = s3Api.post(target, document);
-    // The wait is much longer than `lateReplyMs`, because a busy machine may start the response late.
-    await systemClock.sleep(500);
+    const connection = await postUntilLate(s3Api, schedule, { target, document });
     schedule.release();
-    const { status, headers, text } = await asked;
+    const { status, headers, body } = await connection.receive();
+    const text = body.toString();
     expect([status, headers.get('content-type'), headers.has('content-length')]).toEqual([
       200,
       'application/xml',
@@ -51,13 +65,11 @@ export function lateReplyConformance(startTestS3Api: StartS3Api): void {
     const { s3Api, schedule } = await slowS3Api(startTestS3Api, 10);
     await using _ = s3Api;
     const { target, document } = await openUpload(s3Api);
-    schedule.force('commit', 'hang');
-    const asked = s3Api.post(target, document);
-    // The wait is much longer than `lateReplyMs`, because a busy machine may start the response late.
-    await systemClock.sleep(500);
+    const connection = await postUntilLate(s3Api, schedule, { target, document });
     expect((await s3Api.delete(target)).status).toBe(204);
     schedule.release();
-    const { status, text } = await asked;
+    const { status, body } = await connection.receive();
+    const text = body.toString();
     expect(status).toBe(200);
     expect(text).toMatch(
       /^<\?xml[^>]*>\n {2,}<Error><Code>\w+<\/Code>.*<RequestId>[0-9A-F]{16}<\/RequestId><\/Error>$/,
@@ -79,11 +91,7 @@ export function lateReplyConformance(startTestS3Api: StartS3Api): void {
     const { s3Api, schedule } = await slowS3Api(startTestS3Api, 10);
     await using _ = s3Api;
     const { target, document } = await openUpload(s3Api);
-    schedule.force('commit', 'hang');
-    const connection = await s3Api.connect();
-    connection.sendHead('POST', target, s3Api.sign({ method: 'POST', target, body: document }).headers);
-    connection.send(document);
-    await systemClock.sleep(50);
+    const connection = await postUntilLate(s3Api, schedule, { target, document });
     const before = s3Api.records.length;
     connection.end();
     while (s3Api.records.length === before) await systemClock.sleep(5);

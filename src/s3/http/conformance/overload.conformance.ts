@@ -45,6 +45,7 @@ const tooManyRequests = (startTestS3Api: StartS3Api) =>
     while ((schedule.fired.get('commit:hang') ?? 0) < 2) await systemClock.sleep(5);
     expect(summarizeRefusal(await (await begin(s3Api, large('c'))).receive())).toEqual(slowDown);
     expect((await s3Api.get('/')).status).toBe(503);
+    await s3Api.recorded(1);
     expect(s3Api.records[0]).toMatchObject({ code: 'SlowDown', error: { code: 'busy' }, receivedBytes: 0 });
     schedule.release();
     expect((await Promise.all(hung)).map(({ status }) => status)).toEqual([200, 200]);
@@ -59,24 +60,30 @@ const immediateRetries = (startTestS3Api: StartS3Api) =>
     schedule.force('commit', 'hang');
     const hung = s3Api.put('/bucket/a', 'a');
     while ((schedule.fired.get('commit:hang') ?? 0) < 1) await systemClock.sleep(5);
+    const askedAtMs = systemClock.monotonicMs();
     const connection = await begin(s3Api, { method: 'GET', target: '/' });
     expect(summarizeRefusal(await connection.receive())).toEqual(slowDown);
-    const refusedAtMs = systemClock.monotonicMs();
     schedule.release();
     await hung;
     const again: Ask = { method: 'GET', target: '/bucket/a' };
     connection.sendHead(again.method, again.target, s3Api.sign(again).headers);
     expect((await connection.receive()).body.toString()).toBe('a');
-    expect(systemClock.monotonicMs() - refusedAtMs).toBeGreaterThan(150);
+    expect(systemClock.monotonicMs() - askedAtMs).toBeGreaterThan(150);
   });
 
 const slowClients = (startTestS3Api: StartS3Api) =>
   test('slow clients do not count as load', async () => {
     await using s3Api = await startTestS3Api({ limits: { minConcurrentRequests: 2 } });
-    const slow = await Promise.all(['a', 'b', 'c'].map((key) => begin(s3Api, { ...large(key), body: '' })));
+    const slow: RawConnection[] = [];
+    // A request counts as load until the server asks for its body, and again while the server takes a piece of it.
+    for (const key of ['a', 'b', 'c']) {
+      const connection = await begin(s3Api, { ...large(key), body: '' });
+      await connection.arrived(/^HTTP\/1.1 100 /);
+      slow.push(connection);
+    }
     for (const connection of slow) connection.send('x');
-    await systemClock.sleep(50);
-    expect((await s3Api.put('/bucket/small', 'small')).status).toBe(200);
+    await expect.poll(async () => (await s3Api.put('/bucket/small', 'small')).status).toBe(200);
+    expect(slow.filter(({ isClosed }) => isClosed)).toEqual([]);
     for (const connection of slow) connection.end();
   });
 
@@ -93,7 +100,7 @@ const fullMemory = (startTestS3Api: StartS3Api) =>
       expect((await s3Api.get('/bucket/small')).text).toBe('small');
       slow.send(Buffer.alloc(4 * MiB, 'x'));
       expect((await slow.receive()).status).toBe(200);
-      expect(s3Api.storage.context.memory.inUse).toBe(0);
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(0);
     });
 
     test('a body that is sent without waiting for 100 Continue waits for memory', async () => {
@@ -103,8 +110,8 @@ const fullMemory = (startTestS3Api: StartS3Api) =>
       const { headers = [], ...rest } = large('next');
       const eager = await begin(s3Api, { ...rest, headers: headers.slice(0, 1) });
       eager.send(Buffer.alloc(4 * MiB, 'y'));
-      await systemClock.sleep(100);
-      expect([s3Api.storage.context.memory.waiting, s3Api.storage.context.memory.inUse]).toEqual([1, MiB]);
+      const budget = s3Api.storage.context.memory;
+      await expect.poll(() => [budget.waiting, budget.inUse]).toEqual([1, MiB]);
       slow.send(Buffer.alloc(4 * MiB, 'x'));
       expect([(await slow.receive()).status, (await eager.receive()).status]).toEqual([200, 200]);
     });

@@ -231,8 +231,7 @@ const clientsThatStop = (startTestS3Api: StartS3Api) =>
       await s3Api.recorded(1);
       expect(s3Api.records).toMatchObject([{ operation: 'GetObject', error: { code: 'request.aborted' } }]);
       connection.end();
-      await systemClock.sleep(50);
-      expect(s3Api.storage.context.memory.inUse).toBe(0);
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(0);
     });
 
     test('for a while stay connected if the server is the slow side', async () => {
@@ -273,7 +272,7 @@ const damagedBlocks = (startTestS3Api: StartS3Api) =>
       const connection = await sendHead(s3Api, { method: 'GET', target: '/bucket/key' });
       await expect(connection.receive()).rejects.toThrow('the connection ended');
       await s3Api.recorded(2);
-      expect(s3Api.storage.context.memory.inUse).toBe(0);
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(0);
     });
   });
 
