@@ -132,6 +132,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     replication,
+    arbiter: parts.arbiter?.status(),
     receivedBytes: Object.fromEntries(parts.sites.replication.receivedBytes()),
     jobs: siteJobs(parts, reports),
   };

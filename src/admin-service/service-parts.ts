@@ -10,6 +10,7 @@ import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
 import type { Sites } from '../site/start-sites.ts';
+import type { Arbiter } from '../storage/catalog/arbiter.ts';
 import type { Storage } from '../storage/storage.ts';
 
 export type ServiceParts = {
@@ -45,4 +46,5 @@ export type ServiceParts = {
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
   readonly sites: Sites;
+  readonly arbiter?: Arbiter | undefined;
 };

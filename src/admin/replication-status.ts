@@ -38,6 +38,14 @@ export type BucketReplicationStatus = {
   readonly links: readonly LinkStatus[];
 };
 
+/** The database that decides automatic failovers, as the node that was asked sees it. */
+export type ArbiterStatus = {
+  /** The URL without its user, password and parameters. */
+  readonly url: string;
+  /** Why the last check has failed. Undefined if the arbiter answers. */
+  readonly failure?: string | undefined;
+};
+
 /** The changes that a rejoin has made to a replica. */
 export type RejoinReport = {
   /** The number of versions that the home did not know. They were moved to `setAsideIn`. */

@@ -4,15 +4,8 @@ import { connectAdmin } from '../admin/client.ts';
 import { type Command, type ExitCode, exitCodes } from '../command/command.ts';
 import { createOutput, escapingTerminal } from '../command/print.ts';
 import type { Terminal } from '../command/terminal.ts';
-import {
-  defaultText,
-  flagOf,
-  hasFlag,
-  type Option as OptionEntry,
-  type OptionName,
-  options,
-  variableOf,
-} from '../config/options.ts';
+import type { Option as OptionEntry } from '../config/option.ts';
+import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../config/options.ts';
 import type { Given } from '../config/resolve.ts';
 import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';

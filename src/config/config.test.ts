@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { KiB } from '../base/units.ts';
-import { defaultText, flagOf, type Option, type OptionName, options, variableOf } from './options.ts';
+import type { Option } from './option.ts';
+import { defaultText, flagOf, type OptionName, options, variableOf } from './options.ts';
 import { resolveOptions } from './resolve.ts';
 import {
   address,

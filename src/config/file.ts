@@ -2,7 +2,8 @@
 import { open } from 'node:fs/promises';
 import { isMap, isScalar, isSeq, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { CopysetError } from '../base/errors.ts';
-import { keyOf, type Option, type OptionName, options } from './options.ts';
+import type { Option } from './option.ts';
+import { keyOf, type OptionName, options } from './options.ts';
 import { nearestName } from './spelling.ts';
 import { type RowsType, readValue, type ValueType } from './value.ts';
 

@@ -5,11 +5,14 @@
  */
 import { MiB } from '../base/units.ts';
 import { initialVolumes } from './initial-volumes.ts';
+import { type Option, option, optional } from './option.ts';
+import { siteOptions } from './site-options.ts';
 import {
   accessKeyId,
   address,
   addressRange,
   anyText,
+  arbiterUrl,
   bytes,
   cacheUrls,
   catalogUrl,
@@ -30,26 +33,7 @@ import {
   type ValueType,
 } from './value.ts';
 
-export type Option<T = unknown> = {
-  readonly type: ValueType<T>;
-  /** Undefined if the default depends on something else; `text` then explains the default. */
-  readonly default: T | undefined;
-  readonly text: string;
-  /** The letter of the short flag, such as `r` for `-r`. */
-  readonly short?: string;
-  /** The flag, if it is not the option's name. Options that no command uses together can share a flag. */
-  readonly flag?: string;
-};
-
 const day = 86_400_000;
-
-function option<T>(type: ValueType<T>, fallback: T, text: string): Option<T> & { readonly default: T } {
-  return { type, default: fallback, text };
-}
-
-function optional<T>(type: ValueType<T>, text: string): Option<T> {
-  return { type, default: undefined, text };
-}
 
 export const options = {
   dir: option(path, './copyset-data', 'data directory; commands also find that of /etc/copyset.yaml'),
@@ -125,6 +109,10 @@ export const options = {
   siteAddress: optional(
     address,
     'address at which other sites reach this node, if it differs because of NAT or a proxy',
+  ),
+  arbiter: optional(
+    arbiterUrl,
+    'etcd or PostgreSQL in a third place that decides automatic failovers; the same for all sites of a group',
   ),
   maxLogChanges: optional(
     integer(1, 1_000_000_000),
@@ -325,8 +313,6 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
-  as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
-  replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
   exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),
   include: option(patterns, [], 'copy names that match, although an earlier --exclude leaves them out'),
@@ -339,11 +325,7 @@ export const options = {
     oneOf('on', 'off'),
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
-  siteNames: {
-    ...optional(list(nodeName), 'the sites that have the bucket; this site is its home, and need not be named'),
-    flag: 'sites',
-  },
-  stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
+  ...siteOptions,
   origin: option(switchValue, false, 'show the source of each value'),
   json: option(switchValue, false, 'print JSON lines; this is the default in pipes'),
 } as const satisfies Record<string, Option>;

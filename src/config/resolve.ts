@@ -1,7 +1,8 @@
 /** Reads options at startup from flags, environment and file, and records the source of each value. */
 import { CopysetError } from '../base/errors.ts';
 import type { ConfigFile } from './file.ts';
-import { flagOf, type Option, type OptionName, options, type Values, variableOf } from './options.ts';
+import type { Option } from './option.ts';
+import { flagOf, type OptionName, options, type Values, variableOf } from './options.ts';
 import { nearestName } from './spelling.ts';
 import { readValue } from './value.ts';
 

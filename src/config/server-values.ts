@@ -12,6 +12,7 @@ export const serverOptionNames = [
   'encryptBlocks',
   'siteListen',
   'siteAddress',
+  'arbiter',
   'maxLogChanges',
   'keepTombstonesMs',
   'cache',

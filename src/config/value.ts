@@ -133,6 +133,12 @@ export const catalogUrl: ValueType<string> = {
   print: (url) => url.replace(/:\/\/[^/]*@/, '://'),
 };
 
+export const arbiterUrl: ValueType<string> = {
+  ...catalogUrl,
+  form: 'postgres://…|etcd://…',
+  read: (text) => (databaseUrl.test(text) ? text : undefined),
+};
+
 const cacheUrl: ValueType<string> = {
   form: 'redis://…|memcached://…',
   read: (text) => (/^(rediss?|memcached):\/\/([^@/?]*@)?[^@/?]+\/?(\?.*)?$/.test(text) ? text : undefined),

@@ -1,6 +1,6 @@
 /**
- * Checks a catalog in PostgreSQL or etcd. A local catalog is covered by the disk checks, and is verified when it is
- * opened.
+ * Checks a catalog in PostgreSQL or etcd, and the arbiter. A local catalog is covered by the disk checks, and is
+ * verified when it is opened.
  */
 import pg from 'pg';
 import { raceAbort } from '../base/async/abort.ts';
@@ -20,21 +20,30 @@ export async function checkCatalog({ catalog }: Pick<ServerOptions, 'catalog'>):
   return /^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : [await checkConnection(catalog)];
 }
 
-async function checkConnection(url: string): Promise<Diagnosis> {
-  using limit = deadline(systemClock, timeoutMs, 'the catalog');
+export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>): Promise<readonly Diagnosis[]> {
+  if (arbiter === undefined) return [];
+  if (!/^postgres(ql)?:/.test(arbiter)) return [await checkConnection(arbiter, 'arbiter')];
+  const primary = await findPrimary(arbiter);
+  const name = serverName(arbiter);
+  if (typeof primary === 'string') return [unreachable(name, primary, 'arbiter')];
+  return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
+}
+
+async function checkConnection(url: string, check: 'catalog' | 'arbiter' = 'catalog'): Promise<Diagnosis> {
+  using limit = deadline(systemClock, timeoutMs, `the ${check}`);
   const name = withoutSecrets(url);
   try {
-    const kv = await raceAbort(openCatalogAt(url), limit.signal);
+    const kv = await raceAbort(openCatalogAt(url, check), limit.signal);
     await kv.close();
-    return { check: 'catalog', state: 'ok', message: `${name} answers.` };
+    return { check, state: 'ok', message: `${name} answers.` };
   } catch (error) {
-    return unreachable(name, toCopysetError(error).message);
+    return unreachable(name, toCopysetError(error).message, check);
   }
 }
 
-function unreachable(name: string, reason: string): Diagnosis {
-  const fix = 'Check that the database runs, the address and the password in `catalog`, and firewalls.';
-  return { check: 'catalog', state: 'problem', message: `${name} cannot be used: ${reason}`, fix };
+function unreachable(name: string, reason: string, check: 'catalog' | 'arbiter'): Diagnosis {
+  const fix = `Check that the database runs, the address and the password in \`${check}\`, and firewalls.`;
+  return { check, state: 'problem', message: `${name} cannot be used: ${reason}`, fix };
 }
 
 type PostgresState = {
@@ -50,14 +59,19 @@ const stateQuery = `SELECT pg_is_in_recovery() AS standby, current_setting('serv
   clock_timestamp() AS now`;
 
 async function checkPostgres(url: string): Promise<readonly Diagnosis[]> {
+  const [primary, name] = [await findPrimary(url), serverName(url)];
+  return typeof primary === 'string' ? [unreachable(name, primary, 'catalog')] : checkPrimary(name, primary);
+}
+
+/** Returns the state of the primary server, or the reason why there is none. */
+async function findPrimary(url: string): Promise<PostgresState | string> {
   const answers = await Promise.allSettled(serverUrls(url).map(queryPostgres));
   const primary = answers.find((answer) => answer.status === 'fulfilled' && !answer.value.standby);
-  const name = serverName(url);
-  if (primary?.status === 'fulfilled') return checkPrimary(name, primary.value);
+  if (primary?.status === 'fulfilled') return primary.value;
   const reasons = answers.map((answer) =>
     answer.status === 'rejected' ? toCopysetError(answer.reason).message : 'it is a standby',
   );
-  return [unreachable(name, reasons.join('; '))];
+  return reasons.join('; ');
 }
 
 async function queryPostgres(url: string): Promise<PostgresState> {

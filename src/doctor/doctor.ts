@@ -11,7 +11,7 @@ import { libc } from '../base/libc.ts';
 import { GiB } from '../base/units.ts';
 import type { ServerOptions } from '../server/running-server.ts';
 import { checkCache } from './cache.ts';
-import { checkCatalog } from './catalog.ts';
+import { checkArbiter, checkCatalog } from './catalog.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
@@ -29,6 +29,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
     { name: 'disks', run: () => checkDisks(options) },
     { name: 'certificate', run: () => checkCertificate(options) },
     { name: 'catalog', run: () => checkCatalog(options) },
+    { name: 'arbiter', run: () => checkArbiter(options) },
     { name: 'cache', run: () => checkCache(options, status) },
     { name: 'server', run: () => checkServer(options, status) },
     { name: 'site', run: async () => checkSite(options, status) },

@@ -1,7 +1,8 @@
 /** Checks the settings that a program passes to `startServer`, and completes them from the option table. */
 import { CopysetError } from '../base/errors.ts';
 import { MiB } from '../base/units.ts';
-import { type Option, options } from '../config/options.ts';
+import type { Option } from '../config/option.ts';
+import { options } from '../config/options.ts';
 import { type Defaults, resolveOptions } from '../config/resolve.ts';
 import { type ServerValues, serverOptionNames } from '../config/server-values.ts';
 import { nearestName } from '../config/spelling.ts';

@@ -12,6 +12,7 @@ import type { Duties } from '../maintenance/duties.ts';
 import type { Log } from '../observe/log.ts';
 import type { RunningAccount, SiteAddresses } from '../site/group/parts.ts';
 import { type Sites, startSites } from '../site/start-sites.ts';
+import { Arbiter } from '../storage/catalog/arbiter.ts';
 import { replaceRootKey } from '../storage/directory/root-key.ts';
 import type { OpenStore } from '../storage/prepare-store.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -54,8 +55,15 @@ type Parts = {
   readonly background: BackgroundJobs;
   readonly duties: Duties;
   readonly site?: Site | undefined;
+  readonly arbiter: Arbiter | undefined;
   readonly log: Log;
 };
+
+/** Returns at once, whether or not the arbiter answers. */
+export function connectArbiter(stack: AsyncDisposableStack, { arbiter: url }: ServerOptions, log: Log) {
+  if (url === undefined) return undefined;
+  return stack.adopt(new Arbiter({ url, clock: systemClock, log }), (arbiter) => arbiter.close());
+}
 
 export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
   const { options, account, dataKey, storage, background, duties, site, log } = parts;
@@ -66,7 +74,7 @@ export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
   };
   return startSites(
     {
-      ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits },
+      ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter: parts.arbiter },
       node: site?.name,
       nodes: () => site?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),

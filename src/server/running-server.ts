@@ -22,6 +22,8 @@ export type ServerOptions = NodeSettings & {
   readonly siteListen?: ListenAddress | undefined;
   /** The address at which other sites reach this node, if it differs from `siteListen`. */
   readonly siteAddress?: ListenAddress | undefined;
+  /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
+  readonly arbiter?: string | undefined;
   /** These two are explained at `ReplicationLimits` in site/replication.ts. */
   readonly maxLogChanges?: number | undefined;
   readonly keepTombstonesMs?: number | undefined;

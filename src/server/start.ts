@@ -37,7 +37,7 @@ import { openLocalStore } from '../storage/local-store.ts';
 import { Notices } from '../storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../storage/storage.ts';
-import { connectSites, ServerAccount } from './connect-sites.ts';
+import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -107,7 +107,8 @@ async function startInto(
   const started = await startStorage(stack, opened, { ...options, ...call });
   const { storage } = started;
   const account = new ServerAccount(opened, options, monitoring.log);
-  const sites = await connectSites({ ...opened, ...started, account, options, log: monitoring.log }, call);
+  const arbiter = connectArbiter(stack, options, monitoring.log);
+  const sites = await connectSites({ ...opened, ...started, account, arbiter, options, log: monitoring.log }, call);
   stack.defer(() => sites.stop());
   const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));
@@ -127,6 +128,7 @@ async function startInto(
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
     sites,
+    arbiter,
   });
   const admin = await serveAdmin(stack, service, { options, monitoring });
   monitoring.show(service);

@@ -1,7 +1,8 @@
 /** Shows the options and where each value comes from. */
 
 import { defineCommand, exitCodes } from '../../command/command.ts';
-import { keyOf, type Option, type OptionName, options as table } from '../../config/options.ts';
+import type { Option } from '../../config/option.ts';
+import { keyOf, type OptionName, options as table } from '../../config/options.ts';
 import { serverOptionNames } from '../../config/server-values.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import { serveDefaults } from './serve.ts';

@@ -23,15 +23,18 @@ export type SharedKv = Kv & { space?(options: CallOptions): Promise<SpaceUsage |
  */
 export const socketScheme = 'socket:';
 
-/** Opens the database at `url`. Drivers are imported on demand, because loading their libraries delays the start. */
-export async function openCatalogAt(url: string): Promise<SharedKv> {
+/**
+ * Opens the database at `url`. Drivers are imported on demand, because loading their libraries delays the start. The
+ * arbiter has its own schema or prefix, so that it can share a database with a catalog.
+ */
+export async function openCatalogAt(url: string, use: 'catalog' | 'arbiter' = 'catalog'): Promise<SharedKv> {
   if (/^postgres(ql)?:\/\//.test(url)) {
     const { openPostgresKv } = await import('../../kv/postgres/postgres-kv.ts');
-    return openPostgresKv({ url });
+    return openPostgresKv({ url, ...(use === 'arbiter' && { schema: 'copyset_arbiter' }) });
   }
   if (url.startsWith('etcd://')) {
     const { openEtcdKv } = await import('../../kv/etcd/etcd-kv.ts');
-    return openEtcdKv(await etcdOptions(url));
+    return openEtcdKv(await etcdOptions(url, use === 'arbiter' ? '-arbiter' : ''));
   }
   if (url.startsWith(socketScheme)) return openSocket(url.slice(socketScheme.length));
   throw new CopysetError('request.invalid', `${withoutSecrets(url)}: the catalog is at postgres://… or etcd://…`);
@@ -55,7 +58,7 @@ export function withoutSecrets(url: string): string {
 }
 
 /** Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
-async function etcdOptions(url: string): Promise<EtcdKvOptions> {
+async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
   const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
   const [, name, password = '', hosts = '', prefix = '', query = ''] = parts;
   const parameters = new URLSearchParams(query);
@@ -76,7 +79,7 @@ async function etcdOptions(url: string): Promise<EtcdKvOptions> {
     name === undefined ? undefined : { name: decodeURIComponent(name), password: decodeURIComponent(password) };
   return {
     endpoints: hosts.split(','),
-    prefix: utf8(`${prefix || 'copyset'}/`),
+    prefix: utf8(`${(suffix === '' ? prefix : prefix.replace(/\/+$/, '')) || 'copyset'}${suffix}/`),
     callTimeoutMs: etcdTimeoutMs,
     tls,
     user,
