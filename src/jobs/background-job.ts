@@ -2,7 +2,6 @@
  * Runs a function repeatedly, with a pause in between, until the job is stopped. A failure is logged and does not end
  * the process. If the same failure repeats, it is logged only once.
  */
-import { anySignal } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import type { Log } from '../observe/log.ts';
@@ -33,6 +32,7 @@ export class BackgroundJob {
 
   async stop(): Promise<void> {
     this.#stop.abort(new CopysetError('closed', `${this.#options.name} is stopping`));
+    this.wake();
     await this.#running;
   }
 
@@ -40,7 +40,7 @@ export class BackgroundJob {
     const { name, log, round } = this.#options;
     let logged = '';
     while (!this.#stop.signal.aborted) {
-      this.#alarm = new AbortController();
+      if (this.#alarm.signal.aborted) this.#alarm = new AbortController();
       try {
         await round(this.#stop.signal);
         logged = '';
@@ -57,7 +57,7 @@ export class BackgroundJob {
   async #pause(): Promise<void> {
     const { clock, pauseMs } = this.#options;
     try {
-      await clock.sleep(pauseMs, { signal: anySignal(this.#stop.signal, this.#alarm.signal) });
+      await clock.sleep(pauseMs, { signal: this.#alarm.signal });
     } catch (error) {
       // A CopysetError only means that the job was stopped or woken.
       if (!isCopysetError(error)) throw error;

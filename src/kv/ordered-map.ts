@@ -41,13 +41,16 @@ export function remove<T>(map: OrderedMap<T>, key: string): OrderedMap<T> {
 }
 
 /** Values of keys in [from, to), ascending. */
-export function* ascend<T>(map: OrderedMap<T>, bounds: Bounds): Generator<T> {
-  if (map === undefined) return;
-  const aboveFrom = map.key >= bounds.from;
-  const belowTo = bounds.to === undefined || map.key < bounds.to;
-  if (aboveFrom) yield* ascend(map.left, bounds);
-  if (aboveFrom && belowTo) yield map.value;
-  if (belowTo) yield* ascend(map.right, bounds);
+export function* ascend<T>(map: OrderedMap<T>, { from, to }: Bounds): Generator<T> {
+  // The stack holds the nodes that come after the subtree of `node`. Recursion would create a generator for each node.
+  const stack: Node<T>[] = [];
+  for (let node = map; ; ) {
+    for (; node !== undefined; node = node.key < from ? node.right : node.left) if (node.key >= from) stack.push(node);
+    const next = stack.pop();
+    if (next === undefined || (to !== undefined && next.key >= to)) return;
+    yield next.value;
+    node = next.right;
+  }
 }
 
 function first<T>(node: Node<T>): Node<T> {
