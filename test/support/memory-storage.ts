@@ -62,6 +62,8 @@ export type MemoryStorageOptions = {
   readonly readAhead?: Pick<ReadAheadOptions, 'metrics' | 'limits'>;
   /** How long a verification remains valid. */
   readonly verifiedMs?: number;
+  /** Whether `kv` already has the volumes and their layouts, from an earlier start with the same seed. */
+  readonly isFormatted?: boolean;
   readonly openVolume?: (id: VolumeId, index: number) => Promise<Volume>;
 };
 
@@ -182,5 +184,5 @@ async function addMemoryVolumes({ kv, registry, random, clock }: Adding, options
     registry.set(entry, volume);
     entries.push(entry);
   }
-  await changeVolumes(kv, () => entries);
+  if (options.isFormatted !== true) await changeVolumes(kv, () => entries);
 }

@@ -21,9 +21,12 @@ export class SimTime {
     return this.#nowMs;
   }
 
-  /** The clock of one process. After `stop` its sleepers never wake up, like in a dead process. */
-  clock(): SimClock {
-    return new SimClock(this);
+  /**
+   * The clock of one process, whose wall time is `aheadMs` ahead. After `stop` its sleepers never wake up, like in a
+   * dead process.
+   */
+  clock(aheadMs = 0): SimClock {
+    return new SimClock(this, aheadMs);
   }
 
   /** Runs until the promise settles. Fails if nothing else can happen or `mostMs` have passed. */
@@ -58,10 +61,12 @@ export class SimTime {
 
 export class SimClock implements Clock {
   readonly #time: SimTime;
+  readonly #aheadMs: number;
   #stopped = false;
 
-  constructor(time: SimTime) {
+  constructor(time: SimTime, aheadMs = 0) {
     this.#time = time;
+    this.#aheadMs = aheadMs;
   }
 
   /** Whether its process is dead. */
@@ -70,7 +75,7 @@ export class SimClock implements Clock {
   }
 
   wallMs(): number {
-    return epochMs + Math.floor(this.#time.nowMs);
+    return epochMs + this.#aheadMs + Math.floor(this.#time.nowMs);
   }
 
   monotonicMs(): number {

@@ -1,66 +1,128 @@
-/** The links between simulated sites. They delay calls, deliver answers in small pieces, and break at any point. */
-import { anySignal, type CallOptions, raceAbort, throwIfAborted } from '../../../src/base/async/abort.ts';
-import { CopysetError, fromWire, toWire } from '../../../src/base/errors.ts';
+/**
+ * The links between simulated sites. They delay calls, deliver answers in small pieces, and break at any point. They
+ * can also lose an answer, and deliver a request twice or long after its caller has given up.
+ */
+import { raceAbort, throwIfAborted } from '../../../src/base/async/abort.ts';
+import { type Clock, deadline } from '../../../src/base/clock.ts';
+import { CopysetError, fromWire, throwIfBug, toWire } from '../../../src/base/errors.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { Peers } from '../../../src/site/peers.ts';
-import type { SimSite } from './site.ts';
+import type { Peer, PeerCallOptions, PeerMethod, Peers } from '../../../src/site/peers.ts';
+import type { Running, SimSite } from './site.ts';
+
+type Call = { readonly from: Peer; readonly site: string; readonly method: string; readonly request: Uint8Array };
+
+/** The real connections give up after this time without a byte. */
+const stallMs = 30_000;
+const maxLateMs = 15_000;
 
 export class Network {
   /** The names of the sites that are cut off from all others. */
   readonly isolated = new Set<string>();
+  /** With the entry `a>b`, site a cannot call site b. Site b can still call site a. */
+  readonly blockedCalls = new Set<string>();
+  /** With the entry `a>b`, site b receives the calls of site a, but its answers are lost. */
+  readonly lostAnswers = new Set<string>();
+  /** Whether a call that cannot get through waits for its timeout, instead of failing at once. */
+  isBlackHole = false;
   /** The chance that a connection breaks at each step of a call. */
   breakRate = 0;
+  /** The chance that a request is delivered a second time, up to 15 seconds later. */
+  duplicateRate = 0;
+  /** The chance that a call fails, and its request is delivered up to 15 seconds later. */
+  lateRate = 0;
   /** The chance that a piece of a block is changed on its way. */
   flipRate = 0;
   /** The rate at which one answer carries blocks. */
   bytesPerSecond = Number.POSITIVE_INFINITY;
   /** The number of bytes that answers with blocks have carried. */
   blockBytes = 0;
+  /** The number of requests that were delivered without a caller. */
+  strayRequests = 0;
+  /** The bugs that handlers have thrown for such requests. */
+  readonly strayBugs: unknown[] = [];
   readonly #random: Random;
   readonly #sites: ReadonlyMap<string, SimSite>;
+  readonly #clock: Clock;
 
-  constructor(random: Random, sites: ReadonlyMap<string, SimSite>) {
+  /** `clock` must outlive the sites, because a request can outlive its sender. */
+  constructor(random: Random, sites: ReadonlyMap<string, SimSite>, clock: Clock) {
     this.#random = random;
     this.#sites = sites;
+    this.#clock = clock;
   }
 
   peersOf(from: SimSite): Peers {
-    return { call: (site, method, request, options = {}) => this.#call(from, { site, method, request }, options) };
+    return {
+      call: (site, method, request, options = {}) =>
+        this.#call(from, { from: { name: from.name, number: from.number }, site, method, request }, options),
+    };
   }
 
-  async *#call(from: SimSite, { site, method, request }: Call, { signal }: CallOptions): AsyncGenerator<Uint8Array> {
+  /** Whether the partitions let a call from one site reach the other. */
+  connects(from: string, to: string): boolean {
+    return !this.isolated.has(from) && !this.isolated.has(to) && !this.blockedCalls.has(`${from}>${to}`);
+  }
+
+  async *#call(from: SimSite, call: Call, { signal, reachMs = stallMs }: PeerCallOptions): AsyncGenerator<Uint8Array> {
     const random = this.#random;
+    const { site } = call;
     // The calls of a crashed process never return.
-    const caller = from.running ?? (await new Promise<never>(() => undefined));
+    const { clock } = from.running ?? (await new Promise<never>(() => undefined));
     const target = this.#sites.get(site)?.running;
-    const travel = async () => {
-      await caller.clock.sleep(1 + random.integer(random.float() < 0.02 ? 1_500 : 30), { signal });
-      const isCut = this.isolated.has(from.name) || this.isolated.has(site) || random.float() < this.breakRate;
-      if (isCut || target === undefined || target.crashed.signal.aborted)
-        throw new CopysetError('site.unreachable', `site ${site} does not answer`);
+    const travel = async (what: 'request' | 'answer') => {
+      await clock.sleep(1 + random.integer(random.float() < 0.02 ? 1_500 : 30), { signal });
+      const isCut = () =>
+        !this.connects(from.name, site) || (what === 'answer' && this.lostAnswers.has(`${from.name}>${site}`));
+      const endMs = clock.monotonicMs() + (what === 'request' ? reachMs : stallMs);
+      // As with TCP, the call continues if the black hole ends in time.
+      while (this.isBlackHole && isCut() && clock.monotonicMs() < endMs) await clock.sleep(1_000, { signal });
+      if (isCut() || random.float() < this.breakRate || target === undefined || target.crashed.signal.aborted)
+        throw unreachable(site);
       return target;
     };
-    const { nodes, crashed } = await travel();
-    const handler = pick(random, nodes).methods.find(({ name }) => name === method);
-    if (handler === undefined) throw new CopysetError('site.refused', `site ${site} has no method ${method}`);
-    const answer = handler
-      .answer({ name: from.name, number: from.number }, request, { signal })
-      [Symbol.asyncIterator]();
+    const running = await travel('request');
+    const isLate = this.#happens(this.lateRate);
+    if (isLate || this.#happens(this.duplicateRate))
+      this.#deliverStray(call).catch((bug: unknown) => this.strayBugs.push(bug));
+    if (isLate) throw unreachable(site);
+    const handler = this.#handlerOf(running, call);
+    const answer = handler.answer(call.from, call.request, { signal })[Symbol.asyncIterator]();
     for (;;) {
-      const next = await raceAbort(answer.next(), anySignal(signal, crashed.signal)).catch(async (error: unknown) => {
+      const next = await nextPiece(answer, running, signal).catch(async (error: unknown) => {
         throwIfAborted(signal);
-        await travel();
+        await travel('answer');
         throw fromWire(toWire(error));
       });
       if (next.done === true) return;
       const cut = handler.isBulk === true ? random.integer(next.value.byteLength) : 0;
       for (const piece of [next.value.subarray(0, cut), next.value.subarray(cut)].filter(({ length }) => length > 0)) {
         if (handler.isBulk === true && Number.isFinite(this.bytesPerSecond))
-          await caller.clock.sleep((1000 * piece.byteLength) / this.bytesPerSecond, { signal });
-        await travel();
+          await clock.sleep((1000 * piece.byteLength) / this.bytesPerSecond, { signal });
+        await travel('answer');
         yield handler.isBulk === true ? this.#carryBlocks(piece) : piece;
       }
     }
+  }
+
+  /** The handler runs for a moment before it learns that nobody waits for its answer. */
+  async #deliverStray(call: Call): Promise<void> {
+    await this.#clock.sleep(this.#random.integer(pick(this.#random, [100, 3_000, maxLateMs])));
+    const running = this.#sites.get(call.site)?.running;
+    if (running === undefined) return;
+    this.strayRequests += 1;
+    using limit = deadline(running.clock, 1_000, 'a stray request');
+    const answer = this.#handlerOf(running, call).answer(call.from, call.request, { signal: limit.signal });
+    await Array.fromAsync(answer).catch(throwIfBug);
+  }
+
+  #handlerOf({ nodes }: Running, { site, method }: Call): PeerMethod {
+    const handler = pick(this.#random, nodes).methods.find(({ name }) => name === method);
+    if (handler === undefined) throw new CopysetError('site.refused', `site ${site} has no method ${method}`);
+    return handler;
+  }
+
+  #happens(rate: number): boolean {
+    return rate > 0 && this.#random.float() < rate;
   }
 
   #carryBlocks(piece: Uint8Array): Uint8Array {
@@ -72,4 +134,11 @@ export class Network {
   }
 }
 
-type Call = { readonly site: string; readonly method: string; readonly request: Uint8Array };
+function unreachable(site: string): CopysetError {
+  return new CopysetError('site.unreachable', `site ${site} does not answer`);
+}
+
+/** Rejects if the caller gives up or the site crashes before the next piece of the answer is ready. */
+function nextPiece(answer: AsyncIterator<Uint8Array>, { crashed }: Running, signal: AbortSignal | undefined) {
+  return raceAbort(raceAbort(answer.next(), crashed.signal), signal);
+}

@@ -1,8 +1,11 @@
 /** One simulated site: the production code of objects and replication, on a catalog and volumes in memory. */
+import { setMaxListeners } from 'node:events';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { Semaphore } from '../../../src/base/async/semaphore.ts';
+import { steadyClock } from '../../../src/base/clock.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
+import { continueStamps, Stamps } from '../../../src/catalog/stamps.ts';
 import type { Commit, Kv } from '../../../src/kv/kv.ts';
 import { MemoryKv, MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
 import type { ObjectContext } from '../../../src/object/context.ts';
@@ -16,7 +19,7 @@ import { MemoryVolume } from '../../../src/volume/memory/memory-volume.ts';
 import { readWholeBlock } from '../../../src/volume/read-block.ts';
 import { sealNamed } from '../../../src/volume/stored-form.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
-import type { SimClock, SimTime } from '../../support/sim-clock.ts';
+import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 
 export type Surroundings = {
   readonly time: SimTime;
@@ -37,6 +40,7 @@ export type Disks = { readonly file: MemoryKvFile; readonly volumes: Map<VolumeI
 export type Running = {
   readonly clock: SimClock;
   readonly storage: MemoryStorage;
+  readonly context: ObjectContext;
   readonly store: ObjectStore;
   readonly nodes: readonly Replication[];
   /** The signal aborts when the site crashes. Only callers outside the site use it. */
@@ -49,8 +53,12 @@ export class SimSite {
   disks: Disks = emptyDisks();
   running: Running | undefined;
   isSpaceNeeded = false;
-  /** How far the system time of the site is ahead. */
+  /** How far all clocks of the site are ahead. Set this before the first start. */
+  clockOffsetMs = 0;
+  /** How far the system time has jumped ahead. That affects watermarks and stamps, but not the steady clock. */
   clockErrorMs = 0;
+  /** Whether new stamps begin above those of removed versions, as in a real server. A clock that jumps needs that. */
+  reservesStamps = false;
   readonly #around: Surroundings;
 
   constructor(around: Surroundings, name: string, number: number) {
@@ -61,22 +69,26 @@ export class SimSite {
 
   async start(): Promise<Running> {
     const { time, random, limits, peersOf, groupOf, onLog } = this.#around;
-    const clock = time.clock();
+    const clock = time.clock(this.clockOffsetMs);
+    const wallMs = () => clock.wallMs() + this.clockErrorMs;
     const { file, volumes } = this.disks;
     const storage = await startMemoryStorage({
       clock,
       kv: this.#delayed(new MemoryKv({ random, file }), clock),
       volumes: 1,
+      isFormatted: true,
       graceMs: 0,
       limits: { maxInlineBlocks: 2, minPartBytes: 1024 },
       bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 1024 },
       openVolume: async (id) => {
-        const volume = volumes.get(id) ?? new MemoryVolume({ id, clock: time.clock() });
+        const volume = volumes.get(id) ?? new MemoryVolume({ id, clock: time.clock(this.clockOffsetMs) });
         volumes.set(id, volume);
         return volume;
       },
     });
-    const context: ObjectContext = { ...storage.context, random: seededRandom(random.integer(2 ** 31)) };
+    const systemClock = { ...steadyClock(clock), wallMs };
+    const stamps = this.reservesStamps ? await continueStamps(storage.kv, systemClock) : new Stamps(systemClock);
+    const context: ObjectContext = { ...storage.context, stamps, random: seededRandom(random.integer(2 ** 31)) };
     const nodes = Array.from({ length: this.#around.nodes }, () =>
       startReplication({
         context,
@@ -85,11 +97,14 @@ export class SimSite {
         readGroup: async () => groupOf(this),
         isCoordinator: () => true,
         isSpaceNeeded: () => this.isSpaceNeeded,
-        wallMs: () => clock.wallMs() + this.clockErrorMs,
+        wallMs,
         log: createLog({ level: 'info', clock, write: (line) => onLog(this, line) }),
       }),
     );
-    this.running = { clock, storage, store: createObjectStore(context), nodes, crashed: new AbortController() };
+    const store = createObjectStore(context);
+    const crashed = new AbortController();
+    setMaxListeners(0, crashed.signal);
+    this.running = { clock, storage, context, store, nodes, crashed };
     return this.running;
   }
 
@@ -104,7 +119,7 @@ export class SimSite {
   async copyDisks(from = this.disks): Promise<Disks> {
     const volumes = new Map<VolumeId, MemoryVolume>();
     for (const [id, volume] of from.volumes) {
-      const copy = new MemoryVolume({ id, clock: this.#around.time.clock() });
+      const copy = new MemoryVolume({ id, clock: this.#around.time.clock(this.clockOffsetMs) });
       for (const { address } of await volume.list({ limit: Number.MAX_SAFE_INTEGER }))
         await copy.put(sealNamed(address.name, [await readWholeBlock(volume, address)], address.classId));
       volumes.set(id, copy);
@@ -145,6 +160,14 @@ export class SimSite {
   }
 }
 
+/** Planning the layouts takes as long as seconds of simulated time, so all sites begin with a copy of this catalog. */
+const formatted = new MemoryKvFile('simulated');
+await startMemoryStorage({
+  clock: new SimTime().clock(),
+  kv: new MemoryKv({ random: seededRandom(1), file: formatted }),
+  volumes: 1,
+});
+
 export function emptyDisks(): Disks {
-  return { file: new MemoryKvFile('simulated'), volumes: new Map() };
+  return { file: formatted.clone(), volumes: new Map() };
 }

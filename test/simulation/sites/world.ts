@@ -7,7 +7,7 @@ import type { ReplicationLimits } from '../../../src/site/replication.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 import { History } from './history.ts';
 import { Network } from './network.ts';
-import { type Running, SimSite } from './site.ts';
+import { type Running, SimSite, type Surroundings } from './site.ts';
 
 export const bucket = 'runs';
 
@@ -16,6 +16,8 @@ export type WorldOptions = {
   readonly replicas?: readonly string[];
   readonly nodes?: number;
   readonly limits?: Partial<ReplicationLimits>;
+  /** Replaces the checks in history.ts, which assume that only site `a` writes. */
+  readonly onCommit?: Surroundings['onCommit'];
   readonly trace?: ((line: string) => void) | undefined;
 };
 
@@ -32,9 +34,9 @@ export class World {
   readonly logs: string[] = [];
   readonly #trace: WorldOptions['trace'];
 
-  constructor({ seed, replicas = ['b', 'c'], nodes = 1, limits, trace }: WorldOptions) {
+  constructor({ seed, replicas = ['b', 'c'], nodes = 1, limits, onCommit, trace }: WorldOptions) {
     this.random = seededRandom(seed);
-    this.network = new Network(this.random, this.sites);
+    this.network = new Network(this.random, this.sites, this.clock);
     this.history = new History(bucket, this.clock);
     this.#trace = trace;
     const around = {
@@ -44,7 +46,7 @@ export class World {
       limits: { maxLogChanges: 1_000_000, keepTombstonesMs: 86_400_000, ...limits },
       peersOf: (site: SimSite) => this.network.peersOf(site),
       groupOf: (site: SimSite) => this.#groupOf(site),
-      onCommit: this.history.onCommit.bind(this.history),
+      onCommit: onCommit ?? this.history.onCommit.bind(this.history),
       onLog: (site: SimSite, line: string) => {
         this.logs.push(line);
         if (/"code":"bug"|"stack"/.test(line)) this.history.violations.push(`site ${site.name} logged a bug: ${line}`);
@@ -94,6 +96,7 @@ export class World {
       await this.time.run(story(), 100 * 3_600_000, 'the story');
     } finally {
       for (const site of this.sites.values()) site.crash();
+      this.history.violations.push(...this.network.strayBugs.map(String));
       this.history.throwIfViolated();
     }
   }
