@@ -3,16 +3,18 @@
  * commit that records it until the commit that ends its upload.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { Kv, Put } from '../kv/kv.ts';
+import { findBucket, listBuckets } from './buckets.ts';
 import { planUsage } from './quotas.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
 import { type PartRecord, partCodec, partKey } from './records/part.ts';
-import { type UploadRecord, uploadCodec } from './records/upload.ts';
+import { type UploadRecord, uploadCodec, uploadsIn } from './records/upload.ts';
+import { isReplica, isWriter } from './replicated.ts';
 import type { Stamps } from './stamps.ts';
-import { asRead, maxAttempts, readRecord, type Stored, unchanged } from './stored.ts';
-import { listParts, markCompleting, reloadUpload, totalPartBytes } from './uploads.ts';
+import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import { listParts, markCompleting, reloadUpload, removeParts, totalPartBytes } from './uploads.ts';
 import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
 
 export type UploadChange = {
@@ -90,6 +92,24 @@ export async function removeUpload(kv: Kv, request: UploadChange, options: CallO
     if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);
   }
   throw tooManyConflicts(`abort upload ${upload.record.id}`);
+}
+
+/** Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. */
+export async function abortStrandedUploads(kv: Kv, stamps: Stamps, options: CallOptions = {}): Promise<void> {
+  const refusesWrites = (bucket: BucketRecord) => isReplica(bucket) && !isWriter(bucket.sites);
+  for (const { id, name } of (await listBuckets(kv, options)).filter(refusesWrites)) {
+    for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
+      try {
+        // The bucket is read again, because the upload may have begun after this site became a writer again.
+        const bucket = await findBucket(kv, name, options);
+        if (bucket.record.id !== id || !refusesWrites(bucket.record)) break;
+        await removeUpload(kv, { bucket, upload, stamps }, options);
+        await removeParts(kv, upload.record.id, options);
+      } catch (error) {
+        if (!isCopysetError(error, 'not_found')) throw error;
+      }
+    }
+  }
 }
 
 function tooManyConflicts(what: string): CopysetError {

@@ -6,9 +6,8 @@ import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { PartRecord } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
-import { isReplicated } from '../catalog/replicated.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
-import { replicaOf } from './replication-info.ts';
+import { bucketSitesInfo } from './replication-info.ts';
 import type { BucketInfo, ObjectHeaders, ObjectInfo, PartInfo, RangeRequest, ReadRange, UploadInfo } from './store.ts';
 
 export function bucketInfo(bucket: BucketRecord): BucketInfo {
@@ -23,9 +22,8 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     acl: bucket.acl ?? 'private',
     ownership: bucket.isOwnershipDeleted && ownership === 'ObjectWriter' ? undefined : ownership,
     documents: { policy, cors, publicAccessBlock },
-    replicaOf: replicaOf(bucket),
-    sites: isReplicated(bucket) ? [bucket.sites.home, ...bucket.sites.replicas] : undefined,
     isRootOnly: bucket.isRootOnly,
+    ...bucketSitesInfo(bucket),
   };
 }
 

@@ -13,6 +13,20 @@ export type ReplicaOf = {
   readonly isWriter: boolean;
 };
 
+/** The part of a bucket's description that is about its sites. No field is set unless the bucket is replicated. */
+export type BucketSitesInfo = {
+  /** Set if another site is the bucket's home. Changes that only the home may make then reject with `site.not_home`. */
+  readonly replicaOf?: ReplicaOf | undefined;
+  /** The sites that have the bucket, with the home first. */
+  readonly sites?: readonly string[] | undefined;
+  /** The name of this site. */
+  readonly ownSite?: string | undefined;
+  /** The sites that accept writes to a multi-primary bucket, including its home. */
+  readonly writers?: readonly string[] | undefined;
+  /** Whether writes may have to wait for a synchronous standby. */
+  readonly hasStandby?: boolean | undefined;
+};
+
 /** Where a version of a replicated bucket is durable. */
 export type VersionReplication = {
   /** The value of the header `x-amz-replication-status`. */
@@ -39,7 +53,19 @@ export async function findReplication(
   return { status: durableIn.length === siteCount ? 'COMPLETED' : 'PENDING', durableIn, siteCount };
 }
 
-export function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
+export function bucketSitesInfo(bucket: BucketRecord): BucketSitesInfo {
+  if (!isReplicated(bucket)) return {};
+  const { home, replicas, self, writers, standby } = bucket.sites;
+  return {
+    replicaOf: replicaOf(bucket),
+    sites: [home, ...replicas],
+    ownSite: self,
+    writers: writers?.map(({ site }) => site),
+    hasStandby: standby !== undefined,
+  };
+}
+
+function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
   if (!isReplica(bucket)) return undefined;
   const { sites } = bucket;
   return { home: sites.home, isIncomplete: sites.isIncomplete === true, isWriter: isWriter(sites) };

@@ -36,7 +36,7 @@ import type { UploadId } from '../base/ids.ts';
 import type { FileSpan } from '../base/libc.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { Forward } from './forwarded-request.ts';
-import type { ReplicaOf, VersionReplication } from './replication-info.ts';
+import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
 /**
  * A piece of a body in pooled memory. The receiver owns the buffer and must call `release` exactly once. If something
@@ -120,7 +120,7 @@ export type Tags = Readonly<Record<string, string>>;
 
 type Versioning = 'never' | 'enabled' | 'suspended';
 
-export type BucketInfo = {
+export type BucketInfo = BucketSitesInfo & {
   readonly name: string;
   readonly createdAtMs: number;
   readonly options: BucketOptions;
@@ -131,10 +131,6 @@ export type BucketInfo = {
   readonly ownership: ObjectOwnership | undefined;
   /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
   readonly documents: BucketDocuments;
-  /** Set if another site is the bucket's home. Changes that only the home may make then reject with `site.not_home`. */
-  readonly replicaOf?: ReplicaOf | undefined;
-  /** The sites that have a replicated bucket, with the home first. */
-  readonly sites?: readonly string[] | undefined;
   /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
   readonly isRootOnly?: boolean | undefined;
 };
@@ -321,7 +317,7 @@ export type CopySource = ObjectPath & {
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
 export type ObjectStore = {
-  /** Sends a request to the home of a replica. The server adds this function to the store. */
+  /** Sends a request to another site. The server adds this function to the store. */
   readonly forward?: Forward;
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
   changeBucket(name: string, change: BucketChange, options?: CallOptions): Promise<BucketInfo>;

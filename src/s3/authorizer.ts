@@ -58,6 +58,8 @@ export type AuthorizedRequest = Authenticated & {
   readonly client: Client;
   readonly operation: AnyOperation;
   readonly limits: AclLimits;
+  /** The name of this site, if the bucket is replicated. */
+  readonly ownSite: string | undefined;
   readonly may: (permission: Permission) => boolean;
   /**
    * Whether the sender may list the bucket with the requested key as the prefix. Only such a sender may learn that the
@@ -66,8 +68,8 @@ export type AuthorizedRequest = Authenticated & {
   readonly mayList: () => boolean;
 };
 
-/** An authenticated request that the home of its bucket must authorize. */
-export type RequestForHome = Pick<AuthorizedRequest, 'target' | 'query' | 'operation' | 'identity'> & {
+/** An authenticated request that another site must authorize. */
+export type RequestToForward = Pick<AuthorizedRequest, 'target' | 'query' | 'operation' | 'identity'> & {
   readonly destination: Destination;
 };
 
@@ -75,7 +77,8 @@ const always = () => true;
 
 const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
 
-export type AdmitOptions = CallOptions & { readonly client: Client };
+/** With `needsHome`, a writer of a multi-primary bucket forwards the request like any other replica. */
+export type AdmitOptions = CallOptions & { readonly client: Client; readonly needsHome?: boolean };
 
 export class Authorizer {
   readonly #authenticator: Authenticator;
@@ -97,11 +100,11 @@ export class Authorizer {
   }
 
   /** Rejects if the request is not allowed. */
-  async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestForHome> {
+  async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestToForward> {
     const { target, query } = parseHead(head, this.#domains);
     const request = await this.#authenticator.authenticate({ head, query }, options);
     const { identity } = request;
-    const { client } = options;
+    const { client, needsHome } = options;
     const { headers } = request.head;
     const policies = new Policies(this.#accessOf);
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
@@ -116,25 +119,30 @@ export class Authorizer {
     } else if (resource.bucket !== undefined) await policies.readSites(this.#store, resource.bucket, options);
     if (!isRoot && policies.hasRootOnly) throw s3Error('AccessDenied', 'Only the root key may use this bucket');
     const sites =
-      policies.hasReplica || head.forwarded
-        ? { operation, head, ...bucketsOf(resource, permissions), policies }
+      policies.hasReplicated || head.forwarded
+        ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
         : undefined;
     const destination = sites && chooseDestination(sites);
     if (destination !== undefined) return { target, query: request.query, operation, identity, destination };
+    const { ownSite } = policies.get(resource.bucket);
     if (isRoot && !policies.hasAny) {
       if (sites !== undefined) requireCompleteSources(sites);
       this.#checkExpectedOwner(headers);
-      return { ...request, target, client, operation, limits: unlimited, may: always, mayList: always };
+      return { ...request, target, client, operation, ownSite, limits: unlimited, may: always, mayList: always };
     }
     const input = { target, query: request.query, headers, store: this.#store, signal: options.signal };
     const sender = { ...request, client, nowMs: this.#clock.wallMs(), accountId: this.#accountId() };
     const rights = new Rights(sender, policies, { resource, values: await conditionValuesOf(operation, input) });
     const limits = rights.require(permissions);
+    // A write that may only create an object is conditional.
+    const home =
+      limits.createsOnly && sites !== undefined ? chooseDestination({ ...sites, needsHome: true }) : undefined;
+    if (home !== undefined) return { target, query: request.query, operation, identity, destination: home };
     if (operation.authorizesKeys) rights.requireForSomeKey(operation);
     if (sites !== undefined) requireCompleteSources(sites);
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
-    return { ...request, target, client, operation, limits, may, mayList: () => rights.mayList(permissions) };
+    return { ...request, target, client, operation, ownSite, limits, may, mayList: () => rights.mayList(permissions) };
   }
 
   #checkExpectedOwner(headers: HeaderFields): void {

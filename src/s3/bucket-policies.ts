@@ -2,9 +2,10 @@
 import type { BucketAccess } from '../access/decide.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
+import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { BucketInfo, ObjectStore } from '../object/store.ts';
 
-type BucketRules = BucketAccess & Pick<BucketInfo, 'replicaOf' | 'sites' | 'isRootOnly'>;
+type BucketRules = BucketAccess & BucketSitesInfo & Pick<BucketInfo, 'isRootOnly'>;
 
 /** Reads the policy and ACL of a bucket. Rejects with `not_found` if there is no such bucket. */
 export type AccessOf = (bucket: string, options: CallOptions) => Promise<BucketRules>;
@@ -32,8 +33,8 @@ export class Policies {
     return this.#read.values().some(({ policy }) => policy !== undefined);
   }
 
-  get hasReplica(): boolean {
-    for (const { replicaOf } of this.#read.values()) if (replicaOf !== undefined) return true;
+  get hasReplicated(): boolean {
+    for (const { sites } of this.#read.values()) if (sites !== undefined) return true;
     return false;
   }
 
@@ -45,8 +46,8 @@ export class Policies {
   /** Reads where the bucket is replicated, and ignores its policy. A missing bucket is ignored, too. */
   async readSites(store: ObjectStore, bucket: string, options: CallOptions): Promise<void> {
     try {
-      const { replicaOf, sites } = await store.headBucket(bucket, options);
-      this.#read.set(bucket, { ...ownerOnly, replicaOf, sites });
+      const { replicaOf, sites, ownSite } = await store.headBucket(bucket, options);
+      this.#read.set(bucket, { ...ownerOnly, replicaOf, sites, ownSite });
     } catch (error) {
       if (!isCopysetError(error, 'not_found')) throw error;
     }

@@ -15,7 +15,8 @@ export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; 
   const rules = new ParsedDocuments((text) => parseCors([utf8(text)]));
   return {
     accessOf: async (bucket, options) => {
-      const { documents, acl, ownership, replicaOf, sites, isRootOnly } = await store.headBucket(bucket, options);
+      const info = await store.headBucket(bucket, options);
+      const { documents, acl, ownership, replicaOf, sites, ownSite, writers, isRootOnly } = info;
       const { policy, publicAccessBlock } = documents;
       const block = publicAccessBlock === undefined ? undefined : blocks.of(bucket, publicAccessBlock);
       const hasObjectAcls = ownership !== 'BucketOwnerEnforced' && block?.IgnorePublicAcls !== true;
@@ -27,6 +28,8 @@ export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; 
         hasObjectAcls,
         replicaOf,
         sites,
+        ownSite,
+        writers,
         isRootOnly,
       };
     },

@@ -9,6 +9,7 @@ import type { Identity } from '../access/credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
 import { utf8 } from '../base/bytes.ts';
+import type { CopysetError } from '../base/errors.ts';
 import type { ObjectReader, ObjectStore, PooledBuffer } from '../object/store.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
@@ -29,6 +30,8 @@ export type Call<T extends Target = Target> = {
   readonly requester: Requester;
   /** The region that the store reports to clients. */
   readonly region: string;
+  /** The name of this site, if the bucket is replicated. */
+  readonly ownSite: string | undefined;
   /** The URL that the client used, without its query. */
   readonly url: () => string;
   /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
@@ -126,6 +129,8 @@ export type Reply = {
   readonly body: ReplyBody;
   /** The result for each object, if the request names its objects in the body. The audit log records these results. */
   readonly objects?: readonly ObjectResult[];
+  /** If the request has failed after it changed some objects, the client gets this error instead of the reply. */
+  readonly failure?: CopysetError | undefined;
 };
 
 /** What happened to one of the objects of a request. `code` and `reason` describe the error, if any. */

@@ -30,7 +30,7 @@ export type S3ApiOptions = AuthorizerOptions &
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-type IncomingBody = { readonly source: BodySource; readonly requester: Requester; readonly signal: AbortSignal };
+export type IncomingBody = { readonly source: BodySource; readonly requester: Requester; readonly signal: AbortSignal };
 
 /** Chunks and documents up to this size do not have to wait for memory behind larger ones. */
 const smallBytes = 256 * 1024;
@@ -68,12 +68,13 @@ export class S3Api {
 
   /** Runs the operation of an authorized request. No part of the body is read before this call. */
   async serve(authorized: AuthorizedRequest, incoming: IncomingBody): Promise<Reply> {
-    const { query, may, head, operation, identity, limits, target } = authorized;
+    const { query, may, head, operation, identity, limits, target, ownSite } = authorized;
     const { requester, signal } = incoming;
     const body = this.#openBody(authorized, incoming);
     const [store, region] = [limitedStore(this.#store, limits), this.#region];
     const url = () => urlOf(authorized);
-    const call = { target, query, url, may, body, identity, headers: head.headers, store, region, requester, signal };
+    const { headers } = head;
+    const call = { target, query, url, may, body, identity, headers, store, region, ownSite, requester, signal };
     if (operation.body === 'document') return await this.#serveDocument(authorized, call);
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
@@ -81,7 +82,7 @@ export class S3Api {
     return reply.body.kind === 'late' ? lateReply(reply.body.reply.catch(hideKey)) : reply;
   }
 
-  /** Sends the request to the home of its bucket. `head` must be exactly what the client sent. */
+  /** Sends the request to another site. `head` must be exactly what the client sent. */
   forward(head: RequestHead, sending: Omit<Sending, 'domains'>): Promise<Reply> {
     return forward(this.#store, head, { ...sending, domains: this.#domains });
   }

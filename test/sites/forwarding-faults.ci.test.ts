@@ -98,27 +98,25 @@ const copyOf = (source: string) => [['x-amz-copy-source', source]] as const;
 
 test('an incomplete replica reads from the home, and is no source of copies', async () => {
   const { replica, s3 } = await start();
-  replica.bucket = { replicaOf: { home: 'a', isIncomplete: true, isWriter: false } };
+  replica.bucket = { ...replica.bucket, replicaOf: { home: 'a', isIncomplete: true, isWriter: false } };
   await s3.put('/bucket/key', 'data');
   expect((await s3.get('/bucket/key')).text).toBe('data');
   expect(elementTexts((await s3.get('/bucket')).text, 'Key')).toEqual(['key']);
   expect((await s3.put('/other/key', '', copyOf('/bucket/key'))).text).toMatch(
     /ServiceUnavailable.*still being copied/,
   );
-  replica.bucket = { replicaOf: { home: 'a', isIncomplete: false, isWriter: false } };
+  replica.bucket = { ...replica.bucket, replicaOf: { home: 'a', isIncomplete: false, isWriter: false } };
   expect((await s3.get('/bucket/key')).status).toBe(404);
 });
 
 test('a site that is no longer the home of this replica neither writes nor forwards again', async () => {
   const { home, s3 } = await start();
-  for (const bucket of [
-    {},
-    { sites: ['a', 'c'] },
-    { sites: ['c', 'a', 'b'], replicaOf: { home: 'c', isIncomplete: false, isWriter: false } },
-  ]) {
+  for (const bucket of [{}, { sites: ['a', 'c'] }]) {
     home.bucket = bucket;
     expect((await s3.put('/bucket/key', 'data')).text).toMatch(/ServiceUnavailable.*no longer replicates it to site b/);
   }
+  home.bucket = { sites: ['c', 'a', 'b'], replicaOf: { home: 'c', isIncomplete: false, isWriter: false } };
+  expect((await s3.put('/bucket/key', 'data')).text).toMatch(/ServiceUnavailable.*site c now serves this request/);
   await expect(home.storage.store.head('bucket', 'key')).rejects.toMatchObject({ code: 'not_found' });
 });
 

@@ -40,11 +40,23 @@ export function nameEncoding(query: Query): (name: string) => string {
   return (name) => uriEncode(name, { keepSlash: true });
 }
 
+/** Returns the upload id for clients. In a replicated bucket, it ends with the name of the site that has the upload. */
+export function printUploadId(id: UploadId, site: string | undefined): string {
+  return site === undefined ? id : `${id}.${site}`;
+}
+
+/** Reverses `printUploadId`. Returns undefined if the text is no upload id. */
+export function parseUploadId(text: string): { readonly id: UploadId; readonly site: string | undefined } | undefined {
+  const [, digits = '', site] = /^([^.]*)(?:\.([\w.-]{1,64}))?$/.exec(text) ?? [];
+  const id = parseId<UploadId>(digits);
+  return id && { id, site };
+}
+
 export function uploadPath(call: {
   readonly target: ObjectTarget;
   readonly query: ReadonlyMap<string, string>;
 }): UploadPath {
-  const id = parseId<UploadId>(call.query.get('uploadId') ?? '');
+  const id = parseUploadId(call.query.get('uploadId') ?? '')?.id;
   if (id === undefined) throw s3Error('NoSuchUpload');
   return { bucket: call.target.bucket, key: call.target.key, id };
 }

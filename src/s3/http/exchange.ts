@@ -4,15 +4,19 @@ import { throwIfAborted } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { RequestId } from '../../base/ids.ts';
+import type { BodySource } from '../../object/store.ts';
 import { splitTarget } from '../../sigv4/canonical.ts';
+import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { httpTime } from '../fields/values.ts';
-import type { Destination } from '../forwarding.ts';
+import { type Destination, hasMoved } from '../forwarding.ts';
 import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
+import { RepeatableBody } from '../repeatable-body.ts';
 import type { HeaderFields, RequestHead, Target } from '../request.ts';
+import type { IncomingBody } from '../s3-api.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import type { Client } from '../trusted-proxies.ts';
 import { declaration } from '../xml.ts';
@@ -79,6 +83,7 @@ export class Exchange {
       if (this.#head.headers.has('origin')) await this.#readCrossOrigin();
       const reply = await (this.#head.method === 'OPTIONS' ? this.#preflight(outcome) : this.#serve(outcome));
       outcome.reply = reply;
+      if (reply.failure !== undefined) throw reply.failure;
       const sending = reply.body.kind === 'late' ? this.#sendLate(reply, reply.body.reply, outcome) : this.#send(reply);
       if (sending !== undefined) await sending;
       outcome.status = reply.status;
@@ -127,20 +132,50 @@ export class Exchange {
     const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
     this.requester = requester;
     this.#transport.clientWait.work?.chargeTo(requester.key);
-    if ('destination' in authorized) return await this.#forward(authorized.destination, outcome);
-    const reply = await s3Api.serve(authorized, { source: this.#transport.readBody(), requester, signal });
+    const source = this.#transport.readBody();
+    if ('destination' in authorized) return await this.#forward(authorized.destination, source, outcome);
+    const incoming = { source, requester, signal };
+    if (authorized.ownSite === undefined || ['GET', 'HEAD'].includes(this.#head.method))
+      return await this.#serveHere(authorized, incoming);
+    return await this.#serveOrForward(authorized, incoming, outcome);
+  }
+
+  async #serveHere(authorized: AuthorizedRequest, incoming: IncomingBody): Promise<Reply> {
+    const reply = await this.#context.s3Api.serve(authorized, incoming);
     return reply.body.kind === 'late' ? await this.#preferOrdinaryReply(reply, reply.body.reply) : reply;
   }
 
-  #forward(destination: Destination, outcome: Outcome): Promise<Reply> {
+  /**
+   * Forwards a write after all if this site refuses it because another site is the home. That happens if the home has
+   * just moved, or if the body has conditions. An error that names the home means that nothing was changed.
+   */
+  async #serveOrForward(authorized: AuthorizedRequest, incoming: IncomingBody, outcome: Outcome): Promise<Reply> {
+    const { s3Api, limits } = this.#context;
+    // Signed chunks add to the size of a document.
+    const maxBytes = authorized.operation.body === 'document' ? 2 * limits.maxDocumentBytes : 0;
+    const body = new RepeatableBody(incoming.source, maxBytes);
+    try {
+      return await this.#serveHere(authorized, { ...incoming, source: body });
+    } catch (error) {
+      if (!isCopysetError(error, 'site.not_home') || error.details.home === undefined) throw error;
+      const options = { signal: incoming.signal, client: this.#client, needsHome: true };
+      const routed = await s3Api.authorizer.authorize(this.#head, options);
+      if (!('destination' in routed)) throw error;
+      const source = body.again();
+      if (source === undefined) throw hasMoved(routed.destination.site);
+      using _held = body.heldBytes > uncountedBytes ? await s3Api.holdResponse(body.heldBytes, incoming) : undefined;
+      return await this.#forward(routed.destination, source, outcome);
+    }
+  }
+
+  #forward(destination: Destination, source: BodySource, outcome: Outcome): Promise<Reply> {
     const { clientWait, signal } = this.#transport;
-    outcome.forwardedTo = destination.home;
-    // Waiting for the home is no load on this server. Otherwise a slow home would make it refuse local reads.
+    outcome.forwardedTo = destination.site;
+    // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.
     clientWait.work?.pause();
     clientWait.work = undefined;
     const { address: clientAddress, isSecure } = this.#client;
     const origin = { requestId: this.#requestId, clientAddress, isSecure, key: outcome.accessKeyId };
-    const source = this.#transport.readBody();
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 

@@ -1,6 +1,7 @@
 /** Deletes objects and versions, one or many per request. */
 import { mapBounded } from '../../base/async/promises.ts';
 import { utf8 } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Deletion } from '../../object/store.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error, toFailure } from '../errors.ts';
@@ -32,8 +33,13 @@ const deleteObject = {
 
 const maxKeys = 1000;
 const maxParallel = 16;
+/** Deletes that wait for a standby spend their time on the link, so more of them run at once. */
+const maxParallelWithStandby = 128;
 
-/** POST /bucket?delete. Every key is authorized, deleted and reported separately. */
+/**
+ * POST /bucket?delete. Every key is authorized, deleted and reported separately. If another site is needed and missing,
+ * the whole request fails, because clients repeat a request with status 503 but not a key with an error.
+ */
 const deleteObjects = {
   name: 'DeleteObjects',
   level: 'bucket',
@@ -50,16 +56,28 @@ const deleteObjects = {
     if (objects.length === 0 || objects.length > maxKeys) {
       throw s3Error('MalformedXML', `<Delete> must contain 1 to ${maxKeys} objects`);
     }
-    await call.store.headBucket(call.target.bucket, call);
-    const results = await mapBounded(objects, maxParallel, (object) => deleteOne(call, object));
+    const { replicaOf, hasStandby } = await call.store.headBucket(call.target.bucket, call);
+    if (replicaOf !== undefined && objects.some((object) => object.all('ETag').length > 0)) {
+      // Nothing has been deleted yet, so the whole request can still be forwarded.
+      const { home } = replicaOf;
+      throw new CopysetError('site.not_home', `Only the home site ${home} decides conditions`, { details: { home } });
+    }
+    let failure: CopysetError | undefined;
+    const outcomes = await mapBounded(objects, hasStandby ? maxParallelWithStandby : maxParallel, async (object) => {
+      if (failure !== undefined) return [];
+      const outcome = await deleteOne(call, object);
+      if (isCopysetError(outcome.error, 'site.not_home', 'site.unreachable', 'site.refused')) failure ??= outcome.error;
+      return [outcome];
+    });
+    const results = outcomes.flat();
     const isQuiet = document.textOf('Quiet') === 'true';
     const shown = results.filter(({ result }) => !isQuiet || result.code !== undefined).map(({ element }) => element);
-    return { ...xmlReply('DeleteResult', shown), objects: results.map(({ result }) => result) };
+    return { ...xmlReply('DeleteResult', shown), objects: results.map(({ result }) => result), failure };
   },
 } as const satisfies Operation<BucketTarget>;
 
 /** The result of deleting one key. `element` is the `<Deleted>` or `<Error>` element of the response. */
-type Outcome = { readonly element: XmlFields; readonly result: ObjectResult };
+type Outcome = { readonly element: XmlFields; readonly result: ObjectResult; readonly error?: unknown };
 
 async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<Outcome> {
   const { target, store, may, signal } = call;
@@ -80,7 +98,7 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
   } catch (error) {
     const { code, message } = toFailure(error);
     const element = { Error: { ...requested, Code: code, Message: message } };
-    return { element, result: { key: requested.Key, action, versionId, code, reason: message } };
+    return { element, error, result: { key: requested.Key, action, versionId, code, reason: message } };
   }
 }
 

@@ -1,6 +1,5 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
 import { isCopysetError } from '../../base/errors.ts';
-import { parseId, type UploadId } from '../../base/ids.ts';
 import type {
   CompletedPart,
   Completion,
@@ -34,7 +33,9 @@ import {
   newVersionHeaders,
   owner,
   parseCount,
+  parseUploadId,
   partNumberField,
+  printUploadId,
   uploadPath,
 } from '../fields/values.ts';
 import {
@@ -70,7 +71,7 @@ const createMultipartUpload = {
     const checksum = requestedUploadChecksum(headers);
     const object = { headers: readObjectHeaders(headers), tags: headerTags(headers), acl: await newObjectAcl(call) };
     const id = await store.createUpload(bucket, key, { signal, ...object, checksum });
-    const document = { Bucket: bucket, Key: key, UploadId: id };
+    const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
     return xmlReply('InitiateMultipartUploadResult', document, uploadChecksumHeaders(checksum));
   },
 } as const satisfies Operation<ObjectTarget>;
@@ -210,7 +211,7 @@ const listParts = {
       Bucket: target.bucket,
       Key: nameEncoding(query)(target.key),
       EncodingType: query.get('encoding-type'),
-      UploadId: path.id,
+      UploadId: query.get('uploadId'),
       Initiator: owner,
       Owner: owner,
       StorageClass: 'STANDARD',
@@ -244,7 +245,7 @@ const listMultipartUploads = {
   action: 's3:ListBucketMultipartUploads',
   conditionValues: groupingValues,
   body: 'none',
-  async handle({ target, query, store, signal }) {
+  async handle({ target, query, store, ownSite, signal }) {
     const encode = nameEncoding(query);
     const listing: UploadQuery = {
       prefix: query.get('prefix') ?? '',
@@ -257,8 +258,8 @@ const listMultipartUploads = {
       Bucket: target.bucket,
       ...requestElements(query),
       MaxUploads: listing.limit,
-      ...nextElements(page, encode),
-      Upload: page.uploads.map((upload) => uploadElements(upload, encode)),
+      ...nextElements(page, encode, ownSite),
+      Upload: page.uploads.map((upload) => uploadElements(upload, encode, ownSite)),
       ...prefixElements(page.commonPrefixes, encode),
     });
   },
@@ -272,7 +273,7 @@ function marker(query: Call['query']): UploadQuery['after'] {
   const text = query.get('upload-id-marker') ?? '';
   if (key === '') return undefined;
   if (text === '') return { key, id: undefined };
-  const id = parseId<UploadId>(text);
+  const id = parseUploadId(text)?.id;
   if (id === undefined) throw s3Error('InvalidArgument', 'Invalid uploadId marker');
   return { key, id };
 }
@@ -289,15 +290,23 @@ function requestElements(query: Call['query']): XmlFields {
   };
 }
 
-function nextElements({ next }: UploadPage, encode: (name: string) => string): XmlFields {
+function nextElements({ next }: UploadPage, encode: (name: string) => string, site: string | undefined): XmlFields {
   if (next === undefined) return { IsTruncated: false };
-  return { NextKeyMarker: encode(next.key), NextUploadIdMarker: next.id ?? '', IsTruncated: true };
+  return {
+    NextKeyMarker: encode(next.key),
+    NextUploadIdMarker: next.id === undefined ? '' : printUploadId(next.id, site),
+    IsTruncated: true,
+  };
 }
 
-function uploadElements({ id, key, startedAtMs, checksum }: UploadInfo, encode: (name: string) => string): XmlFields {
+function uploadElements(
+  { id, key, startedAtMs, checksum }: UploadInfo,
+  encode: (name: string) => string,
+  site: string | undefined,
+): XmlFields {
   return {
     Key: encode(key),
-    UploadId: id,
+    UploadId: printUploadId(id, site),
     Initiator: owner,
     Owner: owner,
     StorageClass: 'STANDARD',

@@ -140,6 +140,7 @@ async function closeUnread({ buffers }: ObjectReader): Promise<void> {
 /** Conditions and If-Range take precedence over a range that cannot be satisfied (RFC 9110, section 13.2.2). */
 async function replyWithoutRange(call: Call<ObjectTarget>): Promise<Reply | undefined> {
   const { target, query, headers, store, signal } = call;
+  if (!headers.hasAny(readConditions) && !headers.has('if-range')) return undefined;
   const info = await store.head(target.bucket, target.key, { signal, versionId: versionIdField(query) });
   if (checkReadConditions(headers, info) === 'not-modified') return emptyReply(304, notModifiedHeaders(info));
   return isRangeOutdated(headers, info) ? await read(call, undefined) : undefined;
