@@ -45,6 +45,12 @@ export function keepsVersions({ versioning = 'never' }: BucketRecord): boolean {
   return versioning !== 'never';
 }
 
+/** A key has at most one `null` version, unless its bucket has received versions from another site. */
+export function mayHaveSeveralNulls(bucket: BucketRecord): boolean {
+  return bucket.sites !== undefined;
+}
+
+/** The id `null` finds the newest `null` version. */
 export function findVersion(
   kv: Kv,
   bucket: BucketRecord,
@@ -53,7 +59,9 @@ export function findVersion(
 ): Promise<Scanned<VersionRecord> | undefined> {
   const id = parseVersionId(options.versionId);
   if (id === 'null') return findNullVersion(kv, bucket, key, options);
-  return withoutNull(readRecord(kv, versionCodec, versionKey(bucket.id, { key, ...id }), options));
+  const found = readRecord(kv, versionCodec, versionKey(bucket.id, { key, ...id }), options);
+  // A real id must stay valid when its version becomes the newest `null` version of the key.
+  return mayHaveSeveralNulls(bucket) ? found : withoutNull(found);
 }
 
 /** Hides the `null` version, because it must not be found by a version id that contains its stamp. */
@@ -76,10 +84,7 @@ async function findNullVersion(
   return undefined;
 }
 
-/**
- * Returns the `null` versions of a key, newest first. A key has at most one, unless its bucket has received versions
- * from another site.
- */
+/** Returns the `null` versions of a key, newest first. */
 export async function findNullVersions(
   kv: Kv,
   bucket: BucketRecord,
@@ -87,7 +92,7 @@ export async function findNullVersions(
   options: CallOptions,
 ): Promise<Scanned<VersionRecord>[]> {
   if (current === undefined) return [];
-  const hasAtMostOne = bucket.sites === undefined;
+  const hasAtMostOne = !mayHaveSeveralNulls(bucket);
   if (hasAtMostOne && current.record.isNull) return [current];
   const found: Scanned<VersionRecord>[] = [];
   for await (const version of scanRecords(kv, versionCodec, versions, options)) {

@@ -9,7 +9,7 @@ import type { UploadId } from '../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import { idKey, keyOf } from './codec/keys.ts';
 import type { RecordDecoder } from './codec/record.ts';
-import { findVersion } from './find-version.ts';
+import { findVersion, mayHaveSeveralNulls } from './find-version.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { type UploadRecord, uploadCodec, uploadKey } from './records/upload.ts';
 import {
@@ -18,8 +18,9 @@ import {
   olderThan,
   type VersionRecord,
   versionCodec,
+  versionKey,
 } from './records/version.ts';
-import { parseVersionId } from './stamps.ts';
+import { parseVersionId, realIdOf, versionIdOf } from './stamps.ts';
 
 type Grouping = { readonly prefix: string; readonly delimiter: string };
 
@@ -70,7 +71,7 @@ export type VersionQuery = Grouping & {
 };
 
 export type VersionListing = {
-  readonly versions: readonly (VersionRecord & { readonly isLatest: boolean })[];
+  readonly versions: readonly (VersionRecord & { readonly isLatest: boolean; readonly versionId: string })[];
   readonly commonPrefixes: readonly string[];
   readonly next: VersionRecord | string | undefined;
 };
@@ -87,12 +88,28 @@ export async function listVersions(
   const from = await firstVersion(kv, bucket, query, options);
   let last = after?.versionId === undefined ? undefined : after.key;
   const { records, ...rest } = await walk(kv, source, { ...query, from, accept: () => 'show' }, options);
+  let hasListedNull = last !== undefined && (await hasNullBefore(kv, bucket, records[0], options));
   const versions = records.map((record) => {
     const isLatest = record.key !== last;
     last = record.key;
-    return { ...record, isLatest };
+    if (isLatest) hasListedNull = false;
+    const versionId = hasListedNull ? realIdOf(record) : versionIdOf(record);
+    hasListedNull ||= record.isNull;
+    return { ...record, isLatest, versionId };
   });
   return { versions, ...rest };
+}
+
+/** Whether the key has a `null` version that is newer than the first version of a page. */
+async function hasNullBefore(
+  kv: Kv,
+  bucket: BucketRecord,
+  first: VersionRecord | undefined,
+  options: CallOptions,
+): Promise<boolean> {
+  if (first === undefined || !mayHaveSeveralNulls(bucket)) return false;
+  const newest = await findVersion(kv, bucket, first.key, { ...options, versionId: 'null' });
+  return newest !== undefined && Buffer.compare(newest.key, versionKey(bucket.id, first)) < 0;
 }
 
 async function firstVersion(

@@ -79,7 +79,14 @@ const nullId = 'null';
 
 /** 16 hex digits for the stamp and 4 for the site, or `null` for a version without an id. */
 export function versionIdOf(version: Identity & Pick<VersionRecord, 'isNull'>): string {
-  if (version.isNull) return nullId;
+  return version.isNull ? nullId : realIdOf(version);
+}
+
+/**
+ * The id of a version, even if it is a `null` version. Concurrent writes in several sites can leave a key with several
+ * of those. The newest is then called `null`, and the others go by their real ids.
+ */
+export function realIdOf(version: Identity): string {
   return version.stamp.toString(16).padStart(16, '0') + version.site.toString(16).padStart(4, '0');
 }
 

@@ -246,8 +246,9 @@ async function planRemoval(
   requireSiteFor(bucket.record, condition);
   const found = await findCurrent(kv, bucket.record, key, options);
   condition?.(visibleObject(found.current));
+  // Without versioning, the id `null` means the object. Otherwise it means one version, like every other id.
   const versions =
-    versionId === undefined || versionId === 'null'
+    versionId === undefined || (versionId === 'null' && !keepsVersions(bucket.record))
       ? await findNullVersions(kv, bucket.record, found, options)
       : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
   const isCurrent = stillCurrent(bucket.record, found);

@@ -6,12 +6,13 @@ import { utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
+import { mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
-import { versionIdOf } from '../catalog/stamps.ts';
+import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
 import type { ObjectContext } from './context.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkBucketName } from './names.ts';
@@ -118,11 +119,11 @@ export async function listObjectVersions(
   const { versions, commonPrefixes, next } = await listVersions(context.kv, bucket, query, options);
   return {
     versions: versions.map((version) => {
-      const { isLatest, isDeleteMarker } = version;
-      return { ...objectInfo(bucket, version), versionId: versionIdOf(version), isLatest, isDeleteMarker };
+      const { versionId, isLatest, isDeleteMarker } = version;
+      return { ...objectInfo(bucket, version), versionId, isLatest, isDeleteMarker };
     }),
     commonPrefixes,
-    next: next === undefined ? undefined : versionMarker(next),
+    next: next === undefined ? undefined : versionMarker(bucket, next),
   };
 }
 
@@ -143,10 +144,10 @@ export async function listOpenUploads(
 }
 
 /** Builds the marker for the next page from the last entry of a page, which is either a version or a common prefix. */
-function versionMarker(next: VersionRecord | string) {
-  return typeof next === 'string'
-    ? { key: next, versionId: undefined }
-    : { key: next.key, versionId: versionIdOf(next) };
+function versionMarker(bucket: BucketRecord, next: VersionRecord | string) {
+  if (typeof next === 'string') return { key: next, versionId: undefined };
+  // If the client deleted the version called `null`, that marker would skip the next `null` version of the key.
+  return { key: next.key, versionId: mayHaveSeveralNulls(bucket) ? realIdOf(next) : versionIdOf(next) };
 }
 
 function uploadMarker(next: UploadRecord | string) {

@@ -18,12 +18,13 @@ import { readContent } from './content/read-content.ts';
 import { toContent } from './content/write-content.ts';
 import type { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
-import { headersOf, objectInfo, resolveRange } from './info.ts';
+import { headersOf, resolveRange } from './info.ts';
 import { checkKey } from './names.ts';
 import {
   checkPreconditions,
   type FoundObject,
   findObject,
+  foundInfo,
   newVersion,
   objectStillCurrent,
   toCondition,
@@ -104,7 +105,7 @@ async function findSource(
 ): Promise<FoundObject> {
   const { versionId, acls } = from;
   const found = await findObject(context, from, { signal, versionId, acls });
-  await condition?.(objectInfo(found.bucket.record, found.version.record));
+  await condition?.(foundInfo(found, from));
   return found;
 }
 

@@ -4,7 +4,14 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
-import { type Found, findCurrent, findReplaceable, findVersion, stillCurrent } from '../catalog/find-version.ts';
+import {
+  type Found,
+  findCurrent,
+  findReplaceable,
+  findVersion,
+  keepsVersions,
+  stillCurrent,
+} from '../catalog/find-version.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionsOf } from '../catalog/records/version.ts';
@@ -152,6 +159,16 @@ export async function findObject(
   return { bucket, version };
 }
 
+/** Describes a version. A `null` version that was requested by its real id has that id in the result. */
+export function foundInfo({ bucket, version }: FoundObject, { versionId }: VersionOptions): ObjectInfo {
+  const info = objectInfo(bucket.record, version.record);
+  return isRealId(versionId) && version.record.isNull ? { ...info, versionId } : info;
+}
+
+function isRealId(versionId: string | undefined): boolean {
+  return versionId !== undefined && versionId !== 'null';
+}
+
 /** Returns the expectations that make a commit fail unless this version is still the current one. */
 export function objectStillCurrent({ bucket, version }: FoundObject): readonly Expectation[] {
   const versions = versionsOf(bucket.record.id, version.record.key);
@@ -161,7 +178,7 @@ export function objectStillCurrent({ bucket, version }: FoundObject): readonly E
 function noObject(marker: VersionRecord | undefined, { versionId }: VersionOptions): CopysetError {
   const isNamed = versionId !== undefined;
   const what = isNamed ? (marker === undefined ? 'version' : 'delete_marker') : 'object';
-  const about = marker === undefined ? {} : { deleteMarker: true, versionId: versionIdOf(marker) };
+  const about = marker === undefined ? {} : { deleteMarker: true, versionId: versionId ?? versionIdOf(marker) };
   const message = isNamed ? 'there is no such version of the object' : 'there is no such object';
   return new CopysetError('not_found', message, { details: { what, ...about } });
 }
@@ -174,7 +191,7 @@ export async function getObject(
   const { bucket, version } = await findObject(context, path, options);
   const info = isReplicated(bucket.record)
     ? await replicatedInfo(context, { bucket, version }, options)
-    : objectInfo(bucket.record, version.record);
+    : foundInfo({ bucket, version }, options);
   const range = resolveReadRange(options.range, info);
   return new ContentReader(context, path, { info, range, record: version.record, signal: options.signal });
 }
@@ -237,16 +254,16 @@ export async function headObject(
 ): Promise<ObjectInfo> {
   const { bucket, version } = await findObject(context, path, options);
   if (isReplicated(bucket.record)) return replicatedInfo(context, { bucket, version }, options);
-  return objectInfo(bucket.record, version.record);
+  return foundInfo({ bucket, version }, options);
 }
 
 async function replicatedInfo(
   { kv }: ObjectContext,
   { bucket, version }: FoundObject,
-  options: CallOptions,
+  options: VersionOptions,
 ): Promise<ObjectInfo> {
   const replication = await findReplication(kv, bucket.record, version.revision, options);
-  return { ...objectInfo(bucket.record, version.record), replication };
+  return { ...foundInfo({ bucket, version }, options), replication };
 }
 
 export async function deleteObject(
@@ -259,9 +276,10 @@ export async function deleteObject(
   const found = await findBucket(context.kv, path.bucket, { signal });
   const request = { signal, versionId, condition: toCondition(condition), stamps: context.stamps };
   const { bucket, version } = await removeVersion(context.kv, found, path.key, request);
-  if ((bucket.versioning ?? 'never') === 'never') return { versionId: undefined, isDeleteMarker: false };
+  const hasId = keepsVersions(bucket) || (isRealId(versionId) && version !== undefined);
+  if (!hasId) return { versionId: undefined, isDeleteMarker: false };
   return {
-    versionId: version === undefined ? versionId : versionIdOf(version),
+    versionId: versionId ?? (version && versionIdOf(version)),
     isDeleteMarker: version?.isDeleteMarker ?? false,
   };
 }
@@ -282,7 +300,7 @@ export async function changeObject(
       change,
       expect,
     });
-    if (changed !== undefined) return objectInfo(found.bucket.record, changed);
+    if (changed !== undefined) return foundInfo({ ...found, version: { ...found.version, record: changed } }, options);
   }
   throw new CopysetError('conflict', `gave up after ${maxAttempts} races for ${path.key}`);
 }
