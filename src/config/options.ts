@@ -274,7 +274,7 @@ export const options = {
   ),
   versionId: optional(
     anyText('ID'),
-    'read or delete this version; deleting a delete marker restores the object. `ls --versions` shows the ids',
+    'read, copy or delete this version; deleting a delete marker restores the object. `ls --versions` shows the ids',
   ),
   yes: { ...option(switchValue, false, 'apply the changes without showing a preview first'), short: 'y' },
   siteCount: {

@@ -89,7 +89,7 @@ export type S3HeadOptions = S3VersionOptions & {
 };
 
 /** If `etag` is set and differs from the ETag of the source, the copy fails with `precondition_failed`. */
-export type S3CopySource = S3Path & { readonly etag?: string };
+export type S3CopySource = S3Path & { readonly etag?: string; readonly versionId?: string };
 
 /** The properties of an object. Throughout this API, ETags have no surrounding quotes. */
 export type S3ObjectInfo = WithChecksum & {

@@ -87,6 +87,8 @@ test('versioning can be enabled, and a deleted object read again', async () => {
   expect(await run(`cat s3://history/a --version-id ${version}`)).toEqual({ code: 0, shown: 'hello' });
   await run(`cp s3://history/a ./old --version-id ${version}`);
   expect(await readFile(join(folder, 'old'), 'utf8')).toBe('hello');
+  await run(`cp s3://history/a s3://history/a --version-id ${version}`);
+  expect(await run('cat s3://history/a')).toEqual({ code: 0, shown: 'hello' });
   expect(await run('bucket versioning history off')).toEqual(succeeds('is suspended'));
 });
 

@@ -34,7 +34,7 @@ export type TransferPlan = {
   readonly move: boolean;
   /** Whether to copy even if the target appears to be unchanged. */
   readonly mustWrite: boolean;
-  /** The version to download; by default the current one. */
+  /** The version to copy; by default the current one. */
   readonly version: S3VersionOptions;
   /** Selects the names below `from` that a recursive transfer copies. */
   readonly filter: NameFilter;
@@ -128,9 +128,13 @@ async function* downloads(
   }
 }
 
+/** Returns a client that reads and copies this version instead of the current one. */
 function readingVersion(client: Connection, version: S3VersionOptions): Connection {
   return {
     ...client,
+    copy: (from, to, options) => client.copy({ ...from, ...version }, to, options),
+    copyPart: (upload, number, from, options) => client.copyPart(upload, number, { ...from, ...version }, options),
+    getTags: (path, options) => client.getTags(path, { ...options, ...version }),
     head: (path, options) => client.head(path, { ...options, ...version }),
     getBytes: (path, options) => client.getBytes(path, { ...options, ...version }),
   };
@@ -145,15 +149,16 @@ async function checkMove({ recursive }: TransferPlan, move: Move, { client }: Tr
 type CopyEnds = { readonly from: S3Location; readonly to: S3Location };
 
 async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: TransferContext): AsyncGenerator<Transfer> {
-  const { recursive, move, mustWrite, filter } = plan;
+  const { recursive, move, mustWrite, filter, version } = plan;
+  const client = readingVersion(context.client, version);
   const copy = (fromKey: string, toKey: string, bytes: number): Transfer => {
     const source = { bucket: from.bucket, key: fromKey };
     const target = { bucket: to.bucket, key: toKey };
-    if (source.bucket === target.bucket && fromKey === toKey)
+    if (source.bucket === target.bucket && fromKey === toKey && version.versionId === undefined)
       throw new CopysetError('request.invalid', `${printS3Location(source)} cannot be copied onto itself`);
     const run = async () => {
-      const info = await context.client.head(source);
-      const outcome = await copyWithinEndpoint({ path: source, info }, target, context);
+      const info = await client.head(source);
+      const outcome = await copyWithinEndpoint({ path: source, info }, target, { ...context, client });
       if (move) await deleteMovedObject(context.client, source, info.etag);
       return outcome;
     };
@@ -161,7 +166,7 @@ async function* copies(plan: TransferPlan, { from, to }: CopyEnds, context: Tran
     return { from: printS3Location(source), to: printS3Location(target), bytes, isUnchanged, run };
   };
   if (!recursive) {
-    const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r' });
+    const { bytes } = await headObject(context.client, withKey(from), { advice: 'use -r', ...version });
     yield copy(from.key, keyFor(to.key, lastName(from.key)), bytes);
     return;
   }

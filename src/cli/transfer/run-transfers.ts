@@ -121,8 +121,8 @@ function planOf(
   if (!recursive && exclude.length + include.length > 0)
     throw new CopysetError('request.invalid', '--exclude and --include choose among many files, so they need -r');
   const ends = { from: parseLocation(from), to: parseLocation(to) };
-  if (versionId !== undefined && (recursive || ends.to.kind === 'remote'))
-    throw new CopysetError('request.invalid', '--version-id downloads one version of one object to a file');
+  if (versionId !== undefined && (recursive || ends.from.kind === 'local'))
+    throw new CopysetError('request.invalid', '--version-id copies one version of one object');
   const version = versionId === undefined ? {} : { versionId };
   const local = { movedFiles: new MovedFiles(from), directory: new TargetDirectory(to) };
   const mustWrite = move || force;

@@ -149,8 +149,9 @@ async function getBytes(sender: RequestSender, path: S3Path, options: S3GetBytes
   return sender.send(request, read, options);
 }
 
-export function copySourcePairs({ bucket, key, etag }: S3CopySource): HeaderPair[] {
-  const source: HeaderPair = ['x-amz-copy-source', `/${bucket}/${uriEncode(key, { keepSlash: true })}`];
+export function copySourcePairs({ bucket, key, etag, versionId }: S3CopySource): HeaderPair[] {
+  const version = versionId === undefined ? '' : `?versionId=${uriEncode(versionId, { keepSlash: false })}`;
+  const source: HeaderPair = ['x-amz-copy-source', `/${bucket}/${uriEncode(key, { keepSlash: true })}${version}`];
   return etag === undefined ? [source] : [source, ['x-amz-copy-source-if-match', `"${etag}"`]];
 }
 
