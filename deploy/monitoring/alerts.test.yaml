@@ -192,6 +192,18 @@ tests:
           - { labels: '{alertname="CopysetSiteUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetManyPendingChanges"}', value: 1 }
 
+  - name: two sites report the same conflicts
+    interval: 1m
+    input_series:
+      - { series: 'copyset_conflicts{job="copyset-a", bucket="m"}', values: "2x60" }
+      - { series: 'copyset_conflicts{job="copyset-b", bucket="m"}', values: "2x60" }
+      - { series: 'copyset_conflicts{job="copyset-a", bucket="n"}', values: "0x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetConflicts"}', value: 1 }
+
   - name: a slow link and a wrong clock
     interval: 1m
     input_series:

@@ -130,6 +130,14 @@ groups:
           summary: "The clocks of {{ $labels.job }} and site {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetclockskew
 
+      - alert: CopysetConflicts
+        expr: max by (bucket) (copyset_conflicts) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Concurrent writes hide {{ $value | humanize }} versions in bucket {{ $labels.bucket }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetconflicts
+
       - alert: CopysetVolumeNearlyFull
         expr: min by (job, volume) (copyset_volume_free_bytes / copyset_volume_capacity_bytes) < 0.15
         for: 10m

@@ -21,6 +21,7 @@ import { areOnOneDisk } from '../storage/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
+import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { judgeLinks } from './link-problems.ts';
@@ -44,9 +45,11 @@ export function createAdminService(parts: ServiceParts): AdminService {
   const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
+  const conflicts = new ConflictCounter(storage.context.kv, systemClock);
   parts.site?.answerReports(() => ownReport(parts));
   return {
-    status: (_, options = {}) => storeStatus(parts, losses, options),
+    status: (_, options = {}) =>
+      storeStatus(parts, losses, options).then((status) => withConflicts(status, conflicts, options)),
     ...volumeService(parts),
     ...nodeService(parts),
     healVolume: ({ volume }, options) =>
@@ -66,6 +69,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
     ...bucketService(parts),
+    ...conflictService(parts),
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...parts.sites.group.service,

@@ -12,6 +12,7 @@ const reads: readonly string[] = [
   'followJob',
   'estimateNodeChange',
   'listBuckets',
+  'listConflicts',
   'listKeys',
   'listSites',
   'lostObjects',

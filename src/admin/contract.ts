@@ -9,6 +9,7 @@
  * - Errors are CopysetErrors. The client receives their code, message and details.
  */
 import type { CallOptions } from '../base/async/abort.ts';
+import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
@@ -153,6 +154,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly cacheTiers?: readonly CacheTierStatus[];
   /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
   readonly replication?: readonly BucketReplicationStatus[];
+  /** One entry for each multi-primary bucket. Older Copyset servers omit this field. */
+  readonly conflicts?: readonly ConflictCount[];
   /** Undefined if this site is in no group. */
   readonly group?: GroupStatus | undefined;
   /** Undefined if no arbiter is configured. */
@@ -277,6 +280,7 @@ export type CatalogService = {
 
 export type AdminService = CatalogService &
   BucketService &
+  ConflictService &
   NodeService &
   GroupService &
   ReplicationService &

@@ -35,6 +35,7 @@ export const operations = {
   followJob: { reply: 'stream', input: { job: 'string' } },
   cachedObject: { reply: 'value', input: { bucket: 'string', key: 'string', action: 'string' } },
   lostObjects: { reply: 'stream', input: {} },
+  listConflicts: { reply: 'stream', input: { bucket: 'string?', prefix: 'string?' } },
   objectLocations: { reply: 'stream', input: { bucket: 'string', key: 'string' } },
   verifyObject: { reply: 'stream', input: { bucket: 'string', key: 'string' } },
   createBucket: {

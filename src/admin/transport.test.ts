@@ -56,6 +56,7 @@ function farEnd(): FarEnd {
       await hungUp;
     },
     cachedObject: refuse,
+    listConflicts: async function* () {},
     lostObjects: async function* () {},
     objectLocations: async function* () {
       yield* [];

@@ -52,6 +52,7 @@ const service: AdminService = {
     each([progress({ kind: 'scrub', state: 'done', findings: [{ where: '/disks/a', problem: 'damaged' }] })]),
   followJob: () => each(draining),
   cachedObject: async () => [],
+  listConflicts: () => each([]),
   lostObjects: () => each([]),
   objectLocations: () => each([copies('present', 'missing')]),
   verifyObject: ({ key }) => each(key === 'good' ? [copies('good', 'good')] : [copies('good', 'damaged')]),

@@ -14,6 +14,7 @@ import { cacheServe } from './commands/cache/serve.ts';
 import { cacheValueCommands } from './commands/cache/values.ts';
 import { catalogCommands } from './commands/catalog.ts';
 import { configShow } from './commands/config.ts';
+import { conflicts } from './commands/conflicts.ts';
 import { dev } from './commands/dev.ts';
 import { doctor } from './commands/doctor.ts';
 import { exportCommand } from './commands/export.ts';
@@ -48,6 +49,7 @@ export const commands: readonly Command[] = [
   ...volumeCommands,
   ...nodeCommands,
   ...siteCommands,
+  conflicts,
   ...objectCommands,
   scrub,
   follow,

@@ -29,6 +29,7 @@ const rules = await readFile(rulesPath, 'utf8');
 const dashboard = JSON.parse(await readFile(join(root, 'deploy', 'monitoring', 'dashboard.json'), 'utf8')) as Dashboard;
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 const siteMetrics = [
+  'copyset_conflicts',
   'copyset_node_up',
   'copyset_node_lost',
   'copyset_node_in_maintenance',

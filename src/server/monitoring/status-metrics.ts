@@ -7,6 +7,7 @@ import type { DiskErrorStatus } from '../../admin/early-warnings.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
+import { defineConflicts } from './conflict-metrics.ts';
 import { defineLinks } from './link-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
 
@@ -29,6 +30,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineVolumes(gauge);
   defineNodes(gauge);
   defineWarnings(gauge);
+  defineConflicts(gauge);
   defineLinks(gauge, clock);
   return {
     refresh: async (service) => {

@@ -1,0 +1,65 @@
+/** Lists concurrent writes to multi-primary buckets, with the commands that resolve them. */
+import type { Conflict, ConflictingVersion } from '../../admin/conflict-service.ts';
+import { counted } from '../../base/counted.ts';
+import { defineCommand, exitCodes } from '../../command/command.ts';
+import { type Column, printBytes, printLine, printTable, shellWord } from '../../command/print.ts';
+import { parseS3Location, printS3Location } from '../s3-location.ts';
+
+export const conflicts = defineCommand({
+  name: 'conflicts',
+  text: 'list the objects that several sites wrote at the same time, and how to restore the version that lost',
+  arguments: [
+    { name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX; by default all multi-primary buckets', optional: true },
+  ],
+  options: ['dir', 'json'],
+  run: async ({ args: [where], options, origins }, { connect, output }) => {
+    const location = where === undefined ? undefined : parseS3Location(where);
+    const query = location === undefined ? {} : { bucket: location.bucket, prefix: location.key };
+    const dirFlag = origins.dir === '--dir' ? ` --dir ${shellWord(options.dir)}` : '';
+    let count = 0;
+    for await (const conflict of connect(options.dir).listConflicts(query)) {
+      const commands = commandsFor(conflict, dirFlag);
+      output.value({ ...conflict, ...commands }, () => describe(conflict, commands));
+      count += 1;
+    }
+    if (!output.lines)
+      output.note(count === 0 ? 'There are no conflicts.' : `${counted(count, 'conflict')}. ${advice}`);
+    return exitCodes.ok;
+  },
+});
+
+const advice = 'Unless the bucket has versioning, restoring a version deletes the winner.';
+
+type Commands = { readonly restore: string; readonly dismiss: string };
+
+function commandsFor(conflict: Conflict, dirFlag: string): Commands {
+  const { versionId, isDeleteMarker } = conflict.other;
+  const object = shellWord(printS3Location(conflict));
+  const restore = isDeleteMarker ? `rm ${object}` : `cp --version-id ${versionId} ${object} ${object}`;
+  return {
+    restore: `copyset ${restore}${dirFlag}`,
+    dismiss: `copyset rm --version-id ${versionId} ${object}${dirFlag}`,
+  };
+}
+
+const columns: readonly Column<ConflictingVersion & { readonly role: string }>[] = [
+  { head: '', cell: ({ role }) => `  ${role}` },
+  { head: 'SITE', cell: ({ site }) => site },
+  { head: 'WRITTEN', cell: ({ modifiedAtMs }) => new Date(modifiedAtMs).toISOString() },
+  { head: 'SIZE', cell: ({ bytes, isDeleteMarker }) => (isDeleteMarker ? 'deleted' : printBytes(bytes)), right: true },
+  { head: 'VERSION', cell: ({ versionId }) => versionId },
+];
+
+function describe(conflict: Conflict, { restore, dismiss }: Commands): string {
+  const { winner, other } = conflict;
+  const rows = [
+    { ...winner, role: winner.isCurrent ? 'winner' : 'winner (since overwritten)' },
+    { ...other, role: 'other' },
+  ];
+  return [
+    `${printLine(printS3Location(conflict))}\n`,
+    printTable(columns, rows),
+    `  Restore the other: ${printLine(restore)}\n`,
+    `  Or delete it:      ${printLine(dismiss)}\n\n`,
+  ].join('');
+}
