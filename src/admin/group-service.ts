@@ -44,6 +44,14 @@ export type JoinedGroup = GroupStatus & {
   readonly tookRootKey: boolean;
 };
 
+export type GroupTakeOver = {
+  /** The names of the old and of the new home. */
+  readonly from: string;
+  readonly to: string;
+  /** The kind is `none` if this site was the home already, and `forced` if the old home did not answer. */
+  readonly kind: 'none' | 'planned' | 'forced';
+};
+
 type Nothing = Readonly<Record<never, never>>;
 
 /** An operation that only the group's home can do rejects elsewhere with `site.not_home`, and names the home. */
@@ -67,6 +75,15 @@ export type GroupService = {
     input: Nothing,
     options?: CallOptions,
   ): Promise<{ readonly self: string; readonly home: string; readonly isHomeInformed: boolean }>;
+  /**
+   * Makes this site the group's home. If the home answers, nothing is lost but its open invitations. Otherwise the call
+   * needs `force`, and rejects with `precondition_failed` without it; changes that no other site had received are then
+   * missing until the old home returns. `dryRun` only says what would happen, and needs no `force`.
+   */
+  takeOverGroup(
+    input: { readonly force?: boolean; readonly dryRun?: boolean },
+    options?: CallOptions,
+  ): Promise<GroupTakeOver>;
   /** Limits the data that this site sends to and receives from a site. Without a rate, removes the limit. */
   limitSite(
     input: { readonly name: string; readonly bytesPerSecond?: number },

@@ -62,6 +62,7 @@ export const operations = {
   joinSite: { reply: 'value', input: { invitation: 'string' } },
   listSites: { reply: 'value', input: {} },
   removeSite: { reply: 'value', input: { name: 'string' } },
+  takeOverGroup: { reply: 'value', input: { force: 'boolean?', dryRun: 'boolean?' } },
   leaveGroup: { reply: 'value', input: {} },
   limitSite: { reply: 'value', input: { name: 'string', bytesPerSecond: 'number?' } },
   verifyCatalog: { reply: 'stream', input: {} },

@@ -67,6 +67,12 @@ test('an empty site with S3 threads joins while it runs, and obeys the commands'
   expect(await Promise.all([root, ann, bob].map((key) => accepts(b, key)))).toEqual([true, true, false]);
   expect(await b.admin.status()).toMatchObject({ accountId, problems: [] });
 
+  expect((await run(b, 'site', 'take-over')).last).toEqual({ from: 'a', to: 'b', kind: 'planned' });
+  expect((await run(a, 'key', 'rm', ann.accessKeyId)).err).toContain('Run the command at site b');
+  const back = await runWithText(['site', 'take-over', '--dir', a.directory]);
+  expect(back.out).toBe("The group's home has moved from site b to site a.\n");
+  expect((await runWithText(['site', 'ls', '--dir', a.directory])).out).toMatch(/CLOCK.*in step/s);
+
   await run(a, 'site', 'remove', 'b');
   await expect.poll(async () => (await b.admin.status()).problems.join()).toContain('copyset site leave');
   expect((await run(b, 'site', 'leave')).code).toBe(0);

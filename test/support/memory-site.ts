@@ -12,7 +12,7 @@ import { readStore } from '../../src/catalog/format-level.ts';
 import { accountIdOfStore, storeCodec, storeKey } from '../../src/catalog/records/store-entry.ts';
 import { type Commit, type Kv, withCommit } from '../../src/kv/kv.ts';
 import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
-import { silentLog } from '../../src/observe/log.ts';
+import { createLog } from '../../src/observe/log.ts';
 import { Group } from '../../src/site/group/group.ts';
 import { newAccessKey } from '../../src/storage/directory/root-key.ts';
 
@@ -32,6 +32,8 @@ export class MemorySite implements AsyncDisposable {
   offsetMs = 0;
   /** The catalog rejects the commits for which this returns true. */
   refuses: (commit: Commit) => boolean = () => false;
+  /** The lines that the site has logged as warnings or errors. */
+  readonly warnings: string[] = [];
   /** Port 0 lets the site choose. */
   port = 0;
   account: Account;
@@ -93,7 +95,7 @@ export class MemorySite implements AsyncDisposable {
       kv,
       clock: this.#clock(),
       random,
-      log: silentLog,
+      log: createLog({ level: 'warn', clock: systemClock, write: (line) => void this.warnings.push(line) }),
       dataKey,
       account,
       findAddresses,

@@ -1,8 +1,14 @@
 /** An access key with its policy. The secret is encrypted (see access/secret-box.ts). */
 import { utf8 } from '../../base/bytes.ts';
-import { bytesField, flagField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, flagField, idField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+/** The id of the site that made a change as the home of a group, and the time on that site's clock. */
+const stampFields = { home: required(1, idField<string>()), atMs: required(2, uintField) };
+
+export type KeyStamp = RecordOf<typeof stampFields>;
+export const keyStampField = recordField(defineRecord('key stamp', 1, stampFields));
 
 const fields = {
   accessKeyId: required(1, textField),
@@ -19,6 +25,9 @@ const fields = {
   isDisabledHere: optional(8, flagField),
   /** The key was copied from the home of a group. */
   isCopy: optional(9, flagField),
+  /** The stamps of the key's creation and of its last change. A key that is older than its group has none. */
+  created: optional(10, keyStampField),
+  changed: optional(11, keyStampField),
 };
 
 export type AccessKeyRecord = RecordOf<typeof fields>;

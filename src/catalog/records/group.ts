@@ -2,11 +2,11 @@
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { keyStampField } from './access-key.ts';
 
 const id = idField<string>();
 
 const siteFields = {
-  /** A random id, from which the site's pair keys are derived. */
   id: required(1, id),
   name: required(2, textField),
   /** A number from 1 to 255. */
@@ -16,6 +16,10 @@ const siteFields = {
   joinedAtMs: required(5, uintField),
   /** A removed site stays in the list, so that its number is not used again and it cannot return. */
   isRemoved: optional(6, flagField),
+  /** The site's X25519 key as DER, from which the other sites compute their pair keys. */
+  publicKey: required(7, bytesField),
+  /** The id of the home that let the site join. The founder has none. */
+  admittedBy: optional(8, id),
 };
 
 export type SiteEntry = RecordOf<typeof siteFields>;
@@ -46,24 +50,22 @@ const groupFields = {
   invitations: required(6, listField(recordField(defineRecord('invitation', 1, invitationFields)))),
   /** The bandwidth limits that were set at this site. */
   limits: required(7, listField(recordField(defineRecord('bandwidth limit', 1, limitFields)))),
+  /** The number of times that the home has moved. */
+  epoch: required(8, uintField),
 };
 
 export type GroupRecord = RecordOf<typeof groupFields>;
 export const groupCodec = defineRecord('group', 1, groupFields);
 export const groupKey = keyOf('group', textKey('g'));
 
-export const pairKeysField = listField(
-  recordField(defineRecord('pair key', 1, { site: required(1, id), key: required(2, bytesField) })),
-);
-
 const secretFields = {
   /** The root key of all sites. */
   accessKeyId: required(1, textField),
   secretAccessKey: required(2, textField),
-  /** The home derives all pair keys and invitation keys from this secret. No other site has it. */
-  groupSecret: optional(3, textField),
-  /** The keys that this site shares with the other sites, unless it is the home. */
-  pairKeys: required(4, pairKeysField),
+  /** This site's private key and the keys of its invitations are derived from this secret. No other site has it. */
+  siteSecret: required(3, textField),
+  /** The key that this site shares with the site that admitted it. */
+  admissionKey: optional(4, bytesField),
 };
 
 export type GroupSecrets = RecordOf<typeof secretFields>;
@@ -77,6 +79,9 @@ const changeFields = {
   atMs: required(3, uintField),
   /** The ids of the access keys that were created, changed or deleted. */
   accessKeyIds: optional(4, listField(textField)),
+  /** The home that made the change, and its epoch. */
+  home: required(5, id),
+  epoch: required(6, uintField),
 };
 
 export type GroupChange = RecordOf<typeof changeFields>;
@@ -90,6 +95,8 @@ export function groupChangeRange(groupId: string) {
   return rangeOf('group', textKey('h'), idKey(groupId));
 }
 
+const mergedFields = { site: required(1, id), nonce: required(2, id) };
+
 const positionFields = {
   /** The home's latest change. At another site, it is the latest change of which the site may have a part. */
   latest: required(1, recordField(groupChangeCodec)),
@@ -99,6 +106,10 @@ const positionFields = {
   recoveredTo: optional(3, uintField),
   /** Each attempt to take changes back writes a new id, which makes the commits of earlier attempts fail. */
   recoveryId: optional(4, id),
+  /** For each home so far, the stamp up to which this site has its changes of keys. Absent before the first copy. */
+  seen: optional(5, listField(keyStampField)),
+  /** At the home, the sites from which it has taken the changes of earlier homes, each with its latest change. */
+  merged: optional(6, listField(recordField(defineRecord('merged site', 1, mergedFields)))),
 };
 
 export type GroupPosition = RecordOf<typeof positionFields>;

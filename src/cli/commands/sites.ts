@@ -1,5 +1,5 @@
 /** The `copyset site` commands, which connect sites to a group and change that group. */
-import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
+import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../admin/group-service.ts';
 import { systemClock } from '../../base/clock.ts';
 import { KiB } from '../../base/units.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
@@ -97,6 +97,28 @@ const leave = defineCommand({
   },
 });
 
+const takeOver = defineCommand({
+  name: 'site take-over',
+  text: "make this site the group's home, where access keys and sites are changed; buckets stay where they are",
+  arguments: [],
+  options: ['force', 'dryRun', 'dir', 'json'],
+  run: async ({ options: { force, dryRun, dir } }, { connect, output }) => {
+    const move = await connect(dir).takeOverGroup({ force, dryRun });
+    output.value(move, () => printTakeOver(move, dryRun));
+    return exitCodes.ok;
+  },
+});
+
+function printTakeOver({ from, to, kind }: GroupTakeOver, isDryRun: boolean): string {
+  if (kind === 'none') return `Site ${to} is the group's home already.\n`;
+  const moved = `The group's home ${isDryRun ? 'would move' : 'has moved'} from site ${from} to site ${to}.\n`;
+  if (kind === 'planned') return moved;
+  return (
+    `${moved}Site ${from} does not answer${isDryRun ? ', so this needs --force' : ''}. Its last changes of access ` +
+    'keys may be missing until it returns. Check with `copyset key ls` that no revoked key is left.\n'
+  );
+}
+
 const limit = defineCommand({
   name: 'site limit',
   text: 'limit the bandwidth of replication between this site and another, in each direction',
@@ -122,6 +144,7 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
         head: 'LAST CONTACT',
         cell: ({ lastContactMs: ms }) => (ms ? `${printDuration(Math.max(0, nowMs - ms))} ago` : ''),
       },
+      { head: 'CLOCK', cell: ({ clockSkewMs }) => (clockSkewMs === undefined ? '' : printSkew(clockSkewMs)) },
       { head: 'LIMIT', cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? '' : `${printBytes(rate)}/s`) },
       { head: 'ADDRESSES', cell: ({ addresses }) => addresses.join(', ') },
     ],
@@ -134,4 +157,9 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
   return table + notes.map((note) => `\n${note}\n`).join('');
 }
 
-export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, limit];
+function printSkew(skewMs: number): string {
+  if (Math.abs(skewMs) < 1_000) return 'in step';
+  return `${printDuration(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}`;
+}
+
+export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, takeOver, limit];

@@ -44,7 +44,8 @@ export function refuseToAbandon(group: GroupRecord): void {
   if (!isHome(group) || others.length === 0) return;
   throw new CopysetError(
     'precondition_failed',
-    `This site is the group's home, so it leaves last. First remove ${others.join(', ')} with \`copyset site remove\``,
+    "This site is the group's home. Move the home with `copyset site take-over` at another site. To end the group, " +
+      `first remove ${others.join(', ')} with \`copyset site remove\``,
   );
 }
 

@@ -4,7 +4,8 @@
  * Normally a site copies from the group's home, and makes its own keys equal. It tells the home the latest change that
  * it has seen. A home that does not know this change was restored from an old copy, and refuses to answer: it would
  * hand out keys that were revoked. That home then copies in the other direction, from the site that is ahead, and
- * keeps only those of its own changes that it made after the restore.
+ * keeps only those of its own changes that it made after the restore. A new home does the same with a site that has
+ * changes of an earlier home. merge-keys.ts has the rules for both cases.
  */
 import type { SecretBox } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -23,16 +24,18 @@ import { asRead, type Stored, scanRecords, transact, unchanged } from '../../cat
 import type { Commit, Expectation, Put } from '../../kv/kv.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { GroupRecords } from './group-records.ts';
-import { countChange, includesChange, readKeyChanges } from './history.ts';
+import { countChange, includesChange, isOfTerm, nextStamp, readKeyChanges } from './history.ts';
+import { afterMove, afterRestore, type Choice, type MergeReport } from './merge-keys.ts';
 import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
-import { idOfCaller, pairKeysFor } from './pair-keys.ts';
+import { idOfCaller } from './pair-keys.ts';
 import { homeOf, isHome, mergeSites } from './site-list.ts';
 
 /** A page, and a commit, ends when its keys have this size. */
 const pageBytes = MiB / 4;
 const keysPerCommit = 40;
+const maxLoggedKeys = 1_000;
 
-type Source = { readonly peers: Peers; readonly site: string };
+type Source = { readonly peers: Peers; readonly site: string; readonly id: string };
 
 /** Returns the key as other sites get it, or undefined if its secret was encrypted with a root key that is lost. */
 export function shareKey(box: SecretBox, own: AccessKeyRecord): SharedKey | undefined {
@@ -50,22 +53,20 @@ export async function answerCopy(
 ): Promise<Page> {
   const { kv } = records.parts;
   const attempt = async () => {
-    const state = await records.require(options);
-    const { group, position } = state;
+    const { group, position } = await records.require(options);
     const caller = idOfCaller(group, peer);
     if (caller === undefined || (!isHome(group) && caller !== group.home))
       throw new CopysetError('site.refused', `Site ${peer.name} must copy the group from its home`);
-    if (isHome(group) && !(await includesChange({ kv, groupId: group.id }, latest, options)))
+    if (isHome(group) && !(await includesChange({ kv, group, site: caller }, latest, options)))
       throw new CopysetError(
         'site.refused',
-        `The group's home, site ${homeOf(group).name}, was restored from an old copy. It takes the sites and access ` +
-          `keys back from site ${peer.name} as soon as it can call it; \`copyset site ls\` there shows why it cannot`,
+        `The group's home, site ${homeOf(group).name}, ` +
+          `${isOfTerm(group, latest) ? 'was restored from an old copy' : 'is new'}. It first takes the sites and ` +
+          `access keys that it lacks from site ${peer.name}; \`copyset site ls\` there shows why it cannot`,
       );
-    const pairKeys = isHome(group) ? pairKeysFor(state, caller) : [];
     const page = {
       position: position.record,
       sites: group.sites,
-      pairKeys,
       ...(await readKeys(records, after, options)),
     };
     // The commit changes nothing. It only checks that the page belongs to this position.
@@ -99,20 +100,25 @@ export async function copyFromHome(records: GroupRecords, home: Source, options:
     await storeKeys(records, { page, after, position, choose }, options);
     after = page.last;
   }
-  const value = groupPositionCodec.encode({ ...position.record, copied: first?.position.latest });
+  const value = groupPositionCodec.encode({
+    ...position.record,
+    copied: first?.position.latest,
+    seen: first?.position.seen,
+  });
   await commitAt(records, position, { put: [{ key: position.key, value }] }, options);
 }
 
 async function storeSites(
   records: GroupRecords,
   position: Stored<GroupPosition>,
-  { sites, pairKeys, position: { latest } }: Page,
+  { sites, position: { latest } }: Page,
   options: CallOptions,
 ): Promise<Stored<GroupPosition>> {
-  const { group, secrets, stored } = await records.require(options);
+  const { group, stored } = await records.require(options);
+  if (!isOfTerm(group, latest)) throw conflict();
   if (![group.self, group.home].every((id) => sites.some((site) => site.id === id)))
     throw new CopysetError('site.refused', "The group's home sent a list of sites that lacks this site or the home");
-  const changed = { ...group, sites, encryptedSecrets: records.encrypt({ ...secrets, pairKeys }) };
+  const changed = { ...group, sites };
   const next = withChange(position, { latest });
   const put = [
     { key: groupKey, value: groupCodec.encode(changed) },
@@ -124,53 +130,53 @@ async function storeSites(
 }
 
 /**
- * At a restored home, takes back the changes that another site still has. Only one recovery at a time can commit. Two
- * would mix their sites' keys, and so bring back a key that only one of these sites knows to be revoked.
+ * At the home, takes the changes that only the other site has, because the home is new or was restored. Only one such
+ * copy at a time can commit. Two would mix their sites' keys, and so bring back a key that only one of these sites
+ * knows to be revoked.
  */
-export async function recoverFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
-  const { kv, random } = records.parts;
+export async function takeFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
+  const { kv, random, log } = records.parts;
   const before = await records.require(options);
+  if (!isHome(before.group)) throw conflict();
   const position = withChange(before.position, { recoveryId: newId(random) });
   await commitAt(records, before.position, { put: [{ key: position.key, value: position.value }] }, options);
   const changedAtMs = await readKeyChanges(kv, before.group.id, options);
   const pageAfter = (after: string) => ask(source, copying, { latest: position.record.latest, after }, options);
   const first = await pageAfter('');
-  const recovered = first.position.latest;
-  if (await includesChange({ kv, groupId: before.group.id }, recovered, options)) return;
-  const choose = recovery(first.position, changedAtMs);
+  const taken = { ...first.position, site: source.id };
+  if (await includesChange({ kv, group: before.group, site: taken.site }, taken.latest, options)) return;
+  const wasRestored = isOfTerm(before.group, taken.latest);
+  const siteIds = new Set([...before.group.sites, ...first.sites].map(({ id }) => id));
+  const meeting = { own: position.record, theirs: taken, siteIds, changedAtMs };
+  const stamp = nextStamp(records.parts, before.group, [position.record, taken]);
+  const report: MergeReport = { revoked: [], added: [], changed: [], notTaken: [] };
+  const choose = wasRestored ? afterRestore(meeting) : afterMove(meeting, stamp, report);
   for (let [page, after] = [first, '']; ; page = await pageAfter(after)) {
     await storeKeys(records, { page, after, position, choose }, options);
     if (page.last === undefined) break;
     after = page.last;
   }
   const { group, stored } = await records.require(options);
-  const value = groupCodec.encode({ ...group, sites: mergeSites(group.sites, first.sites) });
-  const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
-  const counted = countChange(records.parts, commit, { groupId: group.id, position, recovered });
+  const sites = mergeSites(group.sites, first.sites, wasRestored ? 'by-time' : 'own');
+  const commit = {
+    expect: [unchanged(stored)],
+    put: [{ key: groupKey, value: groupCodec.encode({ ...group, sites }) }],
+  };
+  const atMs = report.changed.length + report.notTaken.length > 0 ? stamp.atMs : undefined;
+  const counted = countChange(records.parts, commit, { group, position, taken, atMs });
   if (!(await kv.commit(counted, options)).committed) throw conflict();
   await records.read(options);
+  const from = source.site;
+  const touched = Object.entries(report).filter(([, ids]) => ids.length > 0);
+  const ids = Object.fromEntries(touched.map(([what, all]) => [what, all.slice(0, maxLoggedKeys).join(' ')]));
+  if (wasRestored)
+    log.warn('This site was restored from an old copy. It has taken back the newer sites and access keys.', { from });
+  else if (touched.length > 0) log.warn('Changes of access keys by an earlier home were merged.', { from, ...ids });
 }
 
 function withChange({ key, record: before }: Stored<GroupPosition>, change: Partial<GroupPosition>) {
   const record = { ...before, ...change };
   return { key, value: groupPositionCodec.encode(record), record };
-}
-
-/** Decides what becomes of a key, given this site's and the other site's version. Undefined deletes the key. */
-type Choice = (own: SharedKey | undefined, theirs: SharedKey | undefined) => SharedKey | undefined;
-
-/**
- * All times were read from the home's clock, so a change that is later than the other site's came after the restore.
- */
-function recovery({ latest, copied }: GroupPosition, changedAtMs: ReadonlyMap<string, number>): Choice {
-  return (own, theirs) => {
-    // A key that the home has changed and no longer has was revoked there.
-    if (own === undefined) return theirs && !changedAtMs.has(theirs.record.accessKeyId) ? theirs : undefined;
-    const { accessKeyId, createdAtMs, isDisabled } = own.record;
-    if (theirs === undefined) return createdAtMs > (copied?.atMs ?? 0) ? own : undefined;
-    if ((changedAtMs.get(accessKeyId) ?? 0) <= latest.atMs) return theirs;
-    return { ...own, record: { ...own.record, isDisabled: theirs.record.isDisabled === true || isDisabled } };
-  };
 }
 
 type PageToStore = {

@@ -1,25 +1,28 @@
 /**
  * Every site greets every other site about once a second. The caller tells its addresses, and gets the time and the
  * position of the other site. From the answer, the caller learns whether the other site is reachable, whether it
- * must copy the site list and the access keys, and whether it was removed.
+ * must copy the site list and the access keys, and whether it was removed. Both sites learn if the home has moved.
  */
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { equalBytes } from '../../base/bytes.ts';
-import { deadline } from '../../base/clock.ts';
+import { deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { SiteEntry } from '../../catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
-import { copyFromHome, recoverFromSite } from './copy-group.ts';
+import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
 import type { GroupRecords } from './group-records.ts';
-import { includesChange } from './history.ts';
-import { type Greeting, type GreetingAnswer, greeting } from './messages.ts';
+import { includesChange, isOfTerm } from './history.ts';
+import { type Greeting, type GreetingAnswer, greeting, type Page, type PageRequest } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
-import { isHome, mergeSites, selfOf, withoutSite, withSite } from './site-list.ts';
+import { isHome, mergeSites, peersOf, selfOf, withoutSite, withSite } from './site-list.ts';
+import { adoptTerm, isLater, termOf } from './term.ts';
 
 /** The outcome of this node's latest greetings to one site. */
 export type Contact = {
   readonly lastContactMs?: number | undefined;
+  /** How many greetings the site has answered. */
+  readonly answers?: number;
   readonly clockSkewMs?: number | undefined;
   /** Why the last greeting failed. */
   readonly failure?: CopysetError | undefined;
@@ -41,6 +44,7 @@ export type GreetingParts = {
 };
 
 const answerWithinMs = 10_000;
+const mergeWaitMs = 2_000;
 /** Greetings fail for a moment while a site joins or restarts. */
 const graceMs = 5_000;
 
@@ -79,7 +83,8 @@ export class Greetings {
 
   /** Tells the home that this site leaves the group. */
   async sayGoodbye(home: SiteEntry, options: CallOptions): Promise<void> {
-    await this.#ask(home, { isLeaving: true }, options);
+    const { term } = (await this.#ask(home, { isLeaving: true }, options)).answer;
+    if (term.home.id !== home.id) throw new CopysetError('site.not_home', `Site ${home.name} is no longer the home`);
   }
 
   async answer(request: Greeting, peer: Peer, options: CallOptions): Promise<GreetingAnswer> {
@@ -87,11 +92,14 @@ export class Greetings {
     const before = await records.require(options);
     const id = idOfCaller(before.group, peer);
     if (id !== request.site.id) throw new CopysetError('site.refused', 'The greeting names another site than its key');
+    const isMember = peer.number !== 0;
+    if (isMember && isLater(request.term, termOf(before.group)) && (await adoptTerm(records, request.term, options)))
+      wake();
     await records.change(({ group }) => {
-      if (!isHome(group)) return withSite(group, id, { addresses: request.addresses });
+      if (!isHome(group)) return isMember ? withSite(group, id, { addresses: request.addresses }) : group;
       // A site that the home does not know has joined before the home was restored.
       const isKnown = group.sites.some((site) => site.id === id);
-      const sites = isKnown ? group.sites : mergeSites(group.sites, [request.site]);
+      const sites = isKnown ? group.sites : mergeSites(group.sites, [request.site], 'by-time');
       const known = { ...group, sites, invitations: group.invitations.filter(({ usedBy }) => usedBy !== id) };
       const isGone = request.isLeaving === true || sites.some((site) => site.id === id && site.isRemoved === true);
       return isGone ? withoutSite(known, id) : withSite(known, id, { addresses: request.addresses });
@@ -100,8 +108,23 @@ export class Greetings {
     // A site that is behind its home copies at once. A home tells the others at once about a new site or address.
     const isBehind = id === group.home && request.nonce !== position.record.latest.nonce;
     if (isBehind || (isHome(group) && !equalBytes(stored.value, before.stored.value))) wake();
-    const isRemoved = isHome(group) && group.sites.some((site) => site.id === id && site.isRemoved === true);
-    return { wallMs: Math.round(records.parts.clock.wallMs()), position: position.record, isRemoved };
+    const isRemoved = group.sites.some((site) => site.id === id && site.isRemoved === true);
+    const wallMs = Math.round(records.parts.clock.wallMs());
+    return { wallMs, position: position.record, isRemoved, term: termOf(group) };
+  }
+
+  /** A new home first takes the caller's changes, so that a starting site gets its copy at the first attempt. */
+  async answerCopy(request: PageRequest, peer: Peer, options: CallOptions): Promise<Page> {
+    const { records } = this.#parts;
+    const { kv, clock } = records.parts;
+    const { group } = await records.require(options);
+    const caller = peersOf(group).find(({ id }) => id === idOfCaller(group, peer));
+    if (caller !== undefined && isHome(group) && !isOfTerm(group, request.latest)) {
+      const isIncluded = await includesChange({ kv, group, site: caller.id }, request.latest, options);
+      // The wait is limited, because the caller may be waiting for this site in the same way if it was a home, too.
+      if (!isIncluded) await settlesWithin(this.greetAgain(caller, {}), mergeWaitMs, { ...options, clock });
+    }
+    return answerCopy(records, request, peer, options);
   }
 
   async stop(): Promise<void> {
@@ -118,7 +141,8 @@ export class Greetings {
     try {
       const { answer, clockSkewMs } = await this.#ask(site, {}, { signal });
       hasAnswered = true;
-      note({ lastContactMs: clock.wallMs(), clockSkewMs, failure: undefined });
+      const answers = (this.contactWith(site).answers ?? 0) + 1;
+      note({ lastContactMs: clock.wallMs(), answers, clockSkewMs, failure: undefined });
       if (mustCopy || isCoordinator()) await this.#follow(site, answer, { signal });
       if (this.contactWith(site).isFailing === true) log.info('Contact with site is restored.', { site: site.name });
       note({ copyFailure: undefined, failingSinceMs: undefined, isFailing: false });
@@ -143,6 +167,7 @@ export class Greetings {
       addresses,
       nonce: position.record.latest.nonce,
       isLeaving,
+      term: termOf(group),
     };
     const signal = anySignal(options.signal, this.#stopping.signal);
     using limit = deadline(clock, answerWithinMs, `the greeting of site ${site.name}`, { signal });
@@ -157,22 +182,31 @@ export class Greetings {
   async #follow(site: SiteEntry, answer: GreetingAnswer, options: CallOptions): Promise<void> {
     const { records, peers, wake } = this.#parts;
     const { kv, log } = records.parts;
+    const isNews = isLater(answer.term, termOf((await records.require(options)).group));
+    if (isNews && (await adoptTerm(records, answer.term, options))) wake();
     const { group, position } = await records.require(options);
     const { latest } = answer.position;
-    const source = { peers, site: site.name };
-    if (site.id === group.home && answer.isRemoved === true) {
+    const source = { peers, site: site.name, id: site.id };
+    if (answer.isRemoved === true) {
+      if (isLater(termOf(group), answer.term)) throw splitError(site);
       await records.change((state) => withoutSite(state.group, group.self), options);
       log.warn('This site was removed from its group. Run `copyset site leave` to make it independent.');
     } else if (site.id === group.home && latest.nonce !== position.record.copied?.nonce) {
       await copyFromHome(records, source, options);
-    } else if (isHome(group) && !(await includesChange({ kv, groupId: group.id }, latest, options))) {
+    } else if (isHome(group) && !(await includesChange({ kv, group, site: site.id }, latest, options))) {
       using _ = await this.#recovering.acquire(1, options);
-      if (await includesChange({ kv, groupId: group.id }, latest, options)) return;
-      await recoverFromSite(records, source, options);
-      log.warn('This site was restored from an old copy. It has taken back the newer sites and access keys.', {
-        from: site.name,
-      });
+      if (await includesChange({ kv, group, site: site.id }, latest, options)) return;
+      await takeFromSite(records, source, options);
       wake();
     }
   }
+}
+
+/** An earlier home cannot remove this site, but the sites that obey it no longer accept this one. */
+function splitError({ name }: SiteEntry): CopysetError {
+  return new CopysetError(
+    'site.refused',
+    `An earlier home has removed this site, so site ${name} refuses to work with it. Run \`copyset site remove ` +
+      `${name}\` at the group's home and \`copyset site leave\` at site ${name}, and invite it again`,
+  );
 }

@@ -93,7 +93,7 @@ export class GroupRecords {
     const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
     const listOf = ({ sites }: GroupRecord) => Buffer.concat(sites.map((site) => siteEntryCodec.encode(site)));
     const isCounted = isHome(group) && !listOf(group).equals(listOf(stored.record));
-    return isCounted ? countChange(this.parts, commit, { groupId: group.id, position }) : commit;
+    return isCounted ? countChange(this.parts, commit, { group, position }) : commit;
   }
 
   #open(group: GroupRecord): OpenGroup {

@@ -54,7 +54,7 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
     const advice =
       site.id === group.home
         ? "It is the group's home, so this site does not learn about changes of access keys. `copyset key disable` " +
-          'still works here. If the home is gone for good, run `copyset site leave`'
+          'still works here. If the home stays down, run `copyset site take-over --force` at one site'
         : 'Replication continues by itself when the site is back. ' +
           `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
           `\`copyset site remove ${name}\`${where}`;

@@ -18,7 +18,7 @@ const poll = <T>(read: () => Promise<T>) => expect.poll(read, { interval: 10 });
 const entryAt = async (site: MemorySite, name: string) =>
   (await site.status()).sites.find((each) => each.name === name);
 const revoke = (home: MemorySite, id: string) => removeAccessKey(home.group.keyCatalog, id);
-const latest = { counter: 0, nonce: '0'.repeat(16), atMs: 0 };
+const latest = { counter: 0, nonce: '0'.repeat(16), atMs: 0, home: '0'.repeat(16), epoch: 0 };
 const call = (from: MemorySite, site: string) => ask({ peers: from.group.peers, site }, copying, { latest, after: '' });
 
 test('keys are changed only at the home, and a key that was disabled at one site stays disabled there', async () => {
@@ -127,7 +127,7 @@ test('a site that is removed while it is down is refused by all, says so, and ca
   const ann = await a.addKey('ann');
   await poll(() => c.users()).toEqual(['ann']);
   await c.stop();
-  await expect(a.admin.leaveGroup({})).rejects.toThrow('First remove b, c');
+  await expect(a.admin.leaveGroup({})).rejects.toThrow('first remove b, c');
   await a.admin.removeSite({ name: 'c' });
   await revoke(a, ann);
   await poll(() => b.siteNames()).toEqual(['a', 'b']);

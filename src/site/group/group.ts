@@ -2,12 +2,12 @@
  * This node's part in a group of sites. The class connects the files of this folder, and runs the job that follows the
  * group's record: while the site is in a group, the node listens for other sites and greets them.
  */
-import type { GroupService, GroupStatus, JoinedGroup } from '../../admin/group-service.ts';
+import type { GroupService, GroupStatus, GroupTakeOver, JoinedGroup } from '../../admin/group-service.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../../base/errors.ts';
-import type { GroupRecord } from '../../catalog/records/group.ts';
+import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { answering, type GroupView, type PeerMethod } from '../peers.ts';
@@ -15,7 +15,6 @@ import { connectToPeers, type PeerClient } from '../wire/connect.ts';
 import { listenForPeers } from '../wire/listen.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
-import { answerCopy } from './copy-group.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
 import { describeGroup } from './group-status.ts';
@@ -24,7 +23,8 @@ import { parseInvitation } from './invitation.ts';
 import { answerJoin, invite } from './invite.ts';
 import { join } from './join.ts';
 import { SiteListener } from './listener.ts';
-import { copying, greeting, joining } from './messages.ts';
+import { copying, greeting, handingOver, joining } from './messages.ts';
+import { answerHandOver, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
 import type { GroupParts } from './parts.ts';
 import { homeOf, isHome, membersOf, peersOf, selfOf } from './site-list.ts';
@@ -87,8 +87,9 @@ export class Group {
     const { clock, log } = records.parts;
     this.#methods = [
       answering(greeting, (request, peer, call) => this.#greetings.answer(request, peer, call)),
-      answering(copying, (request, peer, call) => answerCopy(records, request, peer, call)),
+      answering(copying, (request, peer, call) => this.#greetings.answerCopy(request, peer, call)),
       answering(joining, (request, peer, call) => answerJoin(records, request, peer, call)),
+      answering(handingOver, (request, peer, call) => answerHandOver(records, request, peer, call)),
       ...methods,
     ];
     await this.#locked(() => this.#followRecord(options), options);
@@ -123,7 +124,13 @@ export class Group {
     return group && describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.contactWith(site) });
   }
 
+  /** Makes this site the group's home. `GroupService.takeOverGroup` has the details. */
+  takeOver(input: TakeOverInput, options: CallOptions = {}): Promise<GroupTakeOver> {
+    return takeOver({ records: this.#records, greetings: this.#greetings, peers: this.peers }, input, options);
+  }
+
   readonly service: GroupService = {
+    takeOverGroup: (input, options) => this.takeOver(input, options),
     inviteSite: (input, options = {}) =>
       this.#locked(() => invite({ records: this.#records, listener: this.#listener }, input, options), options),
     joinSite: ({ invitation }, options = {}) => this.#join(invitation, options),
@@ -213,7 +220,13 @@ export class Group {
   async #greetAll(options: CallOptions): Promise<void> {
     const group = this.#records.latest?.group;
     if (group === undefined) return;
-    const all = Promise.all(peersOf(group).map((site) => this.#greetings.greet(site, { mustCopy: true })));
+    const greet = async (site: SiteEntry) => {
+      await this.#greetings.greet(site, { mustCopy: true });
+      // The answer may have named a new home, even one that this site did not know.
+      const now = this.#records.latest?.group;
+      if (now && now.home !== group.home && !isHome(now)) await this.#greetings.greetAgain(homeOf(now), {});
+    };
+    const all = Promise.all(peersOf(group).map(greet));
     await settlesWithin(all, courtesyMs, { ...options, clock: this.#records.parts.clock });
   }
 

@@ -5,12 +5,14 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { groupFormatLevel, raiseFormatLevel, readStore } from '../../catalog/format-level.ts';
 import { accessKeyCodec, accessKeyKey } from '../../catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../catalog/records/group.ts';
 import { absent } from '../../catalog/stored.ts';
 import { nodeName } from '../../config/value.ts';
+import { agreeOnKey, publicKeyOf } from '../../encryption/key-agreement.ts';
 import type { Peer } from '../peers.ts';
 import { refuseRootKeyReplacement } from './account.ts';
 import type { GroupRecords } from './group-records.ts';
@@ -18,7 +20,7 @@ import { countChange, keyCatalog, readKeyChanges } from './history.ts';
 import { printInvitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import type { JoinRequest, SharedKey, Welcome } from './messages.ts';
-import { invitationKey, pairKeysFor } from './pair-keys.ts';
+import { admissionKey, invitationKey } from './pair-keys.ts';
 import { findPeer, membersOf, nextNumber, requireHome, selfOf, withoutSite } from './site-list.ts';
 
 type InviteInput = Parameters<GroupService['inviteSite']>[0];
@@ -40,6 +42,7 @@ export async function invite(
   const entry = { id: newId(random), name: input.name, expiresAtMs: nowMs + validForMs };
   const withInvitation = (group: GroupRecord): GroupRecord => {
     const replaces = checkInvitation(group, input);
+    nextNumber(group, random);
     const others = group.invitations.filter(({ name, expiresAtMs }) => name !== input.name && expiresAtMs > nowMs);
     if (others.length < maxInvitations) return { ...group, invitations: [...others, { ...entry, replaces }] };
     const advice = 'Withdraw some with `copyset site remove NAME`';
@@ -73,7 +76,6 @@ function checkInvitation(group: GroupRecord, { name, as, replace }: InviteInput)
     throw new CopysetError('request.invalid', `This site has the name ${own} already; leave out --as`);
   if (name === own)
     throw new CopysetError('request.invalid', `${name} is the name of this site; give the other site another name`);
-  nextNumber(group);
   if (replace === true) return findPeer(group, name).id;
   if (!membersOf(group).some((site) => site.name === name)) return undefined;
   const advice = 'If that site was rebuilt, add --replace; otherwise choose another name';
@@ -82,12 +84,10 @@ function checkInvitation(group: GroupRecord, { name, as, replace }: InviteInput)
 
 function newGroup(records: GroupRecords, name: string): GroupRecord {
   const { random, clock, account } = records.parts;
-  const self = { id: newId(random), name, number: 1, addresses: [], joinedAtMs: Math.round(clock.wallMs()) };
-  const encryptedSecrets = records.encrypt({
-    ...account.current.key,
-    groupSecret: hex(random.bytes(32)),
-    pairKeys: [],
-  });
+  const siteSecret = hex(random.bytes(32));
+  const [joinedAtMs, publicKey] = [Math.round(clock.wallMs()), publicKeyOf(siteSecret)];
+  const self = { id: newId(random), name, number: 1, addresses: [], joinedAtMs, publicKey };
+  const encryptedSecrets = records.encrypt({ ...account.current.key, siteSecret });
   return {
     id: newId(random),
     self: self.id,
@@ -96,13 +96,14 @@ function newGroup(records: GroupRecords, name: string): GroupRecord {
     encryptedSecrets,
     invitations: [],
     limits: [],
+    epoch: 0,
   };
 }
 
 async function found({ parts }: GroupRecords, group: GroupRecord, options: CallOptions): Promise<void> {
   await raiseFormatLevel(parts.kv, groupFormatLevel, options);
   const commit = { expect: [absent(groupKey)], put: [{ key: groupKey, value: groupCodec.encode(group) }] };
-  const counted = countChange(parts, commit, { groupId: group.id, position: undefined });
+  const counted = countChange(parts, commit, { group, position: undefined });
   if ((await parts.kv.commit(counted, options)).committed) return;
   throw new CopysetError('conflict', 'Another command has just made this site part of a group. Try again');
 }
@@ -114,10 +115,12 @@ export async function answerJoin(
   peer: Peer,
   options: CallOptions,
 ): Promise<Welcome> {
-  const { kv, clock, account, log } = records.parts;
-  const admit = (group: GroupRecord) => withNewSite(group, { peer, request, nowMs: Math.round(clock.wallMs()) });
-  const before = (await records.require(options)).group;
+  const { kv, clock, random, account, log } = records.parts;
+  const admit = (group: GroupRecord) =>
+    withNewSite(group, { peer, request, random, nowMs: Math.round(clock.wallMs()) });
+  const { group: before, secrets: own } = await records.require(options);
   admit(before);
+  agreeOnKey(own.siteSecret, request.publicKey); // An invalid key must not reach the other sites.
   const keys = await findNewKeys(records, { groupId: before.id, offered: request.keys }, options);
   const isReal = request.onlyChecks !== true;
   if (isReal) {
@@ -136,14 +139,20 @@ export async function answerJoin(
     accountId: account.current.accountId,
     accessKeyId: secrets.accessKeyId,
     rootKeyId: rootKeyIdOf(secrets.secretAccessKey),
-    pairKeys: isReal ? pairKeysFor(state, request.siteId) : [],
+    admissionKey: isReal ? admissionKey(state, request.siteId) : undefined,
     secretAccessKey: isReal ? secrets.secretAccessKey : undefined,
   };
 }
 
-type Admission = { readonly peer: Peer; readonly request: JoinRequest; readonly nowMs: number };
+type Admission = {
+  readonly peer: Peer;
+  readonly request: JoinRequest;
+  readonly random: Random;
+  readonly nowMs: number;
+};
 
-function withNewSite(group: GroupRecord, { peer, request: { siteId, addresses }, nowMs }: Admission): GroupRecord {
+function withNewSite(group: GroupRecord, { peer, request, random, nowMs }: Admission): GroupRecord {
+  const { siteId, addresses, publicKey } = request;
   const refuse = (reason: string) =>
     new CopysetError(
       'site.refused',
@@ -158,9 +167,11 @@ function withNewSite(group: GroupRecord, { peer, request: { siteId, addresses },
   const { name, replaces } = invitation;
   const rest = replaces === undefined ? group : withoutSite(group, replaces);
   if (membersOf(rest).some((site) => site.name === name)) throw refuse(`is for the name ${name}, which is taken now`);
+  const number = nextNumber(rest, random);
+  const site = { id: siteId, name, number, addresses, joinedAtMs: nowMs, publicKey, admittedBy: group.self };
   return {
     ...rest,
-    sites: [...rest.sites, { id: siteId, name, number: nextNumber(rest), addresses, joinedAtMs: nowMs }],
+    sites: [...rest.sites, site],
     invitations: rest.invitations.map((each) => (each === invitation ? { ...each, usedBy: siteId } : each)),
   };
 }

@@ -3,11 +3,11 @@
  *
  * 1. The site asks the home to check the invitation, and compares the home's answer with its own state. Up to here,
  *    neither side has changed.
- * 2. The home adds the site and its access keys to the group, and sends the root key and the pair keys.
+ * 2. The home adds the site and its access keys to the group, and sends the root key and their pair key.
  * 3. The site stores all that in one commit.
  *
- * The site's id is derived from the invitation and its data key. So if the join is interrupted and repeated, the home
- * recognizes the site, while no other site can use the invitation again.
+ * The site's id and secret are derived from the invitation and its data key. So if the join is interrupted and
+ * repeated, the home recognizes the site, while no other site can use the invitation again.
  */
 import { rootKeyIdOf } from '../../access/data-key.ts';
 import { present } from '../../base/assert.ts';
@@ -23,6 +23,7 @@ import { groupCodec, groupKey, groupPositionCodec, groupPositionKey } from '../.
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../catalog/stored.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
+import { publicKeyOf } from '../../encryption/key-agreement.ts';
 import { ask, maxMessageBytes } from '../peers.ts';
 import { connectToPeers } from '../wire/connect.ts';
 import { refuseRootKeyReplacement } from './account.ts';
@@ -53,20 +54,23 @@ export async function join(
   }
   await refuseRootKeyReplacement(records.parts, options);
   const keys = await readOwnKeys(records, options);
-  const terms = await callHome(records, invitation, { siteId, keys, addresses: [], onlyChecks: true }, options);
+  const siteSecret = hex(deriveKey(hex(records.dataKey), `copyset site secret v1 ${invitation.id}`));
+  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret) };
+  const terms = await callHome(records, invitation, { ...request, addresses: [], onlyChecks: true }, options);
   await checkCompatible(records, { terms, keys, home: invitation.home }, options);
   await listener.open(options);
   await raiseFormatLevel(records.parts.kv, groupFormatLevel, options);
   const addresses = await listener.readAddresses(options);
-  const welcome = await callHome(records, invitation, { siteId, keys, addresses }, options);
-  await storeGroup(records, { groupId: invitation.groupId, siteId, welcome }, options);
+  const welcome = await callHome(records, invitation, { ...request, addresses }, options);
+  await storeGroup(records, { groupId: invitation.groupId, siteId, siteSecret, welcome }, options);
 }
 
 /** Leaves out the keys that came from a group, because that group may have revoked them since. */
 async function readOwnKeys({ parts, box }: GroupRecords, options: CallOptions): Promise<SharedKey[]> {
   const own = (await listAccessKeys(parts.kv, options)).filter(({ isCopy }) => isCopy !== true);
   const keys = own.flatMap((record) => shareKey(box, record) ?? []);
-  if (joining.request.encode({ siteId: '', addresses: [], keys }).byteLength < maxMessageBytes / 2) return keys;
+  const request = { siteId: '', addresses: [], keys, publicKey: new Uint8Array() };
+  if (joining.request.encode(request).byteLength < maxMessageBytes / 2) return keys;
   throw new CopysetError(
     'request.too_large',
     `This site has too many access keys (${keys.length}) to bring them into a group. Delete some, or let this site ` +
@@ -145,14 +149,21 @@ function nameOfHash(code: number): string {
   return Object.entries(hashAlgorithms).find(([, each]) => each === code)?.[0] ?? `hash ${code}`;
 }
 
-type Joined = { readonly groupId: string; readonly siteId: string; readonly welcome: Welcome };
+type Joined = {
+  readonly groupId: string;
+  readonly siteId: string;
+  readonly siteSecret: string;
+  readonly welcome: Welcome;
+};
 
-async function storeGroup(records: GroupRecords, { groupId, siteId, welcome }: Joined, options: CallOptions) {
+async function storeGroup(records: GroupRecords, joined: Joined, options: CallOptions) {
+  const { groupId, siteId, siteSecret, welcome } = joined;
   const { kv } = records.parts;
-  const { home, sites, pairKeys, latest, accountId, accessKeyId } = welcome;
+  const { home, sites, admissionKey, latest, accountId, accessKeyId } = welcome;
   const secretAccessKey = present(welcome.secretAccessKey, "the group's root key");
-  const encryptedSecrets = records.encrypt({ accessKeyId, secretAccessKey, pairKeys });
-  const group = { id: groupId, self: siteId, home, sites, encryptedSecrets, invitations: [], limits: [] };
+  const encryptedSecrets = records.encrypt({ accessKeyId, secretAccessKey, siteSecret, admissionKey });
+  const { epoch } = latest;
+  const group = { id: groupId, self: siteId, home, epoch, sites, encryptedSecrets, invitations: [], limits: [] };
   const store = await readStore(kv, options);
   const put = [
     { key: groupKey, value: groupCodec.encode(group) },

@@ -1,6 +1,7 @@
 /** The messages with which sites keep their group together. Secrets in them are protected only by TLS. */
 import { CopysetError } from '../../base/errors.ts';
 import {
+  bytesField,
   type FieldCodec,
   flagField,
   idField,
@@ -12,7 +13,7 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
 import { maxNodes } from '../../catalog/nodes.ts';
 import { accessKeyCodec } from '../../catalog/records/access-key.ts';
-import { groupChangeCodec, groupPositionCodec, pairKeysField, siteEntryCodec } from '../../catalog/records/group.ts';
+import { groupChangeCodec, groupPositionCodec, siteEntryCodec } from '../../catalog/records/group.ts';
 import { address } from '../../config/value.ts';
 
 const texts = listField(textField);
@@ -37,6 +38,11 @@ export type SharedKey = RecordOf<typeof sharedKeyFields>;
 const sharedKeysField = listField(recordField(defineRecord('shared key', 1, sharedKeyFields)));
 const sitesField = listField(recordField(siteEntryCodec));
 
+const termFields = { epoch: required(1, uintField), home: required(2, recordField(siteEntryCodec)) };
+
+export type Term = RecordOf<typeof termFields>;
+const termCodec = defineRecord('term', 1, termFields);
+
 const greetingFields = {
   /** The caller's own entry, from which a restored home learns about a site that it has forgotten. */
   site: required(1, recordField(siteEntryCodec)),
@@ -44,13 +50,15 @@ const greetingFields = {
   /** The nonce of the latest change of the group that the caller knows. */
   nonce: required(3, idField<string>()),
   isLeaving: optional(4, flagField),
+  term: required(5, recordField(termCodec)),
 };
 
 const greetingAnswerFields = {
   wallMs: required(1, uintField),
   position: required(2, recordField(groupPositionCodec)),
-  /** The home sets this flag if the caller is no longer a member. */
+  /** This flag is set if the caller is no longer a member. */
   isRemoved: optional(3, flagField),
+  term: required(4, recordField(termCodec)),
 };
 
 export type Greeting = RecordOf<typeof greetingFields>;
@@ -73,8 +81,6 @@ const pageFields = {
   /** The position at which the page was read. */
   position: required(1, recordField(groupPositionCodec)),
   sites: required(2, sitesField),
-  /** The caller's pair keys, if the home answers. */
-  pairKeys: required(3, pairKeysField),
   keys: required(4, sharedKeysField),
   /** The last access key id that the page covers. It is absent in the last page. */
   last: optional(5, textField),
@@ -89,6 +95,21 @@ export const copying = {
   answer: defineRecord('page of the group', 1, pageFields),
 };
 
+const handOverFields = {
+  /** The epoch with which the caller becomes the home. */
+  epoch: required(1, uintField),
+  /** The nonce of the change up to which the caller has everything. */
+  nonce: optional(2, idField<string>()),
+};
+
+export type HandOver = RecordOf<typeof handOverFields>;
+
+export const handingOver = {
+  name: 'hand-over-group',
+  request: defineRecord('request to hand over the group', 1, handOverFields),
+  answer: termCodec,
+};
+
 const joinFields = {
   siteId: required(1, idField<string>()),
   addresses: required(2, addressesField),
@@ -96,19 +117,20 @@ const joinFields = {
   keys: required(3, sharedKeysField),
   /** If this flag is set, the home checks the request and answers it, but changes nothing. */
   onlyChecks: optional(4, flagField),
+  publicKey: required(5, bytesField),
 };
 
 const welcomeFields = {
   home: required(1, idField<string>()),
   sites: required(2, sitesField),
-  pairKeys: required(3, pairKeysField),
+  admissionKey: optional(3, bytesField),
   latest: required(4, recordField(groupChangeCodec)),
   hashAlgorithm: required(5, uintField),
   accountId: required(6, textField),
   accessKeyId: required(7, textField),
   /** A fingerprint of the root key's secret. */
   rootKeyId: required(8, textField),
-  /** The secret of the root key. It is absent, like the pair keys, if the request was only checked. */
+  /** The secret of the root key. It is absent, like the admission key, if the request was only checked. */
   secretAccessKey: optional(9, textField),
 };
 

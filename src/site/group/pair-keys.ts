@@ -1,33 +1,37 @@
 /**
- * Says who may call this site, and with which key this site calls others. Each pair of sites has its own key. The home
- * derives all of them from one secret, and gives each site only the keys that it needs. So the home can also
- * authenticate a site that was removed, to tell it so, and a site that it has forgotten in a restore.
+ * Says who may call this site, and with which key this site calls others. Each pair of sites has its own key, which no
+ * third site knows and which stays the same when the group's home moves.
+ *
+ * Every site has a secret, and an X25519 key that is derived from it. The list of sites has the public keys, so any two
+ * sites can compute their key. Only the key between a site and the home that admitted it is derived from
+ * that home's secret instead, so that the home can authenticate a site that it has forgotten in a restore.
  */
-import { present } from '../../base/assert.ts';
 import type { GroupRecord, GroupSecrets } from '../../catalog/records/group.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
+import { agreeOnKey } from '../../encryption/key-agreement.ts';
 import type { Peer } from '../peers.ts';
 import type { Caller } from '../wire/answer.ts';
 import type { Route } from '../wire/dial.ts';
 import { greeting, joining } from './messages.ts';
-import { isHome, peersOf } from './site-list.ts';
+import { isHome, membersOf, peersOf, selfOf } from './site-list.ts';
 
 /** The group's record with its decrypted secrets. */
 export type OpenGroup = { readonly group: GroupRecord; readonly secrets: GroupSecrets };
+
+/** A key is looked up many times during each call, and an agreement takes a fraction of a millisecond. */
+const agreedKeys = new WeakMap<GroupSecrets, Map<string, Uint8Array>>();
 
 export function invitationIdentity(groupId: string, invitationId: string): string {
   return `invitation-${groupId}-${invitationId}`;
 }
 
-/** Only the home can call this. */
 export function invitationKey({ secrets }: OpenGroup, invitationId: string): Uint8Array {
-  return derive(secrets, `copyset invitation v1 ${invitationId}`);
+  return deriveKey(secrets.siteSecret, `copyset invitation v1 ${invitationId}`);
 }
 
-/** Returns the keys that the site with this id shares with the other members. Only the home can call this. */
-export function pairKeysFor({ group, secrets }: OpenGroup, siteId: string): GroupSecrets['pairKeys'] {
-  const others = group.sites.filter(({ id, isRemoved }) => id !== siteId && isRemoved !== true);
-  return others.map(({ id }) => ({ site: id, key: derivePairKey(secrets, id, siteId) }));
+/** Returns the key between this site and a site that it admits. */
+export function admissionKey({ secrets }: OpenGroup, siteId: string): Uint8Array {
+  return deriveKey(secrets.siteSecret, `copyset admission key v1 ${siteId}`);
 }
 
 export function findRoute(open: OpenGroup, name: string): Route | undefined {
@@ -36,33 +40,36 @@ export function findRoute(open: OpenGroup, name: string): Route | undefined {
   return site && key && { addresses: site.addresses, identity: `site-${open.group.id}-${open.group.self}`, key };
 }
 
-/** A caller that is no member appears as a peer with the number 0, whose name is the id in its identity. */
+/**
+ * A caller that is no member appears as a peer with the number 0, whose name is the id in its identity. A removed site
+ * may greet every site, so that it learns of its removal wherever the home is now.
+ */
 export function findCaller(open: OpenGroup, identity: string): Caller | undefined {
   const { group } = open;
   const [, kind, groupId, id] = /^(site|invitation)-([0-9a-f]{16})-([0-9a-f]{16})$/.exec(identity) ?? [];
   if (groupId !== group.id || id === undefined || id === group.self) return undefined;
-  const member = kind === 'site' ? peersOf(group).find((site) => site.id === id) : undefined;
-  if (member === undefined && !isHome(group)) return undefined;
-  const key = kind === 'site' ? keyWith(open, id) : invitationKey(open, id);
-  if (key === undefined) return undefined;
-  if (member !== undefined) return { key, peer: { name: member.name, number: member.number } };
-  return { key, peer: { name: id, number: 0 }, onlyMethods: [kind === 'site' ? greeting.name : joining.name] };
+  const guest = { name: id, number: 0 };
+  if (kind === 'invitation')
+    return isHome(group) ? { key: invitationKey(open, id), peer: guest, onlyMethods: [joining.name] } : undefined;
+  const key = selfOf(group).isRemoved === true ? undefined : keyWith(open, id);
+  const member = peersOf(group).find((site) => site.id === id);
+  if (member === undefined) return key && { key, peer: guest, onlyMethods: [greeting.name] };
+  return key && { key, peer: { name: member.name, number: member.number } };
 }
 
 /** Returns the id of the site or invitation that `findCaller` has turned into this peer. */
 export function idOfCaller(group: GroupRecord, { name, number }: Peer): string | undefined {
-  return number === 0 ? name : group.sites.find((site) => site.number === number && site.name === name)?.id;
+  return number === 0 ? name : membersOf(group).find((site) => site.number === number && site.name === name)?.id;
 }
 
-function keyWith({ group, secrets }: OpenGroup, siteId: string): Uint8Array | undefined {
-  if (isHome(group)) return derivePairKey(secrets, group.self, siteId);
-  return secrets.pairKeys.find(({ site }) => site === siteId)?.key;
-}
-
-function derivePairKey(secrets: GroupSecrets, one: string, other: string): Uint8Array {
-  return derive(secrets, `copyset pair key v1 ${[one, other].sort().join(' ')}`);
-}
-
-function derive({ groupSecret }: GroupSecrets, purpose: string): Uint8Array {
-  return deriveKey(present(groupSecret, "the group's secret"), purpose);
+function keyWith(open: OpenGroup, siteId: string): Uint8Array | undefined {
+  const { group, secrets } = open;
+  const site = group.sites.find(({ id }) => id === siteId);
+  if (site === undefined) return isHome(group) ? admissionKey(open, siteId) : undefined;
+  if (site.admittedBy === group.self) return admissionKey(open, siteId);
+  if (selfOf(group).admittedBy === siteId) return secrets.admissionKey;
+  const known = agreedKeys.get(secrets) ?? new Map<string, Uint8Array>();
+  const key = known.get(siteId) ?? agreeOnKey(secrets.siteSecret, site.publicKey);
+  agreedKeys.set(secrets, known.set(siteId, key));
+  return key;
 }

@@ -1,6 +1,7 @@
 /** Pure functions on the list of a group's sites. */
 import { present } from '../../base/assert.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { pick, type Random } from '../../base/random.ts';
 import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 
 const maxSiteNumber = 255;
@@ -59,9 +60,16 @@ export function removedError(group: GroupRecord): CopysetError {
   );
 }
 
-export function nextNumber({ sites }: GroupRecord): number {
-  const number = Math.max(...sites.map((site) => site.number)) + 1;
-  if (number <= maxSiteNumber) return number;
+/**
+ * The founder counts upwards. A later home cannot know which numbers a home that it has lost contact with gives out, so
+ * it draws one from the upper half.
+ */
+export function nextNumber({ sites, epoch }: GroupRecord, random: Random): number {
+  const all = Array.from({ length: maxSiteNumber }, (_, at) => at + 1);
+  const free = all.filter((number) => !sites.some((site) => site.number === number));
+  const [lowest] = free;
+  const upper = free.filter((number) => number > maxSiteNumber / 2);
+  if (lowest !== undefined) return epoch === 0 || upper.length === 0 ? lowest : pick(random, upper);
   const problem = `${maxSiteNumber} sites have joined this group, and their numbers are never used again`;
   throw new CopysetError('precondition_failed', `${problem}. Found a new group`);
 }
@@ -75,19 +83,29 @@ export function withoutSite(group: GroupRecord, id: string): GroupRecord {
 }
 
 /**
- * Merges the list of a restored home with entries that it has forgotten. A site that is removed in either list stays
- * removed. The restored home may have given away a number or a name again: the number stays with the site that joined
- * first, and the name goes to the site that joined last, as if it had replaced the other.
+ * Merges the list of a home with entries that it lacks. A site that is removed in either list stays removed. If two
+ * sites have the same number or name, one of them is removed:
+ * - With `own`, the site that is not in the first list. The current home prevails over an earlier one.
+ * - With `by-time`, the number stays with the site that joined first, and the name goes to the site that joined last,
+ *   as if it had replaced the other. That is for a restored home, which may have given either away again.
  */
-export function mergeSites(own: readonly SiteEntry[], others: readonly SiteEntry[]): SiteEntry[] {
+export function mergeSites(
+  own: readonly SiteEntry[],
+  others: readonly SiteEntry[],
+  preference: 'own' | 'by-time',
+): SiteEntry[] {
   const all = [...own, ...others];
-  const sites = all
-    .filter(({ id }, at) => all.findIndex((site) => site.id === id) === at)
-    .sort((left, right) => left.joinedAtMs - right.joinedAtMs);
+  const ownFirst = all.filter(({ id }, at) => all.findIndex((site) => site.id === id) === at);
+  const sites = ownFirst.toSorted((left, right) => left.joinedAtMs - right.joinedAtMs);
+  const [forNumber, forName] = preference === 'own' ? [ownFirst, ownFirst] : [sites, sites.toReversed()];
   const removed = new Set(all.filter(({ isRemoved }) => isRemoved === true).map(({ id }) => id));
-  for (const [at, { id, number }] of sites.entries())
-    if (sites.slice(0, at).some((earlier) => earlier.number === number)) removed.add(id);
-  for (const [at, { id, name }] of sites.entries())
-    if (sites.slice(at + 1).some((later) => later.name === name && !removed.has(later.id))) removed.add(id);
+  // Two sites of one list have the same number only if an earlier merge has already decided between them.
+  const isDecided = (...pair: SiteEntry[]) =>
+    [own, others].some((list) => pair.every(({ id }) => list.some((site) => site.id === id)));
+  for (const [at, site] of forNumber.entries())
+    if (forNumber.slice(0, at).some((rival) => rival.number === site.number && !isDecided(rival, site)))
+      removed.add(site.id);
+  for (const [at, { id, name }] of forName.entries())
+    if (forName.slice(0, at).some((rival) => rival.name === name && !removed.has(rival.id))) removed.add(id);
   return sites.map((site) => (removed.has(site.id) ? { ...site, isRemoved: true, addresses: [] } : site));
 }
