@@ -19,7 +19,7 @@ export function replicationService(parts: ServiceParts): ReplicationService {
   return {
     replicateBucket: async ({ bucket, sites, force }, options) => {
       const replication = await replicationOf(parts);
-      await replication.replicate(bucket, sites, { ...options, force });
+      await replication.replicate(bucket, { sites }, { ...options, force });
       return statusOf(replication, bucket, options);
     },
     stopReplicating: async ({ bucket, force }, options) => {

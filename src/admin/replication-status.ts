@@ -9,7 +9,7 @@
  */
 export type LinkState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'stopped';
 
-/** The replication of one bucket from its home to one replica. Both of these sites report it. */
+/** The replication of one bucket from its home, or from another writer, to one site. Both sites report it. */
 export type LinkStatus = {
   readonly from: string;
   readonly to: string;
@@ -34,8 +34,41 @@ export type BucketReplicationStatus = {
   readonly home: string;
   /** All sites that have the bucket, with the home first. */
   readonly sites: readonly string[];
-  /** The home reports the links to all replicas, and a replica reports its own. */
+  /** The links that end or start in the reporting site. */
   readonly links: readonly LinkStatus[];
+  /** The epoch increases with every forced failover. */
+  readonly epoch: number;
+  /** The sites that accept writes. This field is set only in a multi-primary bucket. */
+  readonly writers?: readonly string[] | undefined;
+  readonly readsLatest: boolean;
+  /** Only a standby that is `ready` has every acknowledged write. Writes wait for it unless it is `behind`. */
+  readonly standby?: { readonly site: string; readonly state: 'behind' | 'arming' | 'ready' } | undefined;
+  readonly failsOverAutomatically: boolean;
+  /** Why the reporting site accepts no writes, although it is the home. */
+  readonly hold?: 'moving' | 'taking-over' | 'restored' | undefined;
+  /** Full sentences that say what is wrong with the home or the arbiter, and what to do. */
+  readonly problem?: string | undefined;
+};
+
+/** A change of a bucket's home, as it happened or as it would happen. */
+export type TakeOver = {
+  readonly bucket: string;
+  readonly from: string;
+  readonly to: string;
+  /** `none` means that the site already is the home. */
+  readonly kind: 'none' | 'planned' | 'forced';
+  /** Whether every acknowledged write is kept, because the move is planned or the standby is ready. */
+  readonly isLossless: boolean;
+  /** A site that has received more. It takes over first, and then hands over. */
+  readonly via?: string | undefined;
+  /** In a forced failover, writes that the old home acknowledged after this time may be lost. */
+  readonly watermarkMs?: number | undefined;
+  readonly lastContactMs?: number | undefined;
+  /** The next two fields count what was known to be missing at the last contact. Later writes are unknown. */
+  readonly pendingChanges: number;
+  readonly pendingBytes: number;
+  /** The sites that do not answer, besides the old home. */
+  readonly silentSites: readonly string[];
 };
 
 /** The database that decides automatic failovers, as the node that was asked sees it. */

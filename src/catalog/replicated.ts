@@ -1,11 +1,10 @@
 /** Tells whether a bucket is replicated and which site is its home, and reads the reports of its links. */
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { BucketId } from '../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import type { BucketSites } from './records/bucket-sites.ts';
-import { type LinkReport, linkReportCodec, linkReportsOf } from './records/link.ts';
+import { type LinkReport, linkReportCodec, linkReportsFrom } from './records/link.ts';
 import { type Stored, scanRecords } from './stored.ts';
 
 export type ReplicatedBucket = BucketRecord & { readonly sites: BucketSites };
@@ -26,6 +25,22 @@ export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
 /** Whether this site accepts writes to a multi-primary bucket. It may be the home or a replica. */
 export function isWriter({ writers, self, ticket }: BucketSites): boolean {
   return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
+}
+
+/** Returns the sites whose logs this site reads. Writers read each other's logs, and other replicas read the home's. */
+export function sourcesOf(sites: BucketSites): string[] {
+  if (isWriter(sites)) return otherWriters(sites);
+  return sites.home === sites.self ? [] : [sites.home];
+}
+
+/** Returns the sites that read this site's log. */
+export function readersOf(sites: BucketSites): readonly string[] {
+  if (sites.home === sites.self) return sites.hold === 'restored' ? [] : sites.replicas;
+  return isWriter(sites) ? otherWriters(sites) : [];
+}
+
+function otherWriters({ writers = [], self }: BucketSites): string[] {
+  return writers.map(({ site }) => site).filter((site) => site !== self);
 }
 
 /**
@@ -72,14 +87,14 @@ export function sharedSettings(bucket: BucketRecord) {
   };
 }
 
-/** Returns the reports of the bucket's links, by the name of the replica's site. */
+/** Returns the reports of the links that start in this site, by the name of the reading site. */
 export async function readLinkReports(
   kv: Kv,
-  bucket: BucketId,
+  { id, sites }: ReplicatedBucket,
   options: CallOptions = {},
 ): Promise<Map<string, Stored<LinkReport>>> {
   const reports = new Map<string, Stored<LinkReport>>();
-  for await (const report of scanRecords(kv, linkReportCodec, linkReportsOf(bucket), options))
+  for await (const report of scanRecords(kv, linkReportCodec, linkReportsFrom(id, sites.self), options))
     reports.set(report.record.site, report);
   return reports;
 }

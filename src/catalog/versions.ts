@@ -272,7 +272,7 @@ async function planRemoval(
   };
 }
 
-function deleteMarker(key: string): NewVersion {
+export function deleteMarker(key: string): NewVersion {
   return { key, homeEpoch: 0, isDeleteMarker: true, bytes: 0, etag: '', classId: 0, blocks: [], metadata: {} };
 }
 

@@ -262,7 +262,7 @@ async function replicatedInfo(
   { bucket, version }: FoundObject,
   options: VersionOptions,
 ): Promise<ObjectInfo> {
-  const replication = await findReplication(kv, bucket.record, version.revision, options);
+  const replication = await findReplication(kv, bucket.record, version, options);
   return { ...foundInfo({ bucket, version }, options), replication };
 }
 

@@ -1,8 +1,10 @@
 /** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
+import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplica, isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
-import type { Kv, Revision } from '../kv/kv.ts';
+import type { Scanned } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
 
 export type ReplicaOf = {
   /** The name of the home site. */
@@ -37,19 +39,24 @@ export type VersionReplication = {
   readonly siteCount: number;
 };
 
-/** Says where a version is durable. `revision` is that of the commit that last wrote the version's record. */
+/** Says where a version is durable. */
 export async function findReplication(
   kv: Kv,
   bucket: BucketRecord,
-  revision: Revision,
+  { record, revision }: Scanned<VersionRecord>,
   options: CallOptions,
 ): Promise<VersionReplication | undefined> {
   if (!isReplicated(bucket)) return undefined;
-  const { home, self, replicas } = bucket.sites;
+  const { sites } = bucket;
+  const { home, self, replicas } = sites;
   const siteCount = 1 + replicas.length;
-  if (home !== self) return { status: 'REPLICA', durableIn: [home, self], siteCount };
-  const reports = await readLinkReports(kv, bucket.id, options);
-  const durableIn = [home, ...replicas.filter((site) => (reports.get(site)?.record.revision ?? 0) >= revision)];
+  if (home !== self && !isWriter(sites)) return { status: 'REPLICA', durableIn: [home, self], siteCount };
+  const reports = await readLinkReports(kv, bucket, options);
+  const hasIt = (site: string) => site === self || (reports.get(site)?.record.revision ?? 0) >= revision;
+  const durableIn = [home, ...replicas].filter(hasIt);
+  // The low byte is the number of the site that wrote the version, or 0 if the bucket was not replicated then.
+  const isOwn = (record.site & 0xff) === sites.selfNumber || ((record.site & 0xff) === 0 && home === self);
+  if (isWriter(sites) && !isOwn) return { status: 'REPLICA', durableIn, siteCount };
   return { status: durableIn.length === siteCount ? 'COMPLETED' : 'PENDING', durableIn, siteCount };
 }
 

@@ -34,7 +34,7 @@ type ServeS3Options = {
   readonly dataKey: Uint8Array | undefined;
   readonly monitoring: Monitoring;
   readonly storage: Storage;
-  readonly sites: Pick<Sites, 'forward' | 'serveForwarded'>;
+  readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
 };
@@ -70,7 +70,7 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
 }
 
 function storeOf({ storage, sites }: ServeS3Options): ObjectStore {
-  return { ...createObjectStore(storage.context), forward: sites.forward };
+  return { ...sites.replication.guard(createObjectStore(storage.context)), forward: sites.forward };
 }
 
 /**
@@ -78,7 +78,7 @@ function storeOf({ storage, sites }: ServeS3Options): ObjectStore {
  * Their signed chunks and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
 function serveReplicas({ storage, sites, monitoring }: ServeS3Options, settings: S3Settings) {
-  const { api, setAccount } = apiOnStore(createObjectStore(storage.context), settings);
+  const { api, setAccount } = apiOnStore(sites.replication.guard(createObjectStore(storage.context)), settings);
   const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   sites.serveForwarded(
     forwardedS3({

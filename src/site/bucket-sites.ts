@@ -1,116 +1,107 @@
 /**
- * Decides which sites have a bucket. The home's record is the truth. The home tells new replicas at once, and every
- * replica learns of later changes from the answers to its reports. A replica that is left out, or whose home has left
- * the group, becomes an independent bucket. No change of the sites ever deletes an object.
+ * Decides which sites have a bucket, and in which roles. The home changes the roles and tells the other sites at once.
+ * A replica that is left out, or whose home has left the group, becomes an independent bucket. No change of the sites
+ * ever deletes an object.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { newId } from '../base/ids.ts';
 import { findBucket, isEmpty } from '../catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import { logHeadKey } from '../catalog/records/bucket-log.ts';
-import type { BucketSites } from '../catalog/records/bucket-sites.ts';
+import { rolesCodec } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
-import { isReplica, isReplicated, sharedSettings } from '../catalog/replicated.ts';
-import { asRead, readRecord, type Stored, transact, unchanged } from '../catalog/stored.ts';
-import type { Commit, Kv } from '../kv/kv.ts';
-import type { ObjectContext } from '../object/context.ts';
+import { isHome, isReplica, isReplicated, requireHome, sharedSettings, sourcesOf } from '../catalog/replicated.ts';
+import { asRead, readRecord, transact } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
 import { checkBucketName } from '../object/names.ts';
+import { catchUpWith } from './catch-up.ts';
+import { changedRoles, checkRoles } from './core/change-roles.ts';
+import { haveSameRoles, independent, sitesOf } from './core/roles.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
-import { independentCopy, notShared } from './link/problems.ts';
-import { ask, type GroupView, type Peer, type Peers } from './peers.ts';
-import type { ForcedOptions } from './replication.ts';
+import { independentCopy } from './link/problems.ts';
+import type { SiteParts } from './parts.ts';
+import { ask, type GroupView, type Peer } from './peers.ts';
+import type { ForcedOptions, RoleChange } from './replication.ts';
+import { isSiteFailure } from './roles/agree.ts';
+import { releaseStandby } from './roles/arbiter.ts';
+import { hearRoles, storeSites } from './roles/store-roles.ts';
 
-const maxReplicas = 7;
-
-export type GroupMember = { readonly context: ObjectContext; readonly peers: Peers; readonly group: GroupView };
+type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
 
 /** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
-export async function setReplicas(
-  { context: { kv }, peers, group }: GroupMember,
-  { name, sites }: { readonly name: string; readonly sites: readonly string[] },
+export async function setRoles(
+  parts: SiteParts,
+  { group, name, change }: Request,
   { force, ...options }: ForcedOptions,
-): Promise<void> {
-  const replicas = [...new Set(sites)].filter((site) => site !== group.self.name);
-  checkReplicas(group, replicas);
-  const { record } = await findBucket(kv, name, options);
-  checkHome(record);
-  const added = replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
-  const planned = { ...record, sites: withReplicas(record, group.self, replicas) };
-  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable.
-  const offerToAll = async (bucket: BucketRecord, onlyChecks: boolean) => {
-    for (const site of replicas)
-      await ask({ peers, site }, offerBucket, { bucket, onlyChecks, force }, options).catch((error: unknown) => {
-        if (added.includes(site) || !isCopysetError(error, 'site.unreachable')) throw error;
-      });
+) {
+  const { context, peers } = parts;
+  const plan = (bucket: BucketRecord) => {
+    checkHome(bucket);
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(context.random) });
+    checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
+    return sites;
   };
-  await offerToAll(planned, true);
-  await offerToAll(
-    await changeReplicas(kv, { bucket: record, self: group.self, change: () => replicas }, options),
-    false,
-  );
-}
-
-function checkReplicas({ sites, self }: GroupView, replicas: readonly string[]): void {
-  const names = sites.map((site) => site.name);
-  const unknown = replicas.find((site) => !names.includes(site));
-  if (unknown !== undefined)
-    throw new CopysetError('not_found', `The group has no site ${unknown}. Its sites are: ${names.join(', ')}`, {
-      details: { hint: '`copyset site invite` adds a site' },
-    });
-  if (replicas.length === 0)
-    throw new CopysetError('request.invalid', `Name at least one site besides ${self.name}, or use --stop`);
-  if (replicas.length > maxReplicas)
-    throw new CopysetError('request.invalid', `A bucket can be in at most ${maxReplicas + 1} sites`);
+  const { record } = await findBucket(context.kv, name, options);
+  const planned = plan(record);
+  const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
+  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable.
+  const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
+    Promise.all(
+      planned.replicas.map((site) =>
+        ask({ peers, site }, offerBucket, { bucket, onlyChecks, force }, options).catch((error: unknown) => {
+          if (added.includes(site) || !isCopysetError(error, 'site.unreachable')) throw error;
+        }),
+      ),
+    );
+  await offerToAll({ ...record, sites: planned }, true);
+  if (planned.writers === undefined && force !== true) await collectWrites(parts, record, options);
+  const transition = async (bucket: BucketRecord) => {
+    const sites = plan(bucket);
+    if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
+    if (isReplicated(bucket)) await releaseStandby(parts, bucket, sites, { ...options, force });
+    return { sites };
+  };
+  await offerToAll(await storeSites(parts, record, transition, options), false);
 }
 
 function checkHome(bucket: BucketRecord): void {
-  if (bucket.isRootOnly === true)
-    throw new CopysetError(
-      'precondition_failed',
-      `Bucket ${bucket.name} belongs to a rejoin, and cannot be replicated`,
-    );
-  if (!isReplica(bucket)) return;
-  const advice = `Run the command in its home site ${bucket.sites.home}`;
-  throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is a replica here. ${advice}`);
+  const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${bucket.name} ${problem}`);
+  if (bucket.isRootOnly === true) throw refuse('belongs to a rejoin, and cannot be replicated');
+  if (isReplica(bucket)) throw refuse(`is a replica here. Run the command in its home site ${bucket.sites.home}`);
+  requireHome(bucket);
 }
 
-type ReplicaChange = {
-  readonly bucket: BucketName;
-  readonly self: Peer;
-  readonly change: (replicas: readonly string[]) => readonly string[];
-};
+/** The other writers stop accepting writes. Whatever the home has not received by then needs a rejoin. */
+async function collectWrites(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  if (!isReplicated(bucket)) return;
+  for (const site of sourcesOf(bucket.sites))
+    await catchUpWith({ parts, bucket, site }, options).catch((error: unknown) => {
+      if (!isSiteFailure(error)) throw error;
+      const advice = 'Try again later, or add --force; a rejoin there then sets them aside';
+      throw new CopysetError('precondition_failed', `Site ${site} may have writes that this site lacks. ${advice}`);
+    });
+}
 
-/** Changes the list of replicas in the home, and resolves with the bucket's record. */
-export function changeReplicas(
-  kv: Kv,
-  { bucket, self, change }: ReplicaChange,
-  options: CallOptions,
-): Promise<BucketRecord> {
-  const attempt = async () => {
-    const stored = await findSame(kv, bucket, options);
-    const { record } = stored;
-    checkHome(record);
-    const before = record.sites?.replicas ?? [];
-    const after = change(before);
-    const changed = [...before, ...after].filter((site) => before.includes(site) !== after.includes(site));
-    if (changed.length === 0) return { commit: {}, value: record };
-    const value = { ...record, sites: withReplicas(record, self, after) };
-    // Removals have no tombstones while a bucket is not replicated, so an earlier log must not be continued.
-    const oldLog = isReplicated(record) ? [] : [logHeadKey(record.id)];
-    const reports = changed.map((site) => linkReportKey(record.id, site));
-    return { commit: { ...replacing(stored, value), delete: [...oldLog, ...reports] }, value };
+/** Takes the sites that have left the group out of a bucket whose home this site is. */
+export async function removeSites(parts: SiteParts, name: BucketName, group: GroupView, options: CallOptions) {
+  const isMember = (site: string) => group.sites.some((each) => each.name === site);
+  const plan = (bucket: BucketRecord) => {
+    if (!isHome(bucket) || bucket.sites.hold === 'restored' || bucket.sites.replicas.every(isMember)) return undefined;
+    const { standby, replicas } = bucket.sites;
+    const losesStandby = standby !== undefined && !isMember(standby.site);
+    if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: name.name });
+    const change = { sites: replicas.filter(isMember), ...(losesStandby && { standby: null }) };
+    return {
+      sites: changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) }),
+    };
   };
-  return transact(kv, attempt, options);
-}
-
-function withReplicas({ sites }: BucketRecord, self: Peer, replicas: readonly string[]): BucketSites {
-  const { epoch = 0, changeCount = 0 } = sites ?? {};
-  return { self: self.name, selfNumber: self.number, home: self.name, replicas, epoch, changeCount: changeCount + 1 };
+  await storeSites(parts, name, plan, options);
 }
 
 export type Offer = {
   readonly bucket: BucketRecord;
-  readonly home: string;
+  readonly self: Peer;
+  readonly from: string;
   readonly onlyChecks?: boolean;
   readonly force?: boolean | undefined;
 };
@@ -120,48 +111,40 @@ export type Offer = {
  * is empty or with `force`. Its scan stops if it has versions of its own. Rejects with `already_exists` if another
  * bucket has the name.
  */
-export function acceptOffer(
-  { context, group: { self } }: Omit<GroupMember, 'peers'>,
-  { bucket: offered, home, onlyChecks, force }: Offer,
-  options: CallOptions,
-): Promise<void> {
+export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallOptions): Promise<void> {
+  const { bucket: offered, self, from, onlyChecks, force } = offer;
+  const { kv, bucketDefaults } = parts.context;
   const { name, id, createdAtMs } = offered;
   checkBucketName(name);
-  if (offered.sites?.home !== home || !offered.sites.replicas.includes(self.name))
-    throw new CopysetError('site.refused', `Site ${home} offered a bucket that it does not replicate to ${self.name}`);
-  const sites = { ...offered.sites, self: self.name, selfNumber: self.number, isIncomplete: true };
+  if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
+    throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
+  const roles = rolesCodec.decode(rolesCodec.encode(offered.sites));
+  const sites = { ...roles, self: self.name, selfNumber: self.number, isIncomplete: true };
   const key = bucketKey(name);
   const attempt = async () => {
-    const stored = await readRecord(context.kv, bucketCodec, key, options);
-    const own = stored?.record ?? { ...context.bucketDefaults, name, id, createdAtMs };
-    const isKnown = own.id === id && isReplica(own) && own.sites.home === home;
+    const stored = await readRecord(kv, bucketCodec, key, options);
+    const own = stored?.record ?? { ...bucketDefaults, name, id, createdAtMs };
+    const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
     if (!isKnown && (own.id !== id || isReplicated(own)))
       throw new CopysetError(
         'already_exists',
         `Site ${self.name} has another bucket named ${name}. Delete it there first`,
         { details: { hint: 'or leave that site out' } },
       );
-    if (!isKnown && force !== true && !(await isEmpty(context.kv, own, options)))
-      throw independentCopy(name, self.name);
-    if (isKnown || onlyChecks === true) return { commit: {}, value: undefined };
-    const put = [{ key, value: bucketCodec.encode({ ...own, ...sharedSettings(offered), sites }) }];
-    const stale = [linkKey(id), linkReportKey(id, self.name)];
-    return { commit: { expect: [asRead(key, stored)], put, delete: stale }, value: undefined };
+    if (!isKnown && force !== true && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
+    if (isKnown || onlyChecks === true) return { commit: {}, value: own };
+    const value = { ...own, ...sharedSettings(offered), sites };
+    const stale = sitesOf(roles).flatMap((site) => [
+      linkKey(id, site),
+      linkReportKey(id, { from: site, to: self.name }),
+    ]);
+    const put = [{ key, value: bucketCodec.encode(value) }];
+    return { commit: { expect: [asRead(key, stored)], put, delete: stale }, value };
   };
-  return transact(context.kv, attempt, options);
-}
-
-/** Takes over the list of replicas that the home has sent. */
-export async function followHome(kv: Kv, bucket: BucketName, home: BucketSites, options: CallOptions): Promise<void> {
-  const stored = await findSame(kv, bucket, options);
-  const { record } = stored;
-  if (!isReplica(record) || record.sites.home !== home.home) return;
-  const isListed = home.replicas.includes(record.sites.self);
-  // A home that was restored from an old copy has not decided to end the replication, so the link stops instead.
-  if (!isListed && home.changeCount <= record.sites.changeCount) throw notShared(bucket.name);
-  if (home.changeCount === record.sites.changeCount && home.replicas.join() === record.sites.replicas.join()) return;
-  const sites = { ...record.sites, replicas: home.replicas, changeCount: home.changeCount };
-  await kv.commit(replacing(stored, { ...record, sites: isListed ? sites : independent(sites) }), options);
+  const bucket = await transact(kv, attempt, options);
+  if (onlyChecks === true) return;
+  await hearRoles(parts, bucket, roles, options);
+  parts.onNewRoles();
 }
 
 /** Throws if this site's replica is in a scan, which may have copied objects out of order. */
@@ -175,28 +158,17 @@ export async function refuseUnfinishedScan(kv: Kv, bucket: BucketRecord, options
   );
 }
 
-/** Makes this site's copy an independent bucket, whether it is the home or a replica. */
-export function detach(kv: Kv, bucket: BucketName, options: CallOptions): Promise<void> {
-  const attempt = async () => {
-    const stored = await findSame(kv, bucket, options);
-    const { record } = stored;
-    if (!isReplicated(record)) return { commit: {}, value: undefined };
-    const sites = independent({ ...record.sites, changeCount: record.sites.changeCount + 1 });
-    return { commit: replacing(stored, { ...record, sites }), value: undefined };
+/**
+ * Makes this site's copy an independent bucket. The home keeps its lineage, so its replicas follow when they hear of
+ * the change. The decision of any other site concerns only its own copy.
+ */
+export async function detach(parts: SiteParts, name: BucketName, options: ForcedOptions): Promise<void> {
+  const plan = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return undefined;
+    const leads = isHome(bucket) && bucket.sites.hold !== 'restored';
+    const sites = independent(bucket.sites, (leads && bucket.sites.lineage) || newId(parts.context.random));
+    if (leads) await releaseStandby(parts, bucket, sites, options);
+    return { sites };
   };
-  return transact(kv, attempt, options);
-}
-
-function independent(sites: BucketSites): BucketSites {
-  return { ...sites, home: sites.self, replicas: [], isIncomplete: undefined };
-}
-
-function replacing(stored: Stored<BucketRecord>, record: BucketRecord): Commit {
-  return { expect: [unchanged(stored)], put: [{ key: stored.key, value: bucketCodec.encode(record) }] };
-}
-
-async function findSame(kv: Kv, { name, id }: BucketName, options: CallOptions): Promise<Stored<BucketRecord>> {
-  const stored = await findBucket(kv, name, options);
-  if (stored.record.id === id) return stored;
-  throw new CopysetError('not_found', `bucket ${name} was deleted in the meantime`, { details: { what: 'bucket' } });
+  await storeSites(parts, name, plan, { signal: options.signal });
 }

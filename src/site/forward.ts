@@ -50,6 +50,7 @@ const maxRequests = 1024;
 export type ForwarderOptions = {
   readonly peers: Peers;
   readonly catchUp: Replication['catchUp'];
+  readonly flush: Replication['flush'];
   readonly clock: Clock;
   readonly log: Log;
 };
@@ -62,6 +63,8 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     held.defer(slots.take(options.key ?? ''));
     const call = held.use(new LinkedAbort(options.signal));
     held.defer(() => call.abort(undefined));
+    // The home must know this site's earlier writes, such as the data files that a conditional commit names.
+    if (options.changes !== undefined) await parts.flush(options.changes, { signal: call.signal });
     const { site } = request;
     const wanted = Promise.withResolvers<void>();
     if (options.body === 'at once') wanted.resolve();

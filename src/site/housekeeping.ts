@@ -1,113 +1,75 @@
-/** Deletes the records of replication that are no longer needed: old tombstones, and all records of former links. */
+/** Deletes the records of replication that belong to former links and logs. */
 import type { CallOptions } from '../base/async/abort.ts';
 import { hex } from '../base/bytes.ts';
 import type { BucketId } from '../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { idKey, type RecordKind, rangeOf } from '../catalog/codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import { allLogHeads, logCursorKey, logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
-import { linkKey } from '../catalog/records/link.ts';
-import { tombstoneCodec, tombstonesIn } from '../catalog/records/tombstone.ts';
-import { isHome, isReplica, isReplicated, type ReplicatedBucket, readLinkReports } from '../catalog/replicated.ts';
-import { absent, emptyRange, readRecord, scanRecords, unchanged } from '../catalog/stored.ts';
-import type { Expectation, Kv, Revision } from '../kv/kv.ts';
+import { allLogHeads, logCursorKey } from '../catalog/records/bucket-log.ts';
+import { stagedBlockCodec, stagedBlocksFrom } from '../catalog/records/link.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../catalog/replicated.ts';
+import { emptyRange, type KeyRange, readRecord, unchanged } from '../catalog/stored.ts';
+import type { Expectation, Kv } from '../kv/kv.ts';
 import { deleteRange } from './log/trim-log.ts';
-import type { ReplicationLimits } from './replication.ts';
-
-const deletesPerCommit = 64;
 
 /**
- * Drops the tombstones that are older than the limit. The home also keeps those that a replica has not received, unless
- * that replica lacks more removals than a log may hold. A replica that needs a dropped tombstone notices that in its
- * scan, and stops.
- */
-export async function dropTombstones(
-  { kv, limits, nowMs }: { readonly kv: Kv; readonly limits: ReplicationLimits; readonly nowMs: number },
-  bucket: ReplicatedBucket,
-  options: CallOptions,
-): Promise<void> {
-  // The replay of a scan may bring versions that only their tombstones keep out.
-  if (bucket.sites.isIncomplete === true) return;
-  const upTo = isReplica(bucket)
-    ? (await kv.status(options)).revision
-    : await receivedByAll(kv, bucket, limits, options);
-  let keys: Uint8Array[] = [];
-  for await (const { key, record, revision } of scanRecords(kv, tombstoneCodec, tombstonesIn(bucket.id), options)) {
-    if (revision > upTo || nowMs - record.removedAtMs < limits.keepTombstonesMs) continue;
-    if (keys.push(key) < deletesPerCommit) continue;
-    await kv.commit({ delete: keys }, options);
-    keys = [];
-  }
-  if (keys.length > 0) await kv.commit({ delete: keys }, options);
-}
-
-async function receivedByAll(
-  kv: Kv,
-  bucket: ReplicatedBucket,
-  limits: ReplicationLimits,
-  options: CallOptions,
-): Promise<Revision> {
-  const { revision } = await kv.status(options);
-  const removals = (await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options))?.record.end.removals ?? 0;
-  const reports = await readLinkReports(kv, bucket.id, options);
-  const waitedFor = bucket.sites.replicas
-    .map((site) => reports.get(site)?.record)
-    .filter((report) => removals - (report?.applied?.removals ?? 0) <= limits.maxLogChanges);
-  return Math.min(revision, ...waitedFor.map((report) => report?.revision ?? 0));
-}
-
-/**
- * Each of these records has the id of its bucket at the start of its key. A link comes before its staged blocks,
- * because deleting the link ends a run that relies on them.
+ * Each of these records has the id of its bucket at the start of its key. The commit that changes a bucket's roles
+ * deletes the links and reports that end with them.
  */
 const recordUsers: readonly (readonly [RecordKind, (bucket: BucketRecord) => boolean])[] = [
-  ['link', isReplica],
-  ['staged', isReplica],
-  ['logHead', isHome],
-  ['bucketLog', isHome],
+  ['link', isReplicated],
+  ['logHead', hasLog],
+  ['bucketLog', hasLog],
   ['linkReport', isReplicated],
   ['tombstone', isReplicated],
 ];
 
+export function hasLog(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return isReplicated(bucket) && (isWriter(bucket.sites) || readersOf(bucket.sites).length > 0);
+}
+
 /** Deletes the records of buckets that were deleted or are no longer replicated. */
 export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<void> {
   const buckets = new Map((await listBuckets(kv, options)).map((bucket) => [bucket.id, bucket]));
+  const deleteUnused = async (range: KeyRange, use: Use) => {
+    const listed = buckets.get(use.id);
+    const fence = listed !== undefined && use.isUser(listed) ? undefined : await planFence(kv, use, options);
+    if (fence !== undefined) await deleteRange(kv, range, fence, options);
+  };
   for (const [kind, isUser] of recordUsers) {
-    for await (const id of bucketsWithRecords(kv, kind, options)) {
-      const listed = buckets.get(id);
-      if (listed !== undefined && isUser(listed)) continue;
-      const fence = await planFence(kv, { id, isUser }, options);
-      if (fence === undefined) continue;
-      const expect = kind === 'staged' ? [...fence, absent(linkKey(id))] : fence;
-      await deleteRange(kv, rangeOf(kind, idKey(id)), expect, options);
-    }
+    for await (const { id, range } of groupsOf(kv, kind, options)) await deleteUnused(range, { id, isUser });
+  }
+  for await (const { id, range, source } of groupsOf(kv, 'staged', options)) {
+    const isUser = (bucket: BucketRecord) => isReplicated(bucket) && sourcesOf(bucket.sites).includes(source ?? '');
+    await deleteUnused(range, { id, isUser });
   }
   if ((await kv.get(logCursorKey, options)) !== undefined)
     await kv.commit({ expect: [emptyRange(allLogHeads)], delete: [logCursorKey] }, options);
 }
 
+type Use = { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => boolean };
+
 /**
  * Reads the buckets again, because the bucket may have been created or replicated since they were listed. Resolves with
  * undefined if it uses its records, and otherwise with the expectation that it has not changed.
  */
-async function planFence(
-  kv: Kv,
-  { id, isUser }: { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => boolean },
-  options: CallOptions,
-): Promise<Expectation[] | undefined> {
+async function planFence(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
   const name = (await listBuckets(kv, options)).find((bucket) => bucket.id === id)?.name;
   const stored = name === undefined ? undefined : await readRecord(kv, bucketCodec, bucketKey(name), options);
   if (stored?.record.id !== id) return [];
   return isUser(stored.record) ? undefined : [unchanged(stored)];
 }
 
-async function* bucketsWithRecords(kv: Kv, kind: RecordKind, options: CallOptions): AsyncGenerator<BucketId> {
+/** Yields the range of each bucket that has records of this kind. Staged blocks have a range for each source. */
+async function* groupsOf(kv: Kv, kind: RecordKind, options: CallOptions) {
   const all = rangeOf(kind);
   for (let { from } = all; ; ) {
     const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
     if (first === undefined) return;
-    const id = first.key.subarray(1, 9);
-    yield hex(id) as BucketId;
-    from = rangeOf(kind, id).to;
+    const id = hex(first.key.subarray(1, 9)) as BucketId;
+    const source = kind === 'staged' ? stagedBlockCodec.decode(first.value).source : undefined;
+    const range = source === undefined ? rangeOf(kind, idKey(id)) : stagedBlocksFrom(id, source);
+    yield { id, source, range };
+    from = range.to;
   }
 }

@@ -1,60 +1,94 @@
-/** Builds the status of links from their reports. It reads only the catalog, so every node gives the same answer. */
+/** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import type { BucketId } from '../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
-import type { LinkReport } from '../catalog/records/link.ts';
-import { isReplicated, type ReplicatedBucket, readLinkReports } from '../catalog/replicated.ts';
+import { type LinkReport, noReport } from '../catalog/records/link.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readersOf,
+  readLinkReports,
+  sourcesOf,
+} from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
-import type { Kv } from '../kv/kv.ts';
+import { sitesOf } from './core/roles.ts';
+import { homeWasRestored } from './link/problems.ts';
 import { pendingOf } from './link/record-progress.ts';
+import { isSilent, readOwnReport } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
+import type { SiteParts } from './parts.ts';
 
-/** A link counts as unreachable after this time, or after three of its periods if that is longer. */
-const minSilenceMs = 8_000;
-
-export async function readLinkStatus(kv: Kv, nowMs: number, options: CallOptions): Promise<BucketReplicationStatus[]> {
+export async function readStatus(
+  parts: SiteParts,
+  arbiterProblems: ReadonlyMap<BucketId, string | undefined>,
+  options: CallOptions,
+): Promise<BucketReplicationStatus[]> {
   const statuses: BucketReplicationStatus[] = [];
-  for (const bucket of (await listBuckets(kv, options)).filter(isReplicated)) {
-    const { home, self, replicas } = bucket.sites;
-    const links = await (home === self ? linksOfHome : linksOfReplica)(kv, bucket, nowMs, options);
-    statuses.push({ bucket: bucket.name, home, sites: [home, ...replicas], links });
+  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
+    const { sites } = bucket;
+    const { home, self, epoch, hold, standby } = sites;
+    const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
+    const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
+    statuses.push({
+      ...{ bucket: bucket.name, home, sites: sitesOf(sites), links, epoch, writers, hold },
+      standby: standby && { site: standby.site, state: standby.state },
+      readsLatest: sites.readsLatest === true,
+      failsOverAutomatically: sites.failsOverAutomatically === true,
+      problem: arbiterProblems.get(bucket.id) ?? problemOf(parts, bucket, links),
+    });
   }
   return statuses;
 }
 
-async function linksOfHome(
-  kv: Kv,
-  bucket: ReplicatedBucket,
-  nowMs: number,
-  options: CallOptions,
-): Promise<LinkStatus[]> {
-  const reports = await readLinkReports(kv, bucket.id, options);
-  const head = (await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options))?.record;
-  return bucket.sites.replicas.map((to) => {
+function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): string | undefined {
+  const { home, hold } = bucket.sites;
+  if (hold === 'restored') return `${homeWasRestored(bucket.name, home).message}.`;
+  if (links.find(({ from, state }) => from === home && state === 'unreachable') === undefined) return undefined;
+  if (home === bucket.sites.self) return undefined;
+  return (
+    `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
+    `If site ${home} is down, run \`copyset failover --from ${home} --dry-run\` here.`
+  );
+}
+
+function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): string {
+  const { self, standby, failsOverAutomatically } = sites;
+  const refusal = 'This site will not take over by itself, because';
+  if (arbiter === undefined) return `${refusal} without an arbiter it cannot tell a failure from a cut link.`;
+  if (failsOverAutomatically !== true) return `${refusal} the bucket is not set to fail over automatically.`;
+  if (standby?.site !== self) return `${refusal} only the standby, site ${standby?.site}, does so.`;
+  if (standby.state !== 'ready') return `${refusal} it may lack acknowledged writes.`;
+  return 'This site takes over by itself if the home stops reporting to the arbiter as well.';
+}
+
+async function linksFrom({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const readers = readersOf(bucket.sites);
+  if (readers.length === 0) return [];
+  const reports = await readLinkReports(context.kv, bucket, options);
+  const head = (await readRecord(context.kv, logHeadCodec, logHeadKey(bucket.id), options))?.record;
+  return readers.map((to) => {
     const stored = reports.get(to)?.record;
     const pending = head === undefined ? {} : pendingOf(stored, head.end);
     const mustScan = stored !== undefined && head !== undefined && !isInLog(stored, head);
     const report = { ...noReport, ...stored, ...pending, ...(mustScan && { isScanning: true }) };
-    return describe({ from: bucket.sites.home, to }, report, nowMs);
+    return describe({ from: bucket.sites.self, to }, report, wallMs());
   });
 }
 
-async function linksOfReplica(
-  kv: Kv,
-  bucket: ReplicatedBucket,
-  nowMs: number,
-  options: CallOptions,
-): Promise<LinkStatus[]> {
-  const { home, self, isIncomplete } = bucket.sites;
-  const stored = (await readLinkReports(kv, bucket.id, options)).get(self)?.record;
-  return [
-    describe({ from: home, to: self }, { ...noReport, ...stored, ...(isIncomplete && { isScanning: true }) }, nowMs),
-  ];
+async function linksTo({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { self: to, isIncomplete } = bucket.sites;
+  const links: LinkStatus[] = [];
+  for (const from of sourcesOf(bucket.sites)) {
+    const stored = (await readOwnReport(context.kv, bucket, from, options))?.record;
+    links.push(describe({ from, to }, { ...noReport, ...stored, ...(isIncomplete && { isScanning: true }) }, wallMs()));
+  }
+  return links;
 }
 
-type Known = Omit<LinkReport, 'site' | 'siteNumber' | 'revision'>;
-const noReport: Known = { periodMs: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
+type Known = Omit<LinkReport, 'site' | 'siteNumber'>;
 
 function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: number): LinkStatus {
   const { watermarkMs, pendingChanges, pendingBytes, contactMs } = report;
@@ -63,9 +97,9 @@ function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: n
   return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, lastContactMs: contactMs, problem };
 }
 
-function stateOf({ contactMs, periodMs, problem, isScanning, pendingChanges }: Known, nowMs: number): LinkState {
-  if (contactMs !== undefined && nowMs - contactMs > Math.max(minSilenceMs, 3 * periodMs)) return 'unreachable';
-  if (problem !== undefined) return 'stopped';
-  if (isScanning) return 'scanning';
-  return pendingChanges > 0 ? 'catching-up' : 'in-sync';
+function stateOf(report: Known, nowMs: number): LinkState {
+  if (isSilent(report, nowMs)) return 'unreachable';
+  if (report.problem !== undefined) return 'stopped';
+  if (report.isScanning) return 'scanning';
+  return report.pendingChanges > 0 ? 'catching-up' : 'in-sync';
 }

@@ -1,42 +1,42 @@
 /**
- * Keeps one link running for each bucket of which this site is a replica, and creates the replicas that are missing.
+ * Keeps the jobs of replicated buckets running: a keeper of the roles for each bucket, and on the coordinator a link
+ * from each of its sources. All jobs of a bucket are restarted when this site's part in it changes.
  */
-import type { CallOptions } from '../base/async/abort.ts';
-import { isCopysetError } from '../base/errors.ts';
+import { hex } from '../base/bytes.ts';
+import type { BucketId } from '../base/ids.ts';
 import { getOrCreate } from '../base/memoize.ts';
-import { bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import type { ReplicatedBucket } from '../catalog/replicated.ts';
-import { readRecord } from '../catalog/stored.ts';
-import { BackgroundJob } from '../jobs/background-job.ts';
-import { acceptOffer } from './bucket-sites.ts';
+import { rolesCodec } from '../catalog/records/bucket-sites.ts';
+import { type ReplicatedBucket, sourcesOf } from '../catalog/replicated.ts';
 import { Link } from './link/link.ts';
-import { Inbound } from './link/link-run.ts';
-import { listReplicated, readHead, reportProgress } from './link/messages.ts';
-import { independentCopy } from './link/problems.ts';
-import { ask, type GroupView } from './peers.ts';
-import type { ReplicationOptions } from './replication.ts';
+import { Inbound, type LinkParts } from './link/link-run.ts';
+import type { SiteParts } from './parts.ts';
+import type { GroupView } from './peers.ts';
+import { RoleKeeper } from './roles/role-keeper.ts';
 
-const discoveryPauseMs = 2_000;
 /** An idle link reports every second. With many links they report less often, to bound the commits that this takes. */
 const minReportPeriodMs = 1_000;
 const reportPeriodMsPerLink = 50;
 
-export class Links {
-  readonly #options: ReplicationOptions;
-  /** The links and the jobs that look for missing replicas, by a text that changes when they must be restarted. */
-  readonly #running = new Map<string, { stop(): Promise<void> }>();
-  readonly #inbound = new Map<string, Inbound>();
+type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper };
 
-  constructor(options: ReplicationOptions) {
-    this.#options = options;
+export class Links {
+  readonly #parts: SiteParts;
+  /** The jobs, by a text that changes when they must be restarted. */
+  readonly #running = new Map<string, Job>();
+  readonly #inbound = new Map<string, Inbound>();
+  readonly #storing: LinkParts['storing'] = new Map();
+  #linkCount = 0;
+
+  constructor(parts: SiteParts) {
+    this.#parts = parts;
   }
 
   /** Starts what is missing and stops everything else. Without a group, nothing runs. Calls must not overlap. */
-  async run(group: GroupView | undefined, replicas: readonly ReplicatedBucket[]): Promise<void> {
-    const wanted = group === undefined ? new Map<string, never>() : this.#plan(group, replicas);
+  async run(group: GroupView | undefined, buckets: readonly ReplicatedBucket[]): Promise<void> {
+    const wanted = group === undefined ? new Map<string, never>() : this.#plan(group, buckets);
     const unwanted = [...this.#running].filter(([name]) => !wanted.has(name));
     for (const [name] of unwanted) this.#running.delete(name);
-    await Promise.all(unwanted.map(([, job]) => job.stop()));
+    await Promise.all(unwanted.map(([, { job }]) => job.stop()));
     for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
   }
 
@@ -44,46 +44,27 @@ export class Links {
     return new Map([...this.#inbound].map(([site, { receivedBytes }]) => [site, receivedBytes]));
   }
 
-  #plan(group: GroupView, replicas: readonly ReplicatedBucket[]): Map<string, () => { stop(): Promise<void> }> {
-    const { context, peers, log, wallMs } = this.#options;
-    const { self } = group;
-    const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#running.size);
-    const wanted = new Map<string, () => { stop(): Promise<void> }>();
-    for (const { name, id, sites } of replicas) {
-      const inbound = getOrCreate(this.#inbound, sites.home, () => new Inbound());
-      const link = { context, peers, log, wallMs, self, periodMs, inbound, home: sites.home, bucket: { name, id } };
-      wanted.set(`${self.number} ${sites.home} ${id}`, () => new Link(link));
-    }
-    for (const { name: site } of group.sites.filter(({ name }) => name !== self.name)) {
-      const round = (signal: AbortSignal) => this.#createMissing(group, site, { signal });
-      const job = { name: 'search for replicated buckets', clock: context.clock, log: log.with({ site }), round };
-      wanted.set(`${self.number} ${site}`, () => new BackgroundJob({ ...job, pauseMs: discoveryPauseMs }));
-    }
-    return wanted;
+  /** Returns the problems with the arbiter, by bucket. */
+  problems(): ReadonlyMap<BucketId, string | undefined> {
+    const jobs = [...this.#running.values()];
+    return new Map(jobs.flatMap(({ bucket, job }) => (job instanceof RoleKeeper ? [[bucket, job.problem]] : [])));
   }
 
-  /**
-   * A site lacks a replica if it was rebuilt, if it was restored from an old copy, or if it missed the home's offer.
-   */
-  async #createMissing(group: GroupView, site: string, options: CallOptions): Promise<void> {
-    const { context, peers } = this.#options;
-    try {
-      for (const name of (await ask({ peers, site }, listReplicated, {}, options)).buckets) {
-        const own = (await readRecord(context.kv, bucketCodec, bucketKey(name.name), options))?.record;
-        if (own?.id === name.id && own.sites?.home === site) continue;
-        if (own !== undefined) {
-          // Without a report, the home would take this site for unreachable.
-          const problem = `${independentCopy(name.name, group.self.name).message}.`;
-          const progress = { isScanning: true, leftVersions: 0, leftBytes: 0, periodMs: discoveryPauseMs, problem };
-          await ask({ peers, site }, reportProgress, { ...name, ...progress }, options);
-          continue;
-        }
-        const { bucket } = await ask({ peers, site }, readHead, { ...name, beginsScan: false }, options);
-        await acceptOffer({ context, group }, { bucket, home: site }, options);
+  #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
+    const parts = this.#parts;
+    const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#linkCount);
+    const wanted = new Map<string, () => Job>();
+    for (const bucket of buckets) {
+      const { id, sites } = bucket;
+      const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
+      wanted.set(`roles ${part} ${sites.hold}`, () => ({ bucket: id, job: new RoleKeeper(parts, bucket) }));
+      for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
+        const inbound = getOrCreate(this.#inbound, source, () => new Inbound());
+        const link = { ...parts, self, periodMs, inbound, storing: this.#storing, source, bucket };
+        wanted.set(`link ${part} ${source}`, () => ({ bucket: id, job: new Link(link) }));
       }
-    } catch (error) {
-      // The status of the group already shows these problems.
-      if (!isCopysetError(error, 'site.unreachable', 'site.refused')) throw error;
     }
+    this.#linkCount = wanted.size - buckets.length;
+    return wanted;
   }
 }

@@ -58,7 +58,7 @@ export async function ask<Q, A>(
   { peers, site }: { readonly peers: Peers; readonly site: string },
   question: Question<Q, A>,
   request: Q,
-  options: CallOptions = {},
+  options: PeerCallOptions = {},
 ): Promise<A> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;

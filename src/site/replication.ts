@@ -1,18 +1,24 @@
 /**
- * The contract of bucket replication. Every replicated bucket has a home site, which accepts its writes, and up to
- * seven replicas. docs/decisions/sites.md explains the design.
+ * The contract of bucket replication. Every replicated bucket has a home site and up to seven replicas. In a
+ * multi-primary bucket, the replicas become *writers*, which accept ordinary writes like the home.
+ * docs/decisions/sites.md and failover.md explain the design.
  *
  * Guarantees
- * - A replica's bucket is a state that the home's bucket once had: changes arrive in the order of their commits. While
- *   a scan makes that untrue, the bucket is marked as incomplete.
+ * - A replica that is no writer has a state that the home once had: changes arrive in the order of their commits. While
+ *   a scan makes that untrue, the bucket is marked as incomplete. Nothing flows from such a replica to other sites.
+ * - Writers that have received the same changes are equal, and no version that was removed returns.
+ * - Only the home decides conditions, tags, ACLs and settings. A home that was replaced cannot change another site.
+ * - With a standby that is ready, a write through `guard` succeeds only when the standby has it.
  * - A version appears in a replica only when its blocks are verified and durable there.
  * - Nothing flows from a replica to the home, so whatever happens to a replica, the other sites lose nothing.
  * - A watermark never claims more than the replica has committed.
  * - A link that cannot continue stops and says why. It never skips a change.
  */
-import type { BucketReplicationStatus, RejoinReport } from '../admin/replication-status.ts';
+import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import type { Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
+import type { ObjectStore } from '../object/store.ts';
 import type { Log } from '../observe/log.ts';
 import type { GroupView, PeerMethod, Peers } from './peers.ts';
 
@@ -35,22 +41,43 @@ export type ReplicationOptions = {
   /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */
   readonly wallMs: () => number;
   readonly log: Log;
+  /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
+  readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;
 };
 
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
+/** A field that is missing stays as it is. */
+export type RoleChange = {
+  /** The sites that have the bucket. The name of the home may be in the list. */
+  readonly sites?: readonly string[] | undefined;
+  readonly isMultiPrimary?: boolean | undefined;
+  /** The replica for which writes wait, or null for none. */
+  readonly standby?: string | null | undefined;
+  readonly readsLatest?: boolean | undefined;
+  readonly failsOverAutomatically?: boolean | undefined;
+};
+
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
   /**
-   * Sets the replicas of a bucket whose home this site is or becomes. The name of this site may be in the list. A
+   * Changes the roles of a bucket whose home this site is or becomes. The call resolves when they are stored; replicas
+   * become writers and the standby gets ready afterwards. It rejects with `request.invalid` if the roles cannot work. A
    * replica that is left out keeps an independent copy; it need not be reachable. New replicas must be reachable.
    * Rejects with `not_found` for an unknown bucket or site, with `already_exists` if a site has another bucket of that
    * name, and with `precondition_failed` if this site is not the bucket's home. A site that has an independent copy
    * with objects becomes a replica only with `force`.
    */
-  replicate(bucket: string, sites: readonly string[], options?: ForcedOptions): Promise<void>;
+  replicate(bucket: string, change: RoleChange, options?: ForcedOptions): Promise<void>;
+  /** Says what `takeOver` would do. It changes nothing. */
+  previewTakeOver(bucket: string, options?: CallOptions): Promise<TakeOver>;
+  /**
+   * Makes this site the home, and resolves when it accepts writes. If the home answers, nothing is lost. Otherwise the
+   * call rejects with `precondition_failed` unless it has `force`, and also if no site has a complete copy.
+   */
+  takeOver(bucket: string, options?: ForcedOptions): Promise<TakeOver>;
   /**
    * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket, even
    * if the home is unreachable. No object is deleted. If a replica is scanning, the call needs `force`.
@@ -63,6 +90,13 @@ export type Replication = {
   rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
   /** Resolves when this site has every change that the bucket's home committed before the call. */
   catchUp(bucket: string, options?: CallOptions): Promise<void>;
+  /** In a writer, resolves when the home has every change that this site committed before the call. */
+  flush(bucket: string, options?: CallOptions): Promise<void>;
+  /**
+   * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
+   * `site.unreachable`; a write may then have taken effect.
+   */
+  guard(store: ObjectStore): ObjectStore;
   /** Reads only this site's catalog, so it works while peers are down. */
   status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
   /** Returns the bytes of blocks that this process has received from each site since it started. */

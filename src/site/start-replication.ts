@@ -2,22 +2,41 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
-import { isHome, isReplica, isReplicated, type ReplicatedBucket, readLinkReports } from '../catalog/replicated.ts';
+import {
+  isHome,
+  isReplica,
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readLinkReports,
+} from '../catalog/replicated.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
-import { acceptOffer, changeReplicas, detach, refuseUnfinishedScan, setReplicas } from './bucket-sites.ts';
-import { deleteLeftovers, dropTombstones } from './housekeeping.ts';
+import { acceptOffer, detach, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
+import { CatchUp, serveConfirmations } from './catch-up.ts';
+import { dropTombstones } from './drop-tombstones.ts';
+import { type GuardParts, guardStore } from './guard.ts';
+import { deleteLeftovers, hasLog } from './housekeeping.ts';
+import { LinkSignals } from './link/link-signals.ts';
 import { offerBucket } from './link/messages.ts';
 import { serveBlocks } from './link/serve-blocks.ts';
 import { serveLinks } from './link/serve-links.ts';
-import { readLinkStatus } from './link-status.ts';
+import { readStatus } from './link-status.ts';
 import { Links } from './links.ts';
 import { LogWriter } from './log/log-writer.ts';
 import { trimLog } from './log/trim-log.ts';
-import { answering, type GroupView } from './peers.ts';
+import type { SiteParts } from './parts.ts';
+import { answering, type GroupView, type PeerMethod } from './peers.ts';
 import type { Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
-import { catchUp, rejoin } from './wait-for-link.ts';
+import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
+import { serveEnlisting } from './roles/become-writer.ts';
+import { serveCopies } from './roles/copies.ts';
+import { serveMoves } from './roles/move-home.ts';
+import { RoleExchange } from './roles/role-exchange.ts';
+import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
+import { rejoin } from './run-rejoin.ts';
 
 const defaultLimits: ReplicationLimits = { maxLogChanges: 10_000_000, keepTombstonesMs: 24 * 60 * 60_000 };
 /** How often the change log is read while a replica waits for it. This pause adds to the lag of an idle link. */
@@ -27,51 +46,75 @@ const trimPauseMs = 2_000;
 /** Dropping tombstones reads all of them, so it runs a few times in their lifetime. */
 const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
 
-type Parts = ReplicationOptions & {
-  readonly limits: ReplicationLimits;
-  readonly writer: LogWriter;
-  readonly links: Links;
-};
+type Parts = GuardParts & { readonly links: Links };
 
 export function startReplication(options: ReplicationOptions): Replication {
-  const { context, peers, log, wallMs } = options;
-  const { kv, clock, random } = context;
+  const { context, log, wallMs } = options;
+  const { kv, random } = context;
   const stopping = new AbortController();
   const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
-  const links = new Links(options);
-  const jobs = startJobs({ ...options, limits: { ...defaultLimits, ...options.limits }, writer, links });
-  const member = async (call: CallOptions) => ({ context, peers, group: requireGroup(await options.readGroup(call)) });
-  const accept = answering(offerBucket, async (offer, peer, call) => {
-    await acceptOffer(await member(call), { ...offer, home: peer.name }, call);
-    jobs.links.wake();
-    return {};
-  });
+  const limits = { ...defaultLimits, ...options.limits };
+  const onNewRoles = () => jobs.links.wake();
+  const site: SiteParts = {
+    ...options,
+    limits,
+    writer,
+    stopping: stopping.signal,
+    signals: new LinkSignals(),
+    onNewRoles,
+  };
+  const parts = { ...site, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+  const jobs = startJobs(parts);
+  const inReplica = (work: (bucket: ReplicatedBucket, call: CallOptions) => Promise<void> | undefined) => {
+    return (name: string, call: CallOptions = {}) => {
+      const ifReplica = async (bucket: BucketRecord) => (isReplica(bucket) ? work(bucket, call) : undefined);
+      return withCurrentRoles(parts, name, ifReplica, call);
+    };
+  };
   return {
-    methods: [...serveLinks({ kv, clock, writer, wallMs }), serveBlocks(context.blocks), accept],
-    replicate: async (name, sites, call = {}) => setReplicas(await member(call), { name, sites }, call),
-    stopReplicating: async (name, { force, ...call } = {}) => {
+    methods: methodsOf(parts),
+    replicate: async (name, change, call = {}) =>
+      setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
+    stopReplicating: async (name, call = {}) => {
       const { record } = await findBucket(kv, name, call);
-      if (force !== true) await refuseUnfinishedScan(kv, record, call);
-      await detach(kv, record, call);
-      jobs.links.wake();
+      if (call.force !== true) await refuseUnfinishedScan(kv, record, call);
+      await detach(parts, record, call);
     },
-    rejoin: (name, call = {}) => rejoin(options, name, call),
-    catchUp: (name, call = {}) => catchUp(options, name, call),
+    previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
+    takeOver: (name, call = {}) => takeOver(parts, name, call),
+    rejoin: (name, call = {}) => rejoin(parts, name, call),
+    catchUp: inReplica((bucket, call) =>
+      bucket.sites.isIncomplete === true ? undefined : parts.catchUp.withSite(bucket, bucket.sites.home, call),
+    ),
+    flush: inReplica((bucket, call) =>
+      isWriter(bucket.sites) ? parts.catchUp.waitFor(bucket, bucket.sites.home, call) : undefined,
+    ),
+    guard: (store) => guardStore(parts, store),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, older numbers must do.
       await writer.catchUp(call).catch(throwIfBug);
-      return readLinkStatus(kv, wallMs(), call);
+      return readStatus(parts, parts.links.problems(), call);
     },
-    receivedBytes: () => links.receivedBytes(),
+    receivedBytes: () => parts.links.receivedBytes(),
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await Promise.all(Object.values(jobs).map((job) => job.stop()));
-      await Promise.all([links.run(undefined, []), writer.settled()]);
+      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
     },
   };
 }
 
-function requireGroup(group: GroupView | undefined): GroupView {
+function methodsOf(parts: Parts): PeerMethod[] {
+  const accept = answering(offerBucket, async (offer, peer, call) => {
+    await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
+    return {};
+  });
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers];
+  return [...serveLinks(parts), serveBlocks(parts.context.blocks), accept, ...roles.map((serve) => serve(parts))];
+}
+
+async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promise<GroupView> {
+  const group = await readGroup(call);
   if (group !== undefined) return group;
   throw new CopysetError(
     'precondition_failed',
@@ -80,7 +123,7 @@ function requireGroup(group: GroupView | undefined): GroupView {
 }
 
 function startJobs(parts: Parts) {
-  const { context, log, writer, limits, wallMs } = parts;
+  const { context, log, writer, limits } = parts;
   const { kv, clock } = context;
   const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
     new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
@@ -92,10 +135,11 @@ function startJobs(parts: Parts) {
   return {
     writer: start('writer of the bucket logs', logPauseMs, async (call) => writer.hasListeners && writer.catchUp(call)),
     links: start('links', linksPauseMs, async (call) => {
-      if (!parts.isCoordinator()) return parts.links.run(undefined, []);
       const group = await parts.readGroup(call);
+      await parts.exchange.run(group);
       if (group === undefined && !state.mayHaveRecords) return;
       await runLinks(parts, group, call);
+      if (!parts.isCoordinator()) return;
       if (group === undefined) await deleteLeftovers(kv, call);
       state.mayHaveRecords = group !== undefined;
     }),
@@ -109,7 +153,7 @@ function startJobs(parts: Parts) {
       tombstonesMs,
       whenInUse(async (call) => {
         for (const bucket of (await listBuckets(kv, call)).filter(isReplicated))
-          await dropTombstones({ kv, limits, nowMs: wallMs() }, bucket, call);
+          await dropTombstones(parts, bucket, call).catch(ignorePassing);
       }),
     ),
   };
@@ -122,21 +166,20 @@ async function runLinks(parts: Parts, group: GroupView | undefined, call: CallOp
     view?.self.name !== sites.self || !view.sites.some(({ name }) => name === sites.home);
   await parts.links.run(
     group,
-    buckets.filter((bucket) => !hasDeparted(group, bucket) && isReplica(bucket)),
+    buckets.filter((bucket) => !hasDeparted(group, bucket)),
   );
+  if (!parts.isCoordinator()) return;
   // The group is read again after the buckets, so that a site which has just joined does not look like a removed one.
   const now = await parts.readGroup(call);
   const isMember = (site: string) => now?.sites.some(({ name }) => name === site) === true;
   for (const bucket of buckets) {
     if (now === undefined || hasDeparted(now, bucket)) {
-      await detach(kv, bucket, call);
+      await detach(parts, bucket, { ...call, force: true });
       parts.log.warn('A bucket is no longer replicated, because its home and this site are not in one group.', {
         bucket: bucket.name,
       });
     } else if (isHome(bucket) && !bucket.sites.replicas.every(isMember)) {
-      const gone = bucket.sites.replicas.filter((site) => !isMember(site));
-      const change = (replicas: readonly string[]) => replicas.filter((site) => !gone.includes(site));
-      await changeReplicas(kv, { bucket, self: now.self, change }, call);
+      await removeSites(parts, bucket, now, call);
     }
   }
 }
@@ -147,16 +190,18 @@ async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
   const generation = (await writer.catchUp(call))?.generation;
   const group = await parts.readGroup(call);
   const rules = { kv, log, nowMs: wallMs(), maxLogChanges: limits.maxLogChanges, isSpaceNeeded: parts.isSpaceNeeded() };
-  for (const bucket of (await listBuckets(kv, call)).filter(isHome)) {
+  for (const bucket of (await listBuckets(kv, call)).filter(hasLog)) {
     // The log is opened even if no replica has asked for it, because it counts the pending changes.
     const stored = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), call);
     const isOpen = stored !== undefined && stored.record.generation === generation;
     const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
-    const reports = await readLinkReports(kv, bucket.id, call);
+    const reports = await readLinkReports(kv, bucket, call);
     for (const report of reports.values()) {
       // A site that was rebuilt has a new number, and has nothing of what its predecessor reported.
       const { site, siteNumber } = report.record;
-      const isReplaced = group?.sites.some(({ name, number }) => name === site && number > siteNumber);
+      const isReplaced = group?.sites.some(
+        ({ name, number }) => name === site && siteNumber > 0 && number > siteNumber,
+      );
       if (isReplaced === true) await kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
     }
     await trimLog(rules, { bucket, head, reports }, call);

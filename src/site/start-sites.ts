@@ -11,7 +11,7 @@ import type { Replication, ReplicationOptions } from './replication.ts';
 import { startReplication } from './start-replication.ts';
 
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
-  Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits'> & { readonly context: ObjectContext };
+  Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits' | 'arbiter'> & { readonly context: ObjectContext };
 
 export type Sites = {
   readonly group: Group;
@@ -42,7 +42,12 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     s3 = api;
   };
   await group.start([...replication.methods, answerForwarded((...request) => s3(...request), clock)], call);
-  const forward = forwardToHomes({ ...options, peers, catchUp: (bucket, each) => replication.catchUp(bucket, each) });
+  const forward = forwardToHomes({
+    ...options,
+    peers,
+    catchUp: (bucket, each) => replication.catchUp(bucket, each),
+    flush: (bucket, each) => replication.flush(bucket, each),
+  });
   const running = starting.move();
   return { group, peers, replication, forward, serveForwarded, stop: () => running.disposeAsync() };
 }

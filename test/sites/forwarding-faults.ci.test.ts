@@ -69,6 +69,7 @@ async function start() {
   const progress = { forwarded: 0, catchUps: 0, caughtUp: Promise.resolve() };
   const forward = forwardToHomes({
     ...{ peers, clock, log },
+    flush: async () => undefined,
     catchUp: (_, options) => {
       progress.catchUps += 1;
       return raceAbort(progress.caughtUp, options?.signal);

@@ -108,5 +108,6 @@ export const linkNowMs = Date.parse('2026-03-02T14:02:08Z');
 /** Returns a bucket that replicates from site a to site b. Without changes, it is in sync at `linkNowMs`. */
 export function link(bucket: string, changes: Partial<LinkStatus>): BucketReplicationStatus {
   const inSync = { state: 'in-sync', watermarkMs: linkNowMs, pendingChanges: 0, pendingBytes: 0 } as const;
-  return { bucket, home: 'a', sites: ['a', 'b'], links: [{ from: 'a', to: 'b', ...inSync, ...changes }] };
+  const roles = { epoch: 0, readsLatest: false, failsOverAutomatically: false };
+  return { ...roles, bucket, home: 'a', sites: ['a', 'b'], links: [{ from: 'a', to: 'b', ...inSync, ...changes }] };
 }

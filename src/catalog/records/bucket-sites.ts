@@ -56,6 +56,8 @@ const ownFields = {
   isIncomplete: optional(7, flagField),
   /** This site accepts writes to a multi-primary bucket while `writers` lists it with this ticket. */
   ticket: optional(20, idField<string>()),
+  /** A ticket that this site has given up, because it was restored from an old copy. */
+  spentTicket: optional(23, idField<string>()),
   /** Why this site, although it is the home, accepts no writes. See `requireHome`. */
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
   /** The time at which a move that has not ended is cancelled. */

@@ -1,13 +1,14 @@
-/** Plans the commit that merges received changes into the replica's bucket. */
+/** Plans the commit that merges received changes into this site's bucket. */
 import { assert } from '../../base/assert.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { planUsage } from '../../catalog/quotas.ts';
-import { bucketCodec } from '../../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec } from '../../catalog/records/bucket.ts';
 import type { BucketChange } from '../../catalog/records/bucket-log.ts';
 import { tombstoneKey, tombstonePut } from '../../catalog/records/tombstone.ts';
 import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
-import { sharedSettings } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, sharedSettings } from '../../catalog/replicated.ts';
+import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
@@ -55,6 +56,12 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const added = changed.flatMap(({ record }) => record ?? []);
   const removed = changed.flatMap(({ local }) => local.record ?? []);
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
+  // A new version of this site must not get the id of one that another site has removed.
+  const ownStamps = changed
+    .filter(({ record, local }) => record === undefined && (local.name.site & 0xff) === run.bucket.sites.selfNumber)
+    .map(({ local }) => local.name.stamp);
+  const reserved =
+    ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;
   const { modifiedAtMs: nowMs } = context.stamps.next();
   return {
     expect: [
@@ -63,6 +70,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
         absent(tombstoneKey(bucket.id, name)),
       ]),
       ...usage.expect,
+      ...(reserved?.expect ?? []),
     ],
     put: [
       ...changed.map(({ local, record }) =>
@@ -71,6 +79,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
           : { key: versionKey(bucket.id, record), value: versionCodec.encode(record) },
       ),
       ...usage.put,
+      ...(reserved?.put ?? []),
     ],
     delete: changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
     bucket: changedBucket(run, arrival.changes),
@@ -94,9 +103,15 @@ function localRecord(received: VersionRecord, { record }: LocalVersion, { fetche
 }
 
 /** Returns the bucket's record with the last received settings, or undefined if they change nothing. */
-function changedBucket({ bucket }: LinkRun, changes: readonly BucketChange[]) {
+function changedBucket(run: LinkRun, changes: readonly BucketChange[]) {
   const settings = changes.findLast((change) => change.settings !== undefined)?.settings;
   if (settings === undefined) return undefined;
-  const changed = { ...bucket, ...sharedSettings(settings) };
-  return equalBytes(bucketCodec.encode(changed), bucketCodec.encode(bucket)) ? undefined : changed;
+  const changed = withSettings(run, settings);
+  return equalBytes(bucketCodec.encode(changed), bucketCodec.encode(run.bucket)) ? undefined : changed;
+}
+
+/** A writer also receives settings from sites that are behind, so it takes only newer ones. */
+export function withSettings({ bucket, merges }: LinkRun, received: BucketRecord): ReplicatedBucket {
+  if (merges && (received.settingsCount ?? 0) <= (bucket.settingsCount ?? 0)) return bucket;
+  return { ...bucket, ...sharedSettings(received) };
 }

@@ -1,5 +1,5 @@
 /**
- * Makes the blocks of a version durable in the replica. A block that the site already has is adopted. Any other block
+ * Makes the blocks of a version durable in this site. A block that the site already has is adopted. Any other block
  * is downloaded and verified by its name.
  *
  * An open write session delays garbage collection, and a large version can take hours. So each of its blocks gets a
@@ -8,11 +8,11 @@
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { epochKey } from '../../catalog/records/layout-entry.ts';
-import { stagedBlockCodec, stagedBlockKey } from '../../catalog/records/link.ts';
+import { stagedBlockCodec, stagedBlockKey, stagedBlocksFrom } from '../../catalog/records/link.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
 import { type VersionName, type VersionRecord, versionKey } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
@@ -28,6 +28,8 @@ type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
 /** A tiny block counts as this large, which limits how many are staged at once. */
 const minChargedBytes = 256 * 1024;
 const deletesPerCommit = 64;
+/** A link waits this long for a block that is on its way from another site, which may be down. */
+const otherSourceMs = 2_000;
 
 export class ContentFetcher {
   /** The placement class that the bucket had in this site when the run began. */
@@ -37,14 +39,14 @@ export class ContentFetcher {
   readonly #downloader: Downloader;
 
   constructor(run: LinkRun, call: CallOptions) {
-    const { peers, home, context, inbound } = run.parts;
+    const { peers, source, context, inbound } = run.parts;
     const onBytes = (bytes: number) => {
       inbound.receivedBytes += bytes;
     };
     this.classId = classOf(run.bucket);
     this.#run = run;
     this.#call = call;
-    this.#downloader = new Downloader({ peers, site: home, clock: context.clock, onBytes, ...call });
+    this.#downloader = new Downloader({ peers, site: source, clock: context.clock, onBytes, ...call });
   }
 
   newSession(): WriteSession {
@@ -53,16 +55,17 @@ export class ContentFetcher {
 
   /** Stores one block of the version. The block is protected until the session ends. */
   async store(session: WriteSession, version: VersionRecord, block: Block): Promise<void> {
-    const { storing } = this.#run.parts.inbound;
+    const { storing, source, context } = this.#run.parts;
     const earlier = storing.get(block.name);
     const work = (async () => {
-      if (earlier !== undefined) await raceAbort(earlier, this.#call.signal);
+      if (earlier?.source === source) await raceAbort(earlier.ended, this.#call.signal);
+      else if (earlier) await settlesWithin(earlier.ended, otherSourceMs, { clock: context.clock, ...this.#call });
       if (!(await this.#adopt(session, block))) await this.#download(session, version, block);
     })();
     const ended = work.catch(() => undefined);
-    storing.set(block.name, ended);
+    storing.set(block.name, { source, ended });
     await ended;
-    if (storing.get(block.name) === ended) storing.delete(block.name);
+    if (storing.get(block.name)?.ended === ended) storing.delete(block.name);
     await work;
   }
 
@@ -85,7 +88,7 @@ export class ContentFetcher {
   }
 
   async #stageBlock(version: VersionRecord, block: Block): Promise<void> {
-    const { context, bucket, onProgress } = this.#run.parts;
+    const { context, bucket, source, onProgress } = this.#run.parts;
     const { kv } = context;
     const record = {
       key: version.key,
@@ -93,6 +96,7 @@ export class ContentFetcher {
       site: version.site,
       name: block.name,
       classId: this.classId,
+      source,
     };
     const key = stagedBlockKey(bucket.id, record);
     if ((await kv.get(key, this.#call)) !== undefined && (await this.#isReadable(block))) return;
@@ -135,7 +139,7 @@ export class ContentFetcher {
   }
 
   async #download(session: WriteSession, version: VersionRecord, { name, bytes }: Block): Promise<void> {
-    const { home } = this.#run.parts;
+    const { source } = this.#run.parts;
     const content = await this.#downloader
       .download({ name, bytes, classId: version.classId })
       .catch((error: unknown) => {
@@ -144,18 +148,18 @@ export class ContentFetcher {
     // A block is stored under the hash of its content, so wrong bytes only become garbage.
     const { ref } = await session.write([content], this.#call);
     if (ref.name !== name)
-      throw new CopysetError('block.damaged', `site ${home} sent wrong bytes for a block of "${version.key}"`);
+      throw new CopysetError('block.damaged', `site ${source} sent wrong bytes for a block of "${version.key}"`);
   }
 }
 
-/** The name of a version, and the placement class in which the home had its blocks. */
+/** The name of a version, and the placement class in which the source had its blocks. */
 type UnreadableVersion = VersionName & { readonly classId: number };
 
 function unreadable({ key, stamp, site, classId }: UnreadableVersion, cause: CopysetError): CopysetError {
   return new CopysetError('block.unavailable', cause.message, { details: { key, stamp, site, classId } });
 }
 
-/** Returns the version of which the home could not read a block, or undefined if the error has another cause. */
+/** Returns the version of which the source could not read a block, or undefined if the error has another cause. */
 export function unreadableVersion(error: unknown): UnreadableVersion | undefined {
   if (!isCopysetError(error, 'block.unavailable')) return undefined;
   const { key, stamp, site, classId } = error.details;
@@ -168,7 +172,7 @@ export function unreadableVersion(error: unknown): UnreadableVersion | undefined
  * no version may be on its way then.
  */
 export async function unstage(run: LinkRun, { all = false } = {}): Promise<void> {
-  const { context, bucket } = run.parts;
+  const { context, bucket, source } = run.parts;
   const { kv } = context;
   const has = async (key: Uint8Array) => (await kv.get(key, run.call)) !== undefined;
   const keys: Uint8Array[] = [];
@@ -180,7 +184,7 @@ export async function unstage(run: LinkRun, { all = false } = {}): Promise<void>
   for await (const { key, record } of scanRecords(
     kv,
     stagedBlockCodec,
-    rangeOf('staged', idKey(bucket.id)),
+    stagedBlocksFrom(bucket.id, source),
     run.call,
   )) {
     if (idOf(record) !== last.id) {

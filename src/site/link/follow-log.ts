@@ -1,4 +1,4 @@
-/** Follows the home's log, and scans whenever the log cannot be followed. */
+/** Follows the source's log, and scans whenever the log cannot be followed. */
 
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -8,7 +8,6 @@ import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
 import { readLog } from './messages.ts';
-import { homeWasRestored, isHomeRestored } from './problems.ts';
 import { receive, type Step } from './receive.ts';
 import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
 
@@ -16,25 +15,13 @@ const pollMs = 10_000;
 
 /** Runs until it fails or is aborted. `onScan` is called when a scan begins or ends. */
 export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
-  if (run.link.isForeign === true) await checkHistory(run);
   try {
     return await scanAndFollow(run, onScan);
   } catch (error) {
     // If another process has taken over the link, its changes would look like differences from the home.
     if (isCopysetError(error, 'site.refused')) await run.throwIfOvertaken();
-    if (isHomeRestored(error)) await run.transact(() => ({ link: { isForeign: true } }));
     throw error;
   }
-}
-
-/**
- * Throws unless the home knows the replica's position again, as after a restore from a better copy. Once the home has
- * trimmed its log beyond that position, it can no longer tell that the position is foreign, so the replica remembers.
- */
-async function checkHistory(run: LinkRun): Promise<void> {
-  const after = present(run.link.scan?.seen ?? run.link.applied, 'the position of the link');
-  if ((await run.ask(readLog, { after, waitMs: 0 })).isTrimmed) throw homeWasRestored(run.ends);
-  await run.transact(() => ({ link: { isForeign: undefined } }));
 }
 
 async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
@@ -83,7 +70,7 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
     const steps: Step[] = [];
     for (const batch of batches) {
       if (batch.end.sequence !== after.sequence + 1)
-        throw new CopysetError('site.refused', `Site ${run.parts.home} sent a log with a gap`);
+        throw new CopysetError('site.refused', `Site ${run.parts.source} sent a log with a gap`);
       steps.push(...stepsOf(batch, after).slice(skipped));
       [after, skipped] = [batch.end, 0];
     }

@@ -1,40 +1,38 @@
-/** Holds the state of a running link in the replica's site, and fences its commits. */
+/** Holds the state of a running link in the reader's site, and fences its commits. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
-import { findBucket } from '../../catalog/buckets.ts';
 import { endPause } from '../../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../catalog/records/bucket.ts';
 import { type LinkRecord, linkCodec, linkKey } from '../../catalog/records/link.ts';
-import { isReplica, type ReplicatedBucket } from '../../catalog/replicated.ts';
+import { isWriter, type ReplicatedBucket } from '../../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Commit } from '../../kv/kv.ts';
-import type { ObjectContext } from '../../object/context.ts';
-import type { Log } from '../../observe/log.ts';
-import { ask, type Peers, type Question } from '../peers.ts';
+import type { SiteParts } from '../parts.ts';
+import type { Question } from '../peers.ts';
+import { askAbout } from '../roles/agree.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
 import { patiently } from './download.ts';
-import type { BucketName } from './messages.ts';
+import type { BucketRequest } from './messages.ts';
 import type { LinkEnds } from './problems.ts';
 
-/** The resources that all links from one home site share. Waiting links get their turns in order. */
+/** The resources that all links from one site share. Waiting links get their turns in order. */
 export class Inbound {
   /** Small versions have their own memory, so that they never wait for the large blocks of another bucket. */
   readonly smallBytes = new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
   readonly largeBytes = new Semaphore('blocks from another site', 64 * MiB, Number.POSITIVE_INFINITY);
-  /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
-  readonly storing = new Map<string, Promise<unknown>>();
   receivedBytes = 0;
 }
 
-export type LinkParts = {
-  readonly context: ObjectContext;
-  readonly peers: Peers;
-  readonly log: Log;
+export type LinkParts = SiteParts & {
   readonly inbound: Inbound;
-  readonly bucket: BucketName;
-  readonly home: string;
+  /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
+  readonly storing: Map<string, { readonly source: string; readonly ended: Promise<unknown> }>;
+  /** The bucket's record when the link was started. The link ends when this site's part in the bucket changes. */
+  readonly bucket: ReplicatedBucket;
+  readonly source: string;
   /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
   readonly onProgress: () => void;
 };
@@ -46,7 +44,7 @@ export type LinkCommit = Commit & {
 
 /**
  * One run of a link, from reading its record until the first failure. All its changes go through `commit`, which
- * fails for good if another process has changed the link or if the bucket is no longer this home's replica.
+ * fails for good if another process has changed the link or if the bucket's roles have changed.
  */
 export class LinkRun {
   readonly parts: LinkParts;
@@ -63,8 +61,8 @@ export class LinkRun {
   }
 
   static async begin(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
-    const run = new LinkRun(parts, call, await findReplica(parts, call));
-    run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id), call);
+    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
+    run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id, parts.source), call);
     return run;
   }
 
@@ -76,15 +74,20 @@ export class LinkRun {
     return this.#link?.record ?? { token: '', appliedOfNext: 0 };
   }
 
-  get ends(): LinkEnds {
-    return { bucket: this.bucket.name, home: this.parts.home, replica: this.bucket.sites.self };
+  /** A writer merges the source's copy into its own. Any other site makes its copy equal to the source's. */
+  get merges(): boolean {
+    return isWriter(this.bucket.sites);
   }
 
-  /** Asks the home about this bucket. A short loss of the connection is waited out. */
-  ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketName>, call = this.call): Promise<A> {
-    const { peers, home, bucket, context } = this.parts;
-    const full = { ...request, ...bucket } as Q;
-    return patiently({ clock: context.clock, ...call }, () => ask({ peers, site: home }, question, full, call));
+  get ends(): LinkEnds {
+    return { bucket: this.bucket.name, home: this.parts.source, replica: this.bucket.sites.self };
+  }
+
+  /** Asks the source about this bucket. A short loss of the connection is waited out. */
+  ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>, call = this.call): Promise<A> {
+    const { parts, bucket } = this;
+    const partner = { parts, bucket, site: parts.source };
+    return patiently({ clock: parts.context.clock, ...call }, () => askAbout(partner, question, request, call));
   }
 
   /**
@@ -97,23 +100,29 @@ export class LinkRun {
 
   async #commit({ link, bucket, ...change }: LinkCommit): Promise<number | undefined> {
     const { kv, random } = this.parts.context;
-    const key = linkKey(this.bucket.id);
+    const key = linkKey(this.bucket.id, this.parts.source);
     const record = { ...this.link, ...link, token: newId<string>(random) };
     const next = { key, value: linkCodec.encode(record), record };
     const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
     const expect = [asRead(key, this.#link), unchanged(this.#bucket), ...(change.expect ?? [])];
     const put = [{ key, value: next.value }, ...bucketPuts, ...(change.put ?? [])];
     const result = await kv.commit({ ...change, expect, put }, this.call);
+    if (!result.committed && result.failed === 0) throw overtaken();
     if (result.committed) this.#link = next;
-    else if (result.failed === 0) throw overtaken();
+    if (result.committed) this.parts.signals.notify(this.bucket.id);
     if (result.committed ? bucket !== undefined : result.failed === 1)
-      this.#bucket = await findReplica(this.parts, this.call);
+      this.#bucket = await findUnchanged(kv, this.bucket, this.call);
     return result.committed ? undefined : result.failed - 2;
   }
 
   /** Throws `conflict` if another process has changed the link. */
   async throwIfOvertaken(): Promise<void> {
-    const now = await readRecord(this.parts.context.kv, linkCodec, linkKey(this.bucket.id), this.call);
+    const now = await readRecord(
+      this.parts.context.kv,
+      linkCodec,
+      linkKey(this.bucket.id, this.parts.source),
+      this.call,
+    );
     if (now?.record.token !== this.#link?.record.token) throw overtaken();
   }
 
@@ -125,7 +134,7 @@ export class LinkRun {
         if (!isCopysetError(error, 'busy')) throw error;
         return clock.sleep(pausePollMs, this.call);
       });
-      this.#bucket = await findReplica(this.parts, this.call);
+      this.#bucket = await findUnchanged(kv, this.bucket, this.call);
     }
   }
 
@@ -145,10 +154,4 @@ function overtaken(): CopysetError {
 
 export function tooManyConflicts(bucket: string): CopysetError {
   return new CopysetError('conflict', `${maxTries} attempts to change bucket ${bucket} conflicted with other changes`);
-}
-
-async function findReplica({ context, bucket, home }: LinkParts, call: CallOptions): Promise<Stored<ReplicatedBucket>> {
-  const { record, ...stored } = await findBucket(context.kv, bucket.name, call);
-  if (record.id === bucket.id && isReplica(record) && record.sites.home === home) return { ...stored, record };
-  throw new CopysetError('conflict', `bucket ${bucket.name} is no longer a replica of site ${home}`);
 }

@@ -1,28 +1,29 @@
 /**
- * A link replicates one bucket from its home to this site. The replica pulls, so the home keeps no queue for it and
- * never needs to know whether a message has arrived.
+ * A link replicates one bucket from a *source* site to this site. The source is the bucket's home, or any other writer
+ * of a multi-primary bucket. The reader pulls, so the source keeps no queue for it and never needs to know whether a
+ * message has arrived.
  *
- * 1. The replica reads the home's log after its own position (follow-log.ts), or scans if it has none (scan.ts).
+ * 1. The reader reads the source's log after its own position (follow-log.ts), or scans if it has none (scan.ts).
  * 2. It fetches the blocks that it lacks, and commits the changes in order together with the new position (receive.ts).
- * 3. It reports that position to the home. The home derives the watermark from it, and trims its log.
+ * 3. It reports that position to the source. The source derives the watermark from it, and trims its log.
  *
  * This file runs steps 1 and 2 as one job, which starts again after any failure, and step 3 as another.
  */
 import { LinkedAbort } from '../../base/async/abort.ts';
-import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import { type LinkRecord, linkCodec, linkKey, linkReportCodec, linkReportKey } from '../../catalog/records/link.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { type LinkRecord, type LinkReport, linkCodec, linkKey, noReport } from '../../catalog/records/link.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import type { Log } from '../../observe/log.ts';
-import { followHome } from '../bucket-sites.ts';
-import { ask, type Peer } from '../peers.ts';
+import type { Peer } from '../peers.ts';
+import { askAbout } from '../roles/agree.ts';
 import { replicate } from './follow-log.ts';
 import { type LinkParts, LinkRun } from './link-run.ts';
 import { reportProgress } from './messages.ts';
+import { changeReport, readOwnReport } from './reports.ts';
 
 export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
   readonly self: Peer;
-  readonly wallMs: () => number;
   /** Returns how often the link should report while nothing changes. */
   readonly periodMs: () => number;
 };
@@ -42,8 +43,8 @@ export class Link {
 
   constructor(options: LinkOptions) {
     this.#options = options;
-    const { context, bucket, home, periodMs } = options;
-    const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, home }) };
+    const { context, bucket, source, periodMs } = options;
+    const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, source }) };
     const round = (signal: AbortSignal) => this.#report(signal);
     this.#reporting = new BackgroundJob({
       ...shared,
@@ -93,52 +94,36 @@ export class Link {
   }
 
   async #report(signal: AbortSignal): Promise<void> {
-    const { context, peers, home, bucket, self, periodMs, wallMs } = this.#options;
-    const { kv, clock } = context;
-    const key = linkReportKey(bucket.id, self.name);
-    const before = (await readRecord(kv, linkReportCodec, key, { signal }))?.record;
+    const { context, source, bucket, self, periodMs, wallMs } = this.#options;
+    const before = (await readOwnReport(context.kv, bucket, source, { signal }))?.record;
     const link = await this.#readLink(signal);
     const isScanning = link?.applied === undefined || link.scan !== undefined;
     const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
-    const progress = { ...bucket, ...own, watermarkMs, leftVersions, leftBytes };
-    const store = async (answer: {
-      pendingChanges: number;
-      pendingBytes: number;
-      watermarkMs?: number | undefined;
-      problem?: string;
-    }) => {
-      const report = {
-        ...own,
-        ...answer,
-        site: self.name,
-        siteNumber: self.number,
-        revision: 0,
-        contactMs: Math.floor(wallMs()),
-      };
-      await kv.commit({ put: [{ key, value: linkReportCodec.encode(report) }], isEssential: true }, { signal });
-    };
+    const progress = { ...own, watermarkMs, leftVersions, leftBytes };
     try {
-      const { sites, ...answer } = await ask({ peers, site: home }, reportProgress, progress, { signal });
-      await followHome(kv, bucket, sites, { signal });
-      await store(answer);
+      const partner = { parts: this.#options, bucket, site: source };
+      const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {
+        if (!isCopysetError(error, 'site.refused')) throw error;
+        const { pendingChanges, pendingBytes } = before ?? noReport;
+        return { pendingChanges, pendingBytes, watermarkMs, problem: `${error.message}.` };
+      });
+      const contact = { site: self.name, siteNumber: self.number, revision: 0, contactMs: Math.floor(wallMs()) };
+      const next = (stored: LinkReport | undefined) => ({ ...own, ...answer, ...contact, floor: stored?.floor });
+      await changeReport(context.kv, { bucket, from: source, to: self.name }, next, { signal });
     } catch (error) {
-      throwIfBug(error);
-      if (isCopysetError(error, 'site.unreachable')) return;
-      if (!isCopysetError(error, 'site.refused')) throw error;
-      const { pendingChanges = 0, pendingBytes = 0 } = before ?? {};
-      await store({ pendingChanges, pendingBytes, watermarkMs, problem: `${error.message}.` });
+      if (!isCopysetError(error, 'site.unreachable', 'busy', 'conflict')) throw error;
     }
-    await clock.sleep(minReportPauseMs, { signal });
+    await context.clock.sleep(minReportPauseMs, { signal });
   }
 
-  /** Reads the link's record, and ends a run that has not noticed a new rejoin because it waits for the home. */
+  /** Reads the link's record, and ends a run that has not noticed a new rejoin because it waits for the source. */
   async #readLink(signal: AbortSignal): Promise<LinkRecord | undefined> {
-    const { context, bucket } = this.#options;
+    const { context, bucket, source } = this.#options;
     const running = this.#run;
     const hadPosition = running?.run.link.applied !== undefined;
-    const link = (await readRecord(context.kv, linkCodec, linkKey(bucket.id), { signal }))?.record;
+    const link = (await readRecord(context.kv, linkCodec, linkKey(bucket.id, source), { signal }))?.record;
     if (link?.applied !== undefined) return link;
     if (hadPosition) running?.abort.abort(new CopysetError('conflict', 'the link must scan again'));
     if (link?.rejoin?.isRunning === true) this.#problem = undefined;

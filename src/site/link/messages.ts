@@ -1,4 +1,4 @@
-/** The calls that a replica makes to the home of a bucket, and the one call that the home makes. */
+/** The calls that sites make about a bucket. Most go from the reader of a link to its source. */
 import type { BucketId } from '../../base/ids.ts';
 import {
   blockNameField,
@@ -14,7 +14,7 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
 import { bucketCodec } from '../../catalog/records/bucket.ts';
 import { logBatchCodec } from '../../catalog/records/bucket-log.ts';
-import { bucketSitesField } from '../../catalog/records/bucket-sites.ts';
+import { rolesField } from '../../catalog/records/bucket-sites.ts';
 import { logPositionField } from '../../catalog/records/log-position.ts';
 import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
 
@@ -28,22 +28,66 @@ function question<Q extends Fields, A extends Fields>(name: string, request: Q, 
   };
 }
 
-const bucketFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };
-export type BucketName = Pick<RecordOf<typeof bucketFields>, 'name' | 'id'>;
+const nameFields = { name: required(1, textField), id: required(2, idField<BucketId>()) };
+export type BucketName = Pick<RecordOf<typeof nameFields>, 'name' | 'id'>;
+
+/** roles/agree.ts explains why every call has the caller's roles. */
+const bucketFields = { ...nameFields, roles: required(20, rolesField) };
+export type BucketRequest = Pick<RecordOf<typeof bucketFields>, 'name' | 'id' | 'roles'>;
 
 /**
- * A scan presents the position that covers what it has seen so far, and gets one that also covers the answer. The home
- * refuses a position that is not from its history, so a scan notices if the home is restored while it runs.
+ * A scan presents the position that covers what it has seen so far, and gets one that also covers the answer. The
+ * source refuses a position that is not from its history, so a scan notices if the source is restored while it runs.
  */
 const scanFields = { ...bucketFields, seen: optional(10, logPositionField) };
 const seenFields = { seen: required(10, logPositionField) };
 
-/** Lists the buckets of which the caller is a replica. */
-export const listReplicated = question(
-  'buckets',
-  {},
-  { buckets: required(1, listField(recordField(defineRecord('name of a bucket', 1, bucketFields)))) },
+const copyFields = {
+  ...bucketFields,
+  /** `following`: a complete copy that accepts no writes. */
+  state: required(3, enumField(['incomplete', 'following', 'writing', 'restored'])),
+  /** The site's position in the log of `source`, and how many changes of the next batch it has, too. */
+  applied: optional(4, logPositionField),
+  appliedOfNext: required(5, uintField),
+  /** See `LinkReport.floor`. */
+  floor: optional(6, uintField),
+};
+
+/** What a site says about its copy of a bucket. */
+export type Copy = RecordOf<typeof copyFields>;
+
+/**
+ * Tells the site the caller's roles of some buckets, and describes its copies of them. With `listsAll`, it also
+ * describes all others whose roles list the caller. The default of `source` is the caller.
+ */
+export const readCopies = question(
+  'copies',
+  {
+    buckets: required(1, listField(recordField(defineRecord('roles of a bucket', 1, bucketFields)))),
+    listsAll: required(2, flagField),
+    source: optional(3, textField),
+  },
+  { copies: required(1, listField(recordField(defineRecord('copy of a bucket', 1, copyFields)))) },
 );
+
+/**
+ * Waits a few seconds until the site has applied the caller's log up to `sequence`. The answer has its position if it
+ * has, and is empty if it is still making progress. The call fails if its link has stopped or lost contact.
+ */
+export const awaitPosition = question(
+  'await',
+  { ...bucketFields, sequence: required(3, uintField) },
+  { applied: optional(1, logPositionField) },
+);
+
+/** Asks the home to list the caller as a writer, with a new ticket. */
+export const enlistWriter = question('enlist', bucketFields, { roles: required(1, rolesField) });
+
+/** Asks a site that has received more than the caller to force a failover. */
+export const requestFailover = question('failover', bucketFields, { roles: required(1, rolesField) });
+
+/** Asks the home to make the caller the home. */
+export const requestHome = question('hand-over', bucketFields, { roles: required(1, rolesField) });
 
 /**
  * The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. With `force`, it
@@ -56,16 +100,22 @@ export const offerBucket = question(
 );
 
 /**
- * Returns a position that covers everything that was committed before the call, and the bucket's record there. With
- * `beginsScan`, the home keeps its log after that position for the caller.
+ * Returns a position that covers everything that was committed before the call, the bucket's record there, and the
+ * source's own position in the caller's log. With `beginsScan`, the source keeps its log after that position for the
+ * caller. With `coversAllWriters`, the source first catches up with the other writers.
  */
 export const readHead = question(
   'head',
-  { ...scanFields, beginsScan: required(3, flagField) },
-  { ...seenFields, bucket: required(2, recordField(bucketCodec)) },
+  {
+    ...scanFields,
+    beginsScan: required(3, flagField),
+    floor: optional(4, uintField),
+    coversAllWriters: optional(5, flagField),
+  },
+  { ...seenFields, bucket: required(2, recordField(bucketCodec)), applied: optional(3, logPositionField) },
 );
 
-/** Returns the batches after a position. If there are none, the home waits for up to `waitMs`. */
+/** Returns the batches after a position. If there are none, the source waits for up to `waitMs`. */
 export const readLog = question(
   'log',
   { ...scanFields, after: required(3, logPositionField), waitMs: required(4, uintField) },
@@ -74,10 +124,10 @@ export const readLog = question(
 
 const progressFields = {
   ...bucketFields,
-  /** The replica has committed everything up to this position. */
+  /** The reader has committed everything up to this position. */
   applied: optional(3, logPositionField),
   isScanning: required(4, flagField),
-  /** The last watermark that the replica has received. It stands still during a scan. */
+  /** The last watermark that the reader has received. It stands still during a scan. */
   watermarkMs: optional(5, uintField),
   leftVersions: required(6, uintField),
   leftBytes: required(7, uintField),
@@ -87,21 +137,26 @@ const progressFields = {
 
 export type Progress = RecordOf<typeof progressFields>;
 
-/** Tells the home how far the replica has come. If the replica was removed, `sites` no longer lists it. */
+/** Tells the source how far the reader has come. */
 export const reportProgress = question('progress', progressFields, {
-  sites: required(1, bucketSitesField),
   watermarkMs: optional(2, uintField),
   pendingChanges: required(3, uintField),
   pendingBytes: required(4, uintField),
 });
 
-/** `after` is the catalog key of a version. It is the same in all sites. */
+/** `after` is the catalog key of a version or a tombstone. It is the same in all sites. */
 const pageFields = { ...scanFields, after: optional(3, bytesField) };
 
 /** Returns the next versions in key order. An empty page ends the bucket. */
 export const readVersions = question('versions', pageFields, {
   ...seenFields,
   versions: required(1, listField(recordField(versionCodec))),
+});
+
+/** Returns the next tombstones in key order. An empty page ends the bucket. */
+export const readTombstones = question('tombstones', pageFields, {
+  ...seenFields,
+  removed: required(1, listField(recordField(versionNameCodec))),
 });
 
 /** Counts the next versions in key order. `last` is missing at the end of the bucket. */
@@ -112,7 +167,7 @@ export const countVersions = question('count', pageFields, {
 });
 
 /**
- * Says for each version whether the home stores it, has its tombstone, or has neither. If the request has a placement
+ * Says for each version whether the source stores it, has its tombstone, or has neither. If the request has a placement
  * class, a version that is stored in another one is `moved`.
  */
 export const lookUpVersions = question(
@@ -123,7 +178,7 @@ export const lookUpVersions = question(
 
 const wantedFields = {
   name: required(1, blockNameField),
-  /** The placement class of the block in the home. */
+  /** The placement class of the block in the source. */
   classId: required(2, uintField),
   /** The size of the block. The size of a manifest block is not known in advance. */
   bytes: optional(3, uintField),
@@ -136,7 +191,7 @@ export type WantedBlock = RecordOf<typeof wantedFields>;
 /**
  * Requests blocks. The answer is a stream with these fields for each block:
  *
- *     size     4 bytes, big-endian: the size of the whole block, or `unavailableSize` if the home cannot read it
+ *     size     4 bytes, big-endian: the size of the whole block, or `unavailableSize` if the source cannot read it
  *     content  the bytes from the requested offset to the end of the block
  */
 export const readBlocks = {

@@ -11,32 +11,35 @@ export function setAsideBucketName(bucket: string): string {
   return bucket.slice(0, maxBucketNameLength - setAsideSuffix.length).replace(/[.-]+$/, '') + setAsideSuffix;
 }
 
-export function notShared(bucket: string): CopysetError {
+export function notShared(bucket: string, site: string): CopysetError {
   return stop(
-    `The home no longer replicates bucket ${bucket} to this replica. The bucket may have been deleted there, or the`,
-    'home was rebuilt or restored from an old copy. To keep the replica as an independent bucket, run',
-    `\`copyset bucket replicate ${bucket} --stop\` in the replica's site`,
+    `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
+    `rebuilt. To make another site the home, run \`copyset failover ${bucket} --force\` there. To keep a copy as an`,
+    `independent bucket, run \`copyset bucket replicate ${bucket} --stop\` in its site`,
   );
 }
 
-export function isHomeRestored(error: unknown): boolean {
-  return isCopysetError(error, 'site.refused') && error.details.reason === 'restored-home';
+export function rolesChanged(bucket: string): CopysetError {
+  return new CopysetError('conflict', `the sites of bucket ${bucket} have changed`, { details: { reason: 'roles' } });
 }
 
-export function homeWasRestored(link: LinkEnds): CopysetError {
-  const { message } = stop(
-    `Site ${link.home} has lost changes of bucket ${link.bucket} that site ${link.replica} has received. It was`,
-    `probably restored from an old copy. ${rejoinAdvice(link)}. To keep the replica as it is instead, run`,
-    `\`copyset bucket replicate ${link.bucket} --stop\` there`,
+export function haveRolesChanged(error: unknown): boolean {
+  return isCopysetError(error, 'conflict') && error.details.reason === 'roles';
+}
+
+export function homeWasRestored(bucket: string, home: string): CopysetError {
+  return stop(
+    `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it accepts no writes. It`,
+    `was probably restored from an old copy. Run \`copyset failover ${bucket} --force\` in the site whose copy should`,
+    `win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
   );
-  return new CopysetError('site.refused', message, { details: { reason: 'restored-home' } });
 }
 
 /** `what` names something that only the replica has, such as `a version of "key"`. */
 export function diverged(link: LinkEnds, what: string): CopysetError {
   return stop(
-    `The replica of bucket ${link.bucket} in site ${link.replica} has ${what} that the home does not know. One of the`,
-    `two sites was restored from an old copy, or the replica was an independent bucket. ${rejoinAdvice(link)}`,
+    `The replica of bucket ${link.bucket} in site ${link.replica} has ${what} that the home does not know. This`,
+    `happens after a failover, after a restore, and if the replica was an independent bucket. ${rejoinAdvice(link)}`,
   );
 }
 
@@ -49,10 +52,11 @@ export function independentCopy(bucket: string, site: string): CopysetError {
   return new CopysetError('precondition_failed', message);
 }
 
-export function unreadableInHome({ bucket, home }: LinkEnds, key: string): CopysetError {
+export function unreadableInSource(bucket: string, source: string, key: string): CopysetError {
   return stop(
-    `Site ${home} cannot read the data of s3://${bucket}/${key}, and later changes wait for it. Reconnect its volumes`,
-    `in site ${home}; \`copyset status\` there names them. If the data is lost, delete that version of the object`,
+    `Site ${source} cannot read the data of s3://${bucket}/${key}, and later changes wait for it. Reconnect its`,
+    `volumes in site ${source}; \`copyset status\` there names them. If the data is lost, delete that version of the`,
+    'object',
   );
 }
 

@@ -13,10 +13,10 @@ import { KiB, MiB } from '../../base/units.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../catalog/records/bucket-log.ts';
 import { epochKey } from '../../catalog/records/layout-entry.ts';
-import { type VersionRecord, versionKey } from '../../catalog/records/version.ts';
+import type { VersionRecord } from '../../catalog/records/version.ts';
 import type { WriteSession } from '../../object/content/write-session.ts';
 import { idOf } from '../core/merge.ts';
-import { operationsOf, planChanges } from './apply-changes.ts';
+import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
 import { ContentFetcher, unstage } from './fetch-content.ts';
 import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';
 
@@ -28,8 +28,10 @@ const maxSmallBytes = MiB;
 const maxUnitsAhead = 48;
 const maxRecordBytesPerUnit = 256 * KiB;
 const maxContentBytesPerUnit = 4 * MiB;
-/** Every commit needs this many operations for the link, the bucket and the layout, and more for a quota. */
-const reservedOperations = { always: 5, forQuota: 32 };
+/**
+ * Every commit needs this many operations for the link, the bucket, the layout and the stamps, and more for a quota.
+ */
+const reservedOperations = { always: 7, forQuota: 32 };
 
 /** Applies the steps of all pages. It reads the next page while earlier ones are still on their way. */
 export async function receive(
@@ -63,7 +65,7 @@ function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Gene
   for (const step of steps) {
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
-    // An overwrite is one commit, as it was in the home. So a version leaves room for the tombstone that may follow.
+    // An overwrite is one commit, as it was in the source. So a version leaves room for the tombstone that may follow.
     const needed = operationsOf(step.change) + (version === undefined ? 0 : operationsOf({ removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
@@ -148,19 +150,17 @@ class Pipeline {
       for (const block of version.blocks) track(this.#fetcher.store(session, version, block));
   }
 
-  /** Returns the versions of the unit that this site does not have and that no earlier unit brings. */
+  /**
+   * Returns the versions of the unit that this site has neither stored nor removed, and that no earlier unit brings.
+   */
   async #findMissing({ steps, fetched, resources }: Unit): Promise<VersionRecord[]> {
-    const { context, bucket } = this.#run.parts;
     const candidates = steps
       .flatMap(({ change }) => change.version ?? [])
       .filter(({ isDeleteMarker }) => !isDeleteMarker);
     const unseen = candidates.filter((version) => !this.#arriving.has(idOf(version)));
-    const entries = await Promise.all(
-      unseen.map((version) => context.kv.get(versionKey(bucket.id, version), this.#abort)),
-    );
-    const missing = new Map(
-      unseen.filter((_, at) => entries[at] === undefined).map((version) => [idOf(version), version]),
-    );
+    const locals = await Promise.all(unseen.map((version) => readLocal(this.#run, version)));
+    const isMissing = locals.map(({ record, isRemoved }) => record === undefined && !isRemoved);
+    const missing = new Map(unseen.filter((_, at) => isMissing[at]).map((version) => [idOf(version), version]));
     for (const id of missing.keys()) {
       fetched.add(id);
       this.#arriving.add(id);

@@ -4,32 +4,31 @@
  * began. The result is stored in the link's report, from which every node reads the status of links and versions.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { type LinkReport, linkReportCodec, linkReportKey } from '../../catalog/records/link.ts';
+import type { LinkReport } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
-import { asRead, readRecord, transact } from '../../catalog/stored.ts';
-import type { Kv } from '../../kv/kv.ts';
-import type { Coverage, LogWriter } from '../log/log-writer.ts';
+import type { Coverage } from '../log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
+import type { SiteParts } from '../parts.ts';
 import type { Peer } from '../peers.ts';
 import type { Progress } from './messages.ts';
+import { changeReport } from './reports.ts';
 
-type Recorder = { readonly kv: Kv; readonly writer: LogWriter; readonly wallMs: () => number };
 type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
 
 /** Resolves with the watermark, and with what the replica still lacks. */
 export async function recordProgress(
-  home: Recorder,
+  parts: SiteParts,
   { progress, ...link }: Link & { readonly progress: Progress },
   options: CallOptions,
 ): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
-  const { coverage, head } = await home.writer.open(link.bucket.id, options);
-  const log = { kv: home.kv, bucket: link.bucket.id, head: head.record };
+  const { coverage, head } = await parts.writer.open(link.bucket.id, options);
+  const log = { kv: parts.context.kv, bucket: link.bucket.id, head: head.record };
   const { applied, leftVersions, leftBytes, periodMs, problem } = progress;
   const verdict = applied && (await judgePosition(log, applied, options));
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
-  const report = await changeReport(home, link, options, (before) => {
+  const report = await changeReportOf(parts, link, options, (before) => {
     // A replica that was restored from an old copy reports an earlier position, and loses its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
     const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
@@ -50,14 +49,18 @@ export async function recordProgress(
   return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };
 }
 
-/** Makes the home keep its log after `position`, which the replica follows when its scan has ended. */
+/**
+ * Makes the source keep its log after `position`, which the reader follows when its scan has ended. Resolves with false
+ * if the log has been trimmed beyond it meanwhile.
+ */
 export async function recordScanStart(
-  home: Recorder,
+  parts: SiteParts,
   { position, ...link }: Link & { readonly position: LogPosition },
   options: CallOptions,
-): Promise<void> {
+): Promise<boolean> {
   const scanning = { applied: position, revision: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
-  await changeReport(home, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
+  await changeReportOf(parts, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
+  return (await parts.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;
 }
 
 /** Adds the changes in the log after the replica's position to those that its scan has left. */
@@ -76,20 +79,16 @@ async function findCoverage(log: BucketLog, applied: LogPosition, coverage: Cove
   return next && { atMs: next.sinceMs, revision: next.sinceRevision };
 }
 
-function changeReport(
-  { kv, wallMs }: Recorder,
+function changeReportOf(
+  { context, wallMs }: SiteParts,
   { bucket, peer }: Link,
   options: CallOptions,
   change: (before: LinkReport | undefined) => Omit<LinkReport, 'site' | 'siteNumber' | 'contactMs'>,
 ): Promise<LinkReport> {
-  const key = linkReportKey(bucket.id, peer.name);
-  const attempt = async () => {
-    const stored = await readRecord(kv, linkReportCodec, key, options);
-    const before = stored?.record.siteNumber === peer.number ? stored.record : undefined;
-    const value = { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
-    // The commit is essential, because the log cannot be trimmed without it.
-    const put = [{ key, value: linkReportCodec.encode(value) }];
-    return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
+  const next = (stored: LinkReport | undefined) => {
+    // A site that was rebuilt has a new number. A report that was made before the first contact has none.
+    const before = stored?.siteNumber === peer.number || stored?.siteNumber === 0 ? stored : undefined;
+    return { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
   };
-  return transact(kv, attempt, options);
+  return changeReport(context.kv, { bucket, from: bucket.sites.self, to: peer.name }, next, options);
 }

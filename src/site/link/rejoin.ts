@@ -1,33 +1,45 @@
 /**
  * A rejoin is a scan that an operator has allowed to overrule the replica. Versions that the home does not know are
- * never deleted or merged, because they may be the only copies of writes that a restored home has forgotten. They are
- * moved to a local bucket, where the operator can look at them.
+ * never deleted or merged, because they may be the only copies of writes that a failover has left behind. They are
+ * moved to a local bucket, where the operator can look at them. A delete that is undone leaves a delete marker there.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type BucketId, newId } from '../../base/ids.ts';
 import { addBucket } from '../../catalog/buckets.ts';
+import { findReplaceable } from '../../catalog/find-version.ts';
 import { planUsage } from '../../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
 import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { versionIdOf } from '../../catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
+import { deleteMarker } from '../../catalog/versions.ts';
+import type { Commit } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
 import { setAsideBucketName } from './problems.ts';
 
 /** Makes the link begin a new scan as a rejoin. A run of the link that is in progress fails at its next commit. */
-export function requestRejoin({ kv, random }: ObjectContext, bucket: BucketId, options: CallOptions): Promise<void> {
-  const key = linkKey(bucket);
+export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedBucket, options: CallOptions) {
+  const key = linkKey(bucket.id, bucket.sites.home);
   const attempt = async () => {
+    const record = await findUnchanged(kv, bucket, options);
     const stored = await readRecord(kv, linkCodec, key, options);
     const earlier = stored?.record.rejoin;
     const rejoin = earlier?.isRunning === true ? earlier : { isRunning: true, setAside: 0, undoneDeletes: 0 };
     const value = linkCodec.encode({ token: newId<string>(random), appliedOfNext: 0, rejoin });
-    return { commit: { expect: [asRead(key, stored)], put: [{ key, value }] }, value: undefined };
+    // A site that rejoins must not become a writer or the home before its scan has begun.
+    const sites = { ...record.record.sites, isIncomplete: true };
+    const put = [
+      { key, value },
+      { key: record.key, value: bucketCodec.encode({ ...record.record, sites }) },
+    ];
+    return { commit: { expect: [asRead(key, stored), unchanged(record)], put }, value: undefined };
   };
   return transact(kv, attempt, options);
 }
@@ -58,7 +70,11 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
   if (local.isRemoved) {
     const fields = { bucket: name, key: home.key, versionId: versionIdOf(home) };
     run.parts.log.warn('A rejoin brings back a version that only this site had deleted.', fields);
-    return run.transact(() => ({ delete: [tombstoneKey(id, home)], link: counted(run, 'undoneDeletes') }));
+    return run.transact(async () => ({
+      ...(await planMarker(run, home)),
+      delete: [tombstoneKey(id, home)],
+      link: counted(run, 'undoneDeletes'),
+    }));
   }
   return run.transact(async () => {
     const { stored } = await readLocal(run, home);
@@ -67,6 +83,20 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
     const value = versionCodec.encode({ ...stored.record, tags, acl, changeCount, homeEpoch });
     return { expect: [unchanged(stored)], put: [{ key: stored.key, value }] };
   });
+}
+
+/** Plans the marker of a lost delete. A version that was overwritten needs none, because its successor is set aside. */
+async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Promise<Commit> {
+  const { kv, stamps } = run.parts.context;
+  const target = await openSetAsideBucket(run);
+  const { current } = await findReplaceable(kv, target.record, key, run.call);
+  const hasSuccessor = current !== undefined && current.record.stamp > stamp && !current.record.isDeleteMarker;
+  if (hasSuccessor && run.bucket.versioning !== 'enabled') return {};
+  const markerKey = versionKey(target.record.id, { key, stamp, site });
+  // An earlier rejoin may have set this very version aside.
+  if ((await kv.get(markerKey, run.call)) !== undefined) return {};
+  const marker = { ...deleteMarker(key), stamp, site, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
+  return { expect: [unchanged(target)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
 }
 
 function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDeletes') {

@@ -7,11 +7,14 @@
  *    tombstone for means that the histories differ. The link then stops, unless an operator has asked for a rejoin.
  * 3. *Add*: it reads the home's versions page by page, and receives those that it lacks.
  * 4. *Remove*: it asks about its own versions again, and removes those for which the home has a tombstone. Removals
- *    come
- *    last, so that an old checkpoint is deleted only after its successor has arrived.
- * 5. *Replay*: it notes the end of the log again, and follows the log from the first position to the second. Then it
- *    has
- *    a state that the home once had, and the bucket is complete.
+ *    come last, so that an old checkpoint is deleted only after its successor has arrived.
+ * 5. *Tombstones*: in a multi-primary bucket, it replaces its tombstones with the home's. They keep out the versions
+ *    that another writer has not removed yet.
+ * 6. *Replay*: it notes the end of the log again, and follows the log from the first position to the second. Then it
+ *    has a state that the home once had, and the bucket is complete.
+ *
+ * A writer that scans another writer only merges: it runs steps 3, 5 and 6, keeps its own tombstones, and goes on
+ * serving clients.
  *
  * The link's record stores the phase and the last key, so an interrupted scan continues where it stopped.
  */
@@ -20,36 +23,50 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import type { ScanState } from '../../catalog/records/link.ts';
-import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
-import { sharedSettings } from '../../catalog/replicated.ts';
+import { tombstoneKey, tombstonesIn } from '../../catalog/records/tombstone.ts';
+import {
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionsIn,
+} from '../../catalog/records/version.ts';
 import { isNewer } from '../core/merge.ts';
-import { readLocal } from './apply-changes.ts';
+import { readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
-import { countVersions, lookUpVersions, readHead, readVersions } from './messages.ts';
-import { diverged, unreadableInHome } from './problems.ts';
+import { countVersions, lookUpVersions, readHead, readTombstones, readVersions } from './messages.ts';
+import { diverged, unreadableInSource } from './problems.ts';
 import { receive, type Step } from './receive.ts';
 import { discardLocalState, setAside } from './rejoin.ts';
-import { versionsAfter } from './serve-links.ts';
+import { readOwnReport } from './reports.ts';
+import { rangeAfter } from './serve-links.ts';
 
 const lookupsPerPage = 500;
 const readsAtOnce = 16;
+const deletesPerCommit = 64;
 
 export async function beginScan(run: LinkRun): Promise<void> {
+  const { context, bucket, source } = run.parts;
   const { scan: earlier, applied } = run.link;
-  const { seen, bucket: settings } = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied });
-  const scan = { phase: 'check', seen, leftVersions: 0, leftBytes: 0 } as const;
+  const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
+  const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied, floor });
+  const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
-    link: { applied: seen, appliedOfNext: 0, scan },
-    bucket: { ...run.bucket, ...sharedSettings(settings), sites: { ...run.bucket.sites, isIncomplete: true } },
+    link: { applied: head.seen, appliedOfNext: 0, scan },
+    bucket: {
+      ...withSettings(run, head.bucket),
+      sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },
+    },
   }));
 }
 
 /** Runs the phases before the replay. It does nothing if they have ended or if no scan is running. */
 export async function continueScan(run: LinkRun): Promise<void> {
+  const isMultiPrimary = run.bucket.sites.writers !== undefined;
   if (run.link.scan?.phase === 'check') {
-    await compareOwnVersions(run);
-    await enter(run, { phase: 'add', ...(await countHomeVersions(run)) });
+    if (!run.merges) await compareOwnVersions(run);
+    await enter(run, { phase: 'add', ...(await countSourceVersions(run)) });
   }
   if (run.link.scan?.phase === 'add') {
     await addVersions(run);
@@ -57,9 +74,36 @@ export async function continueScan(run: LinkRun): Promise<void> {
     await enter(run, { phase: 'remove' });
   }
   if (run.link.scan?.phase === 'remove') {
-    await compareOwnVersions(run);
+    if (!run.merges) await compareOwnVersions(run);
+    if (!run.merges && isMultiPrimary) await forgetTombstones(run);
+    await enter(run, { phase: 'tombstones' });
+  }
+  if (run.link.scan?.phase === 'tombstones') {
+    if (isMultiPrimary) await receive(run, (call) => pagesOfTombstones(run, call));
     const { seen } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
     await enter(run, { phase: 'replay', seen });
+  }
+}
+
+/** A delete that never reached the home must not spread when this site becomes a writer again. */
+async function forgetTombstones(run: LinkRun): Promise<void> {
+  const range = { ...tombstonesIn(run.bucket.id), limit: deletesPerCommit };
+  for (;;) {
+    const { entries } = await run.parts.context.kv.range(range, run.call);
+    if (entries.length === 0) return;
+    await run.transact(() => ({ delete: entries.map(({ key }) => key) }));
+  }
+}
+
+async function* pagesOfTombstones(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
+  let scan = present(run.link.scan, 'the state of the scan');
+  for (;;) {
+    const { removed, seen } = await run.ask(readTombstones, { after: scan.after, seen: scan.seen }, call);
+    if (removed.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
+    yield removed.map((version) => {
+      scan = { ...scan, seen, after: tombstoneKey(run.bucket.id, version) };
+      return { change: { removed: version }, link: { scan } };
+    });
   }
 }
 
@@ -84,7 +128,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
   const { context, bucket } = run.parts;
   for (;;) {
     const scan = present(run.link.scan, 'the state of the scan');
-    const range = versionsAfter({ id: bucket.id, after: scan.after });
+    const range = rangeAfter(versionsIn(bucket.id), scan.after);
     const { entries } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
     if (entries.length === 0) return;
     const versions = entries.map(({ value }) => nameOf(versionCodec.decode(value)));
@@ -106,7 +150,7 @@ function nameOf({ key, stamp, site }: VersionName): VersionName {
   return { key, stamp, site };
 }
 
-async function countHomeVersions(run: LinkRun): Promise<Pick<ScanState, 'leftVersions' | 'leftBytes'>> {
+async function countSourceVersions(run: LinkRun): Promise<Pick<ScanState, 'leftVersions' | 'leftBytes'>> {
   let [leftVersions, leftBytes] = [0, 0];
   for (let after: Uint8Array | undefined; ; ) {
     const { versions, bytes, last } = await run.ask(countVersions, { after });
@@ -120,7 +164,7 @@ async function countHomeVersions(run: LinkRun): Promise<Pick<ScanState, 'leftVer
 async function addVersions(run: LinkRun): Promise<void> {
   for (;;) {
     try {
-      return await receive(run, (call) => pagesOfHome(run, call));
+      return await receive(run, (call) => pagesOfSource(run, call));
     } catch (error) {
       // The version was removed or moved after its page was read, so the page is read again.
       if (!(await isOutdatedVersion(run, error))) throw error;
@@ -128,13 +172,13 @@ async function addVersions(run: LinkRun): Promise<void> {
   }
 }
 
-async function* pagesOfHome(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
+async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<Step[], void, void> {
   let scan = present(run.link.scan, 'the state of the scan');
   // A rejoin counts what it changes, and so compares one version at a time.
   const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
   for (;;) {
     const { versions, seen } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
-    // Even an empty page says something about the home's state, so its position is stored.
+    // Even an empty page says something about the source's state, so its position is stored.
     if (versions.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
     yield versions.flatMap((version, at): Step[] => {
@@ -149,10 +193,11 @@ async function* pagesOfHome(run: LinkRun, call: CallOptions): AsyncGenerator<Ste
   }
 }
 
-/** Whether the replica lacks this record of the home. Throws if the replica has a later state than the home. */
+/** Whether this site lacks the record. Throws if it has a later state than the home, unless it is a writer. */
 async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
   const local = await readLocal(run, version);
   if (!local.isRemoved && (local.record === undefined || isNewer(version, local.record))) return true;
+  if (run.merges) return false;
   if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
     return false;
   if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a change of "${version.key}"`);
@@ -165,13 +210,13 @@ function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {
 }
 
 /**
- * Resolves with true if `error` says that the home cannot read a version, and the home has since removed or moved
- * that version. If the home still has it as it was, the link cannot continue, and the function throws to say so.
+ * Resolves with true if `error` says that the source cannot read a version, and the source has since removed or
+ * moved that version. If it still has it as it was, the link cannot continue, and the function throws to say so.
  */
 export async function isOutdatedVersion(run: LinkRun, error: unknown): Promise<boolean> {
   const version = unreadableVersion(error);
   if (version === undefined) return false;
   const { states } = await run.ask(lookUpVersions, { versions: [version], classId: version.classId });
   if (states[0] !== 'stored') return true;
-  throw unreadableInHome(run.ends, version.key);
+  throw unreadableInSource(run.bucket.name, run.parts.source, version.key);
 }

@@ -1,4 +1,4 @@
-/** The home's side of the transfer of blocks. It sends only bytes that it has verified. */
+/** The source's side of the transfer of blocks. It sends only bytes that it has verified. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';

@@ -1,185 +1,184 @@
-/** The home's side of links: it answers the calls of messages.ts. Any node of the site can do so. */
+/** The source's side of links: it answers the calls of messages.ts. Any node of the site can do so. */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../../base/bytes.ts';
-import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
-import { listBuckets } from '../../catalog/buckets.ts';
-import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import type { RecordCodec } from '../../catalog/codec/record.ts';
 import { logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
+import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
-import { tombstoneKey } from '../../catalog/records/tombstone.ts';
+import { tombstoneCodec, tombstoneKey, tombstonesIn } from '../../catalog/records/tombstone.ts';
 import {
   contentDecoder,
   listedVersionDecoder,
   type VersionName,
-  type VersionRecord,
   versionCodec,
   versionKey,
   versionsIn,
 } from '../../catalog/records/version.ts';
-import { isHome, type ReplicatedBucket } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, readersOf } from '../../catalog/replicated.ts';
 import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
-import type { LogWriter } from '../log/log-writer.ts';
-import { judgePosition, readBatches } from '../log/read-log.ts';
-import { answering, type Peer, type PeerMethod } from '../peers.ts';
+import type { CatchUp } from '../catch-up.ts';
+import { ticketOf } from '../core/roles.ts';
+import { readBatches } from '../log/read-log.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, type Peer, type PeerMethod, type Question } from '../peers.ts';
+import { findAgreed } from '../roles/agree.ts';
+import { checkFloor, checkPosition } from '../roles/detect-restore.ts';
+import type { RoleExchange } from '../roles/role-exchange.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
 import {
   type BucketName,
+  type BucketRequest,
   countVersions,
-  listReplicated,
   lookUpVersions,
   readHead,
   readLog,
+  readTombstones,
   readVersions,
   reportProgress,
 } from './messages.ts';
-import { homeWasRestored, type LinkEnds, notShared } from './problems.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
 
-export type Home = {
-  readonly kv: Kv;
-  readonly clock: Clock;
-  readonly writer: LogWriter;
-  readonly wallMs: () => number;
-};
+type Source = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
+
+/** A call of a reader, with the bucket as it was when the call arrived. */
+type Call = CallOptions & { readonly source: Source; readonly bucket: ReplicatedBucket; readonly peer: Peer };
 
 /** A long poll ends well before the caller considers the connection stalled. */
 const maxWaitMs = 10_000;
-const versionsPerPage = 1_000;
+const recordsPerPage = 1_000;
 const bytesPerPage = MiB;
 const versionsPerCount = 20_000;
 const lookupsAtOnce = 16;
 
-export function serveLinks(home: Home): PeerMethod[] {
-  const { kv } = home;
+export function serveLinks(source: Source): PeerMethod[] {
+  const { kv } = source.context;
+  const serving = <Q extends BucketRequest, A>(
+    question: Question<Q, A>,
+    answer: (request: NoInfer<Q>, call: Call) => Promise<NoInfer<A>>,
+  ) =>
+    answering(question, async (request, peer, { signal }) => {
+      const bucket = await findAgreed(source, request, peer, { signal });
+      requireReader(bucket, peer);
+      const result = await answer(request, { source, bucket, peer, signal });
+      // If the roles have changed meanwhile, the answer may contain changes that belong to another history.
+      await findUnchanged(kv, bucket, { signal });
+      return result;
+    });
   return [
-    answering(listReplicated, async (_request, peer, options) => {
-      const own = (await listBuckets(kv, options)).filter(isHome);
-      const shared = own.filter(({ sites }) => sites.replicas.includes(peer.name));
-      return { buckets: shared.map(({ name, id }) => ({ name, id })) };
+    serving(readHead, answerHead),
+    serving(readLog, pollLog),
+    serving(reportProgress, (progress, { bucket, peer, signal }) =>
+      recordProgress(source, { bucket, peer, progress }, { signal }),
+    ),
+    serving(readVersions, async ({ id, after, seen }, call) => {
+      const versions = await readPage(kv, versionCodec, rangeAfter(versionsIn(id), after), call);
+      return { versions, seen: await coverAnswer(call, seen) };
     }),
-    answering(readHead, (request, peer, options) => answerHead(home, request, peer, options)),
-    answering(readLog, async (request, peer, options) => {
-      const before = await findShared(kv, request, peer, options);
-      const answer = await pollLog(home, { ...request, ends: endsOf(before, peer) }, options);
-      // If the replication has ended during the poll, the log may have new versions but lack their removals.
-      const after = await findShared(kv, request, peer, options);
-      return after.sites.changeCount === before.sites.changeCount ? answer : { isTrimmed: false, batches: [] };
+    serving(readTombstones, async ({ id, after, seen }, call) => {
+      const removed = await readPage(kv, tombstoneCodec, rangeAfter(tombstonesIn(id), after), call);
+      return { removed, seen: await coverAnswer(call, seen) };
     }),
-    answering(reportProgress, async (progress, peer, options) => {
-      const bucket = await findOwn(kv, progress, options);
-      const { sites } = bucket;
-      if (!sites.replicas.includes(peer.name)) return { sites, pendingChanges: 0, pendingBytes: 0 };
-      return { sites, ...(await recordProgress(home, { bucket, peer, progress }, options)) };
-    }),
-    answering(readVersions, async (request, peer, options) => {
-      await findShared(kv, request, peer, options);
-      const versions = await readPage(kv, versionsAfter(request), options);
-      return { versions, seen: await coverAnswer(home, request, peer, options) };
-    }),
-    answering(countVersions, async (request, peer, options) => {
-      await findShared(kv, request, peer, options);
-      return countPage(kv, versionsAfter(request), options);
-    }),
-    answering(lookUpVersions, async (request, peer, options) => {
-      await findShared(kv, request, peer, options);
+    serving(countVersions, ({ id, after }, { signal }) => countPage(kv, rangeAfter(versionsIn(id), after), { signal })),
+    serving(lookUpVersions, async (request, call) => {
+      const options = { signal: call.signal };
       const states = await mapBounded(request.versions, lookupsAtOnce, (each) => lookUp(kv, request, each, options));
-      return { states, seen: await coverAnswer(home, request, peer, options) };
+      return { states, seen: await coverAnswer(call, request.seen) };
     }),
   ];
 }
 
-/** Finds a bucket of which this site is or was the home. The message of the error is written for the replica. */
-async function findOwn(kv: Kv, { name, id }: BucketName, options: CallOptions): Promise<ReplicatedBucket> {
-  const bucket = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
-  if (bucket?.id === id && bucket.sites?.home === bucket.sites?.self && bucket.sites !== undefined)
-    return { ...bucket, sites: bucket.sites };
-  throw notShared(name);
+/** A new home that is still collecting the changes of other writers would make a replica look as if it had diverged. */
+function requireReader({ name, sites }: ReplicatedBucket, peer: Peer): void {
+  const isTooEarly = sites.hold === 'taking-over' && ticketOf(sites, peer.name) === undefined;
+  if (readersOf(sites).includes(peer.name) && !isTooEarly) return;
+  throw new CopysetError('site.unreachable', `Site ${sites.self} is not ready to send the changes of bucket ${name}`);
 }
 
-async function findShared(kv: Kv, name: BucketName, peer: Peer, options: CallOptions): Promise<ReplicatedBucket> {
-  const bucket = await findOwn(kv, name, options);
-  if (!bucket.sites.replicas.includes(peer.name)) throw notShared(name.name);
-  return bucket;
-}
-
-type ScanRequest = BucketName & { readonly seen?: LogPosition | undefined };
-
-function endsOf({ name, sites }: ReplicatedBucket, peer: Peer): LinkEnds {
-  return { bucket: name, home: sites.home, replica: peer.name };
-}
-
-/** Returns a position that covers everything that was read before. Throws if the scan has seen another history. */
-async function coverAnswer({ kv, writer }: Home, request: ScanRequest, peer: Peer, options: CallOptions) {
-  const bucket = await findShared(kv, request, peer, options);
-  const head = (await writer.open(bucket.id, options)).head.record;
-  const verdict = request.seen && (await judgePosition({ kv, bucket: bucket.id, head }, request.seen, options));
-  if (verdict === 'foreign') throw homeWasRestored(endsOf(bucket, peer));
+/** Returns a position that covers everything that was read before. Throws if the reader has seen another history. */
+async function coverAnswer(call: Call, seen: LogPosition | undefined): Promise<LogPosition> {
+  const { source, bucket, signal } = call;
+  const head = (await source.writer.open(bucket.id, { signal })).head.record;
+  if (seen !== undefined) await checkPosition(source, { bucket, head, position: seen }, { signal });
+  await keepStandbyAhead(call);
   return head.end;
 }
 
+/** No replica may get a change before the standby has it, because a failover to the standby would take it back. */
+async function keepStandbyAhead({ source, bucket, peer, signal }: Call): Promise<void> {
+  if (bucket.sites.standby?.site !== peer.name) await source.catchUp.waitForStandby(bucket, { signal });
+}
+
 /** The bucket's record is read before and after the position, so that it is the record at that position. */
-async function answerHead(
-  home: Home,
-  request: ScanRequest & { readonly beginsScan: boolean },
-  peer: Peer,
-  options: CallOptions,
-) {
+async function answerHead(request: ReturnType<typeof readHead.request.decode>, call: Call) {
+  const { source, peer } = call;
+  const { kv } = source.context;
+  const options = { signal: call.signal };
+  if (request.beginsScan) await checkBeforeScan(request, call);
+  if (request.coversAllWriters === true) await source.catchUp.withSources(call.bucket, options);
   for (let tries = 0; tries < maxAttempts; tries++) {
-    const before = await findShared(home.kv, request, peer, options);
-    const seen = await coverAnswer(home, request, peer, options);
-    const bucket = await findShared(home.kv, request, peer, options);
-    if (!equalBytes(bucketCodec.encode(before), bucketCodec.encode(bucket))) continue;
-    if (request.beginsScan) await recordScanStart(home, { bucket, peer, position: seen }, options);
-    return { seen, bucket };
+    const before = await findUnchanged(kv, call.bucket, options);
+    const link = (await readRecord(kv, linkCodec, linkKey(request.id, peer.name), options))?.record;
+    const seen = await coverAnswer(call, request.seen);
+    const { record: bucket, value } = await findUnchanged(kv, call.bucket, options);
+    if (!equalBytes(before.value, value)) continue;
+    if (request.beginsScan && !(await recordScanStart(source, { bucket, peer, position: seen }, options))) continue;
+    return { seen, bucket, applied: link?.scan === undefined ? link?.applied : undefined };
   }
   throw new CopysetError('busy', `the settings of bucket ${request.name} keep changing`);
 }
 
-async function pollLog(
-  { kv, clock, writer }: Home,
-  { id, after, seen, waitMs, ends }: ScanRequest & { after: LogPosition; waitMs: number; ends: LinkEnds },
-  options: CallOptions,
-) {
+/**
+ * A writer that was restored from an old copy may have versions whose tombstones are gone. A site that knows the writer
+ * reveals that through its position and its floor. A new site has neither, so it waits until the home has had its say.
+ */
+async function checkBeforeScan({ seen, floor }: ReturnType<typeof readHead.request.decode>, call: Call) {
+  const { source, bucket, peer, signal } = call;
+  await checkFloor(source, { bucket, site: peer.name, floor }, { signal });
+  const { home, self } = bucket.sites;
+  if (seen !== undefined || home === self || home === peer.name || source.exchange.hasHeardFrom(home)) return;
+  throw new CopysetError('site.unreachable', `Site ${self} has not reached site ${home} since it started`);
+}
+
+async function pollLog({ id, after, seen, waitMs }: ReturnType<typeof readLog.request.decode>, call: Call) {
+  const { source, bucket } = call;
+  const { context, writer } = source;
+  const { kv, clock } = context;
+  const options = { signal: call.signal };
   const grown = Promise.withResolvers<void>();
   using _ = writer.listen(id, grown.resolve);
   const read = async () => {
-    const head = await readRecord(kv, logHeadCodec, logHeadKey(id), options);
-    const log = { kv, bucket: id, head: (head ?? (await writer.open(id, options)).head).record };
-    const verdict = await judgePosition(log, after, options);
-    if (verdict === 'foreign' || (seen && (await judgePosition(log, seen, options))) === 'foreign')
-      throw homeWasRestored(ends);
-    const batches = verdict === 'valid' ? await readBatches(log, after, options) : undefined;
+    const stored = await readRecord(kv, logHeadCodec, logHeadKey(id), options);
+    const head = (stored ?? (await writer.open(id, options)).head).record;
+    const verdict = await checkPosition(source, { bucket, head, position: after }, options);
+    if (seen !== undefined) await checkPosition(source, { bucket, head, position: seen }, options);
+    const batches = verdict === 'valid' ? await readBatches({ kv, bucket: id, head }, after, options) : undefined;
+    if (batches !== undefined && batches.length > 0) await keepStandbyAhead(call);
     return { isTrimmed: batches === undefined, batches: batches ?? [] };
   };
   const first = await read();
   if (first.isTrimmed || first.batches.length > 0) return first;
-  await settlesWithin(grown.promise, Math.min(waitMs, maxWaitMs), { clock, signal: options.signal });
+  await settlesWithin(grown.promise, Math.min(waitMs, maxWaitMs), { clock, ...options });
   return await read();
 }
 
-/** Returns the range of the bucket's versions after the catalog key `after`. The range never leaves the bucket. */
-export function versionsAfter({
-  id,
-  after,
-}: {
-  readonly id: BucketName['id'];
-  readonly after?: Uint8Array | undefined;
-}) {
-  const { from, to } = versionsIn(id);
+/** Returns the part of the range after the catalog key `after`. The result never leaves the range. */
+export function rangeAfter({ from, to }: KeyRange, after: Uint8Array | undefined): KeyRange {
   return { from: after === undefined || compareBytes(after, from) < 0 ? from : successor(after), to };
 }
 
-async function readPage(kv: Kv, range: KeyRange, options: CallOptions): Promise<VersionRecord[]> {
-  const versions: VersionRecord[] = [];
+async function readPage<R>(kv: Kv, codec: RecordCodec<R>, range: KeyRange, { signal }: CallOptions): Promise<R[]> {
+  const records: R[] = [];
   let bytes = 0;
-  for await (const { record, value } of scanRecords(kv, versionCodec, range, options)) {
+  for await (const { record, value } of scanRecords(kv, codec, range, { signal })) {
     bytes += value.byteLength;
-    if (versions.push(record) === versionsPerPage || bytes >= bytesPerPage) break;
+    if (records.push(record) === recordsPerPage || bytes >= bytesPerPage) break;
   }
-  return versions;
+  return records;
 }
 
 async function countPage(kv: Kv, range: KeyRange, options: CallOptions) {

@@ -28,6 +28,7 @@ import {
   logHeadCodec,
   logHeadKey,
 } from '../../catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Kv, Put, Revision } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
@@ -93,6 +94,14 @@ export class LogWriter {
       await kv.commit({ ...(await this.#planOpening(bucket, head, options)), isEssential: true }, options);
     }
     throw new CopysetError('conflict', `${maxAttempts} attempts to open a bucket log conflicted with other changes`);
+  }
+
+  /** Returns the head of an empty log that begins at `start`. Commit it while the bucket cannot change. */
+  async planStart(bucket: BucketId, start: LogPosition, options: CallOptions): Promise<Put> {
+    const { kv } = this.#options;
+    const { generation } = (await this.open(bucket, options)).coverage;
+    const { revision: afterRevision } = await kv.status(options);
+    return { key: logHeadKey(bucket), value: logHeadCodec.encode({ generation, start, end: start, afterRevision }) };
   }
 
   /** Calls `listener` whenever the bucket's log may have grown, until the result is disposed. */

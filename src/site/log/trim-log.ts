@@ -7,10 +7,10 @@ import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { idKey, rangeOf } from '../../catalog/codec/keys.ts';
 import { type LogHead, logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
-import type { LinkReport } from '../../catalog/records/link.ts';
+import { type LinkReport, linkReportKey } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
-import type { ReplicatedBucket } from '../../catalog/replicated.ts';
-import { type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
+import { type ReplicatedBucket, readersOf } from '../../catalog/replicated.ts';
+import { asRead, type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Expectation, Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
 import { type BucketLog, readBatchHeader } from './read-log.ts';
@@ -23,7 +23,7 @@ export type TrimRules = {
   readonly isSpaceNeeded: boolean;
 };
 
-export type HomeState = {
+export type SourceState = {
   readonly bucket: ReplicatedBucket;
   readonly head: Stored<LogHead>;
   readonly reports: ReadonlyMap<string, Stored<LinkReport>>;
@@ -35,11 +35,11 @@ const deletesPerCommit = 64;
 
 export async function trimLog(
   rules: TrimRules,
-  { bucket, head, reports }: HomeState,
+  { bucket, head, reports }: SourceState,
   options: CallOptions,
 ): Promise<void> {
   const { kv, log } = rules;
-  const known = bucket.sites.replicas.flatMap((site) => reports.get(site)?.record ?? []);
+  const known = readersOf(bucket.sites).flatMap((site) => reports.get(site)?.record ?? []);
   const readers = known.filter((report) => isInLog(report, head.record));
   const abandoned: LinkReport[] = [];
   for (const report of readers)
@@ -47,7 +47,11 @@ export async function trimLog(
   const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
   const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
   if (start.sequence > head.record.start.sequence) {
-    if (!(await moveStart(kv, head, start, options))) return;
+    // A reader that begins a scan at this moment stores its position in its report.
+    const expect = readersOf(bucket.sites)
+      .filter((site) => !readers.some((report) => report.site === site))
+      .map((to) => asRead(linkReportKey(bucket.id, { from: bucket.sites.self, to }), reports.get(to)));
+    if (!(await moveStart(kv, head, { start, expect }, options))) return;
     for (const { site, applied } of abandoned)
       if ((applied?.sequence ?? 0) < start.sequence)
         log.warn('The log of a bucket was trimmed before a replica had read it. The replica will scan.', {
@@ -63,13 +67,19 @@ export async function trimLog(
 }
 
 /** The head is read again, because the writer may have appended since the reports were read. */
-async function moveStart(kv: Kv, head: Stored<LogHead>, start: LogPosition, options: CallOptions): Promise<boolean> {
+async function moveStart(
+  kv: Kv,
+  head: Stored<LogHead>,
+  { start, expect }: { readonly start: LogPosition; readonly expect: readonly Expectation[] },
+  options: CallOptions,
+): Promise<boolean> {
   const now = await kv.get(head.key, options);
   if (now === undefined) return false;
   const record = logHeadCodec.decode(now.value);
   if (record.start.nonce !== head.record.start.nonce) return false;
   const put = [{ key: head.key, value: logHeadCodec.encode({ ...record, start }) }];
-  return (await kv.commit({ expect: [unchanged({ ...now, record })], put, isEssential: true }, options)).committed;
+  return (await kv.commit({ expect: [unchanged({ ...now, record }), ...expect], put, isEssential: true }, options))
+    .committed;
 }
 
 /** Whether the log still has everything after the replica's position. */

@@ -1,9 +1,9 @@
 /** The faults of the simulation, one after the other. Each ends by itself, except for its consequences. */
 import { present } from '../../../src/base/assert.ts';
-import { throwIfBug } from '../../../src/base/errors.ts';
+import { isCopysetError, throwIfBug } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
 import { blankMemory, type ReplicaMemory } from './history.ts';
-import { type Disks, emptyDisks, type SimSite } from './site.ts';
+import { type Disks, emptyDisks, type Running, type SimSite } from './site.ts';
 import { bucket, type World } from './world.ts';
 
 type Backup = { readonly disks: Disks; readonly memory: ReplicaMemory };
@@ -56,7 +56,7 @@ export class Faults {
       await this.#world
         .inSite(home, ({ nodes }) => {
           const node = present(nodes[0], 'a node');
-          return kept.length === 0 ? node.stopReplicating(bucket) : node.replicate(bucket, kept);
+          return kept.length === 0 ? node.stopReplicating(bucket) : node.replicate(bucket, { sites: kept });
         })
         .catch(throwIfBug);
       await this.#pause(5_000);
@@ -115,5 +115,16 @@ export class Faults {
 
 export function replicateTo(world: World, replicas: readonly SimSite[]): Promise<void> {
   const names = replicas.map(({ name }) => name);
-  return world.inSite(world.home, ({ nodes }) => present(nodes[0], 'a node').replicate(bucket, names, { force: true }));
+  const replicate = ({ nodes }: Running) =>
+    present(nodes[0], 'a node').replicate(bucket, { sites: names }, { force: true });
+  // A home that was restored refuses the change until the operator has dealt with that.
+  const tryOnce = () =>
+    world.inSite(world.home, replicate).then(
+      () => true,
+      (error: unknown) => {
+        if (isCopysetError(error, 'site.not_home')) return false;
+        throw error;
+      },
+    );
+  return world.until('the bucket is replicated', tryOnce);
 }

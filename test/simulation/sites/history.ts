@@ -103,7 +103,7 @@ export class History {
       this.memories.set(site.name, { ...blankMemory, reached: before.reached });
       return;
     }
-    const link = find(site.disks.file.state.entries, mapKey(linkKey(bucket.id)));
+    const link = find(site.disks.file.state.entries, mapKey(linkKey(bucket.id, bucket.sites.home)));
     const isRejoining = link !== undefined && linkCodec.decode(link.value).rejoin?.isRunning === true;
     const present = new Set(versions.map(idOf));
     const removed = isRejoining ? new Set<string>() : before.removed.union(before.present.difference(present));

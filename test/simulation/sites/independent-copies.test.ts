@@ -14,10 +14,10 @@ test('the home says that a replica has become independent, and takes it back onl
     await sites.home.start();
     await sites.until('the link has stopped', async () => (await sites.link('a')).state === 'stopped');
     expect((await sites.link('a')).problem).toContain('Site b has an independent bucket runs');
-    await expect(sites.replication().replicate(bucket, ['b', 'c'])).rejects.toThrow('add --force');
+    await expect(sites.replication().replicate(bucket, { sites: ['b', 'c'] })).rejects.toThrow('add --force');
     expect((await sites.store('b').headBucket(bucket)).replicaOf).toBeUndefined();
     expect(await sites.store('c').listBuckets()).toEqual([]);
-    await sites.replication().replicate(bucket, ['b'], { force: true });
+    await sites.replication().replicate(bucket, { sites: ['b'] }, { force: true });
     await sites.until('b has noticed', async () => (await sites.link('b')).state === 'stopped');
     expect(await sites.replication('b').rejoin(bucket)).toMatchObject({ setAside: 1 });
   }));

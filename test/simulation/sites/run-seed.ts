@@ -161,8 +161,18 @@ class Story {
     if (site.running !== undefined && world.random.float() < 0.2) await checkBlocks(world, site);
   }
 
+  /** The operator has restored the home on purpose, so its copy wins. */
+  async #keepRestoredHome(): Promise<void> {
+    const { home, history } = this.#world;
+    if (history.stateOf(home).bucket?.sites?.hold !== 'restored') return;
+    if (!this.faults.wasHomeRestored) throw new Error('the home takes itself for restored without a cause');
+    await present(home.running?.nodes[0], 'a node').takeOver(bucket, { force: true });
+    this.tally.operated('failover to the restored home');
+  }
+
   async #operate(site: SimSite, { nodes }: Running): Promise<void> {
-    const [link] = site === this.#world.home ? [] : await linksOf(this.#world, site);
+    if (site === this.#world.home) return this.#keepRestoredHome();
+    const [link] = await linksOf(this.#world, site);
     if (link?.problem?.includes('copyset bucket rejoin') !== true) return;
     if (!this.faults.mayDiverge) throw new Error(`a link has stopped without a cause: ${link.problem}`);
     this.#world.trace(`rejoin of ${site.name}`);

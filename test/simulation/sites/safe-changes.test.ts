@@ -69,7 +69,7 @@ test('a bucket whose name is taken, or an unknown site, is refused, and nothing 
   tell({}, async (sites) => {
     await sites.store('c').createBucket(bucket);
     await expect(sites.replicate('b', 'c')).rejects.toThrow('Site c has another bucket named runs');
-    await expect(sites.replication().replicate(bucket, ['x'])).rejects.toThrow('Its sites are: a, b, c');
+    await expect(sites.replication().replicate(bucket, { sites: ['x'] })).rejects.toThrow('Its sites are: a, b, c');
     await sites.clock.sleep(5_000);
     expect([await sites.replication().status(), await sites.store('b').listBuckets()]).toEqual([[], []]);
   }));
@@ -134,7 +134,7 @@ test('a replica that is older than the tombstones stops until it rejoins', () =>
     expect([sites.keys('a'), sites.keys('b')]).toEqual([['new'], ['new']]);
   }));
 
-test('a restored home stops the link, and a rejoin keeps the writes that the home has forgotten', () =>
+test('a restored home accepts no writes; if its copy wins, a rejoin keeps the writes that it has forgotten', () =>
   tell({}, async (sites) => {
     await withReplica(sites, 'deleted');
     const restore = await sites.backUp('a');
@@ -142,11 +142,16 @@ test('a restored home stops the link, and a rejoin keeps the writes that the hom
     await sites.store().changeBucket(bucket, { policy: 'forgotten' });
     await sites.store().delete(bucket, 'deleted');
     await sites.inSync('b');
+    sites.network.isolated.add('a');
     await restore();
     // The home uses the same sequence numbers again, and then passes the replica's.
     for (const key of ['x', 'y', 'z']) await sites.put(key).then(() => sites.link('a'));
-    expect(await sites.stopped()).toContain('Site a has lost changes');
-    expect([sites.keys('b'), (await sites.link('a')).watermarkMs]).toEqual([['forgotten'], undefined]);
+    sites.network.isolated.clear();
+    await sites.until('the link has stopped', async () => (await sites.link('b')).state === 'stopped');
+    expect((await sites.link('b')).problem).toContain('Site a has lost changes');
+    expect(sites.keys('b')).toEqual(['forgotten']);
+    await expect(sites.put('refused')).rejects.toThrow('was restored from an old copy');
+    await sites.replication('a').takeOver(bucket, { force: true });
     const report = await sites.replication('b').rejoin(bucket);
     expect(report).toEqual({
       setAside: 1,
@@ -283,19 +288,6 @@ test('the watermark returns from the future when the clock of the home is correc
       await sites.clock.sleep(5_000);
     }
     for (const site of ['a', 'b']) expect((await sites.link(site)).watermarkMs).toBeLessThan(sites.clock.wallMs());
-  }));
-
-test('a link that a restored home has stopped stays stopped when the home trims its log', () =>
-  tell({ limits: { keepTombstonesMs: 0, maxLogChanges: 3 } }, async (sites) => {
-    await withReplica(sites, 'deleted');
-    const restore = await sites.backUp('a');
-    await sites.store().delete(bucket, 'deleted');
-    await sites.inSync('b');
-    await sites.clock.sleep(5_000);
-    await restore();
-    await sites.stopped();
-    for (const key of 'uvwxyz') await sites.put(key).then(() => sites.clock.sleep(2_000));
-    expect([await sites.stopped(), sites.keys('b')]).toEqual([expect.stringContaining('has lost changes'), []]);
   }));
 
 test('a version whose old copies were lost after a move to another class is replicated from the new ones', () =>

@@ -13,7 +13,7 @@ import { createObjectStore } from '../../../src/object/object-store.ts';
 import type { ObjectStore } from '../../../src/object/store.ts';
 import { createLog } from '../../../src/observe/log.ts';
 import type { GroupView, Peers } from '../../../src/site/peers.ts';
-import type { Replication, ReplicationLimits } from '../../../src/site/replication.ts';
+import type { Replication, ReplicationLimits, ReplicationOptions } from '../../../src/site/replication.ts';
 import { startReplication } from '../../../src/site/start-replication.ts';
 import { MemoryVolume } from '../../../src/volume/memory/memory-volume.ts';
 import { readWholeBlock } from '../../../src/volume/read-block.ts';
@@ -53,6 +53,7 @@ export class SimSite {
   disks: Disks = emptyDisks();
   running: Running | undefined;
   isSpaceNeeded = false;
+  arbiter: ReplicationOptions['arbiter'];
   /** How far all clocks of the site are ahead. Set this before the first start. */
   clockOffsetMs = 0;
   /** How far the system time has jumped ahead. That affects watermarks and stamps, but not the steady clock. */
@@ -93,6 +94,7 @@ export class SimSite {
       startReplication({
         context,
         limits,
+        arbiter: this.arbiter,
         peers: peersOf(this),
         readGroup: async () => groupOf(this),
         isCoordinator: () => true,

@@ -1,0 +1,127 @@
+/** Computes the roles that follow an operator's change, a planned move or a forced failover. */
+import { CopysetError } from '../../base/errors.ts';
+import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
+import type { GroupView, Peer } from '../peers.ts';
+import type { RoleChange } from '../replication.ts';
+import { haveSameRoles, independent, sitesOf } from './roles.ts';
+
+const maxReplicas = 7;
+
+type Home = { readonly self: Peer; readonly newId: () => string };
+
+/** Returns the home's record after the change. If nothing changes, the result has the same roles. */
+export function changedRoles(own: BucketSites | undefined, change: RoleChange, { self, newId }: Home): BucketSites {
+  const names = { self: self.name, selfNumber: self.number, home: self.name };
+  const before: BucketSites = { replicas: [], epoch: 0, changeCount: 0, ...own, ...names };
+  const lineage = before.lineage ?? newId();
+  const replicas = [...new Set(change.sites ?? before.replicas)].filter((site) => site !== self.name);
+  if (replicas.length === 0) return independent(before, lineage);
+  const isMultiPrimary = change.isMultiPrimary ?? before.writers !== undefined;
+  const ticket = isMultiPrimary ? (before.ticket ?? newId()) : undefined;
+  const others = before.writers?.filter(({ site }) => replicas.includes(site)) ?? [];
+  const writers = ticket === undefined ? undefined : [{ site: self.name, ticket }, ...others];
+  const standby = changedStandby(before, change);
+  const after: BucketSites = {
+    ...before,
+    ...{ replicas, lineage, ticket, standby },
+    writers: writers?.length === before.writers?.length ? before.writers : writers,
+    readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
+    failsOverAutomatically: change.failsOverAutomatically ?? (standby && before.failsOverAutomatically),
+  };
+  if (after.failsOverAutomatically === false) return counted(before, { ...after, failsOverAutomatically: undefined });
+  return counted(before, after);
+}
+
+/** A new epoch makes all replicas scan. Their positions are useless after a pause, and after they were writers. */
+function counted(before: BucketSites, after: BucketSites): BucketSites {
+  if (haveSameRoles(before, after)) return after;
+  const hasPaused = before.replicas.length === 0 && before.changeCount > 0;
+  const endsWriters = before.writers !== undefined && after.writers === undefined;
+  return { ...(hasPaused || endsWriters ? inNewEpoch(after) : after), changeCount: before.changeCount + 1 };
+}
+
+function inNewEpoch(sites: BucketSites): BucketSites {
+  return { ...sites, epoch: sites.epoch + 1, epochSite: sites.selfNumber, inherited: undefined, isLossless: undefined };
+}
+
+/** If one standby replaces another, writes wait for the new one at once, so that they are never asynchronous. */
+function changedStandby({ standby }: BucketSites, { standby: site }: RoleChange): BucketSites['standby'] {
+  if (site === undefined || site === standby?.site) return standby;
+  if (site === null) return undefined;
+  return { site, state: standby === undefined || standby.state === 'behind' ? 'behind' : 'arming' };
+}
+
+type Setting = { readonly group: GroupView; readonly change: RoleChange; readonly hasArbiter: boolean };
+
+/** Throws if an operator has asked for roles that cannot work. */
+export function checkRoles(sites: BucketSites, { group, change, hasArbiter }: Setting): void {
+  const { replicas, standby, writers, self, failsOverAutomatically } = sites;
+  const names = group.sites.map((site) => site.name);
+  const unknown = replicas.find((site) => !names.includes(site));
+  if (unknown !== undefined)
+    throw new CopysetError('not_found', `The group has no site ${unknown}. Its sites are: ${names.join(', ')}`, {
+      details: { hint: '`copyset site invite` adds a site' },
+    });
+  const problem =
+    (replicas.length === 0 && `Name at least one site besides ${self}, or use --stop`) ||
+    (replicas.length > maxReplicas && `A bucket can be in at most ${maxReplicas + 1} sites`) ||
+    (standby !== undefined &&
+      !replicas.includes(standby.site) &&
+      `The standby ${standby.site} must be one of the replicas: ${replicas.join(', ')}. Name another, or none`) ||
+    (standby !== undefined &&
+      writers !== undefined &&
+      'A multi-primary bucket cannot have a standby, because its sites accept writes without each other') ||
+    (failsOverAutomatically === true &&
+      standby === undefined &&
+      'Automatic failover needs a standby, because only a standby has every acknowledged write. Add --standby SITE') ||
+    (change.failsOverAutomatically === true && !hasArbiter && needsArbiter);
+  if (problem) throw new CopysetError('request.invalid', problem);
+}
+
+export const needsArbiter =
+  'Automatic failover needs an arbiter in a third place, because two sites cannot tell a failure from a cut link. ' +
+  'Start the home and the standby with --arbiter and the URL of an etcd or PostgreSQL';
+
+/** The old home takes the place of the new one among the replicas, and as the standby if the new one was that. */
+function withHome(sites: BucketSites, home: string): BucketSites {
+  const { standby } = sites;
+  return {
+    ...sites,
+    home,
+    replicas: sitesOf(sites).filter((site) => site !== home),
+    standby: standby?.site === home ? { ...standby, site: sites.home } : standby,
+    changeCount: sites.changeCount + 1,
+    hold: undefined,
+    holdUntilMs: undefined,
+  };
+}
+
+/** Returns the old home's record after a planned move. The new home has confirmed the position `inherited`. */
+export function movedRoles(own: BucketSites, home: string, inherited: LogPosition): BucketSites {
+  return { ...withHome(own, home), inherited };
+}
+
+type Failover = {
+  /** This site's position in the old home's log, if its copy is exactly the state at that position. */
+  readonly inherited: LogPosition | undefined;
+  /** The other writers that answer. */
+  readonly survivors: readonly string[];
+  readonly ticket: string;
+};
+
+/** Returns the record of the site that forces a failover to itself. */
+export function forcedRoles(own: BucketSites, { inherited, survivors, ticket }: Failover): BucketSites {
+  const sites = inNewEpoch(withHome(own, own.self));
+  if (own.writers === undefined) {
+    const standby = sites.standby && { ...sites.standby, state: 'behind' as const };
+    return { ...sites, inherited, standby, isLossless: isReadyStandby(own) || undefined };
+  }
+  const others = own.writers.filter(({ site }) => survivors.includes(site));
+  const hold = others.length > 0 ? 'taking-over' : undefined;
+  return { ...sites, writers: [{ site: own.self, ticket }, ...others], ticket, hold };
+}
+
+export function isReadyStandby({ standby, self }: BucketSites): boolean {
+  return standby?.site === self && standby.state === 'ready';
+}

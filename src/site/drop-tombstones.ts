@@ -1,0 +1,85 @@
+/**
+ * A tombstone keeps a removed version from returning, so it may be dropped only when no site can send that version.
+ *
+ * 1. Every site that reads this site's log has reported that it has the tombstone.
+ * 2. A writer then catches up with every other writer, and so consumes all older entries of their logs.
+ * 3. It records how far each had read as its *floor*. A writer that later has read less was restored from an old copy,
+ *    and may have the version again. It must start over (roles/detect-restore.ts).
+ *
+ * A replica that accepts no writes is not waited for if it lacks more removals than a log may hold. If it needs a
+ * dropped tombstone, it notices that in its scan, and stops.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+import { deadline } from '../base/clock.ts';
+import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
+import { type LinkReport, noReport } from '../catalog/records/link.ts';
+import { tombstoneCodec, tombstonesIn } from '../catalog/records/tombstone.ts';
+import { isWriter, type ReplicatedBucket, readersOf, readLinkReports, sourcesOf } from '../catalog/replicated.ts';
+import { readRecord, type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
+import type { Revision } from '../kv/kv.ts';
+import { catchUpWith } from './catch-up.ts';
+import { ticketOf } from './core/roles.ts';
+import { changeReport } from './link/reports.ts';
+import type { SiteParts } from './parts.ts';
+import { findUnchanged } from './roles/store-roles.ts';
+
+const deletesPerCommit = 32;
+const maxCatchUpMs = 10 * 60_000;
+
+type Reports = ReadonlyMap<string, Stored<LinkReport>>;
+
+/** Drops the tombstones that are older than the limit, as far as the other sites allow that. */
+export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const { kv } = parts.context;
+  const { sites } = bucket;
+  // The replay of a scan may bring versions that only their tombstones keep out, and so may the writers to come.
+  if (sites.isIncomplete === true || sites.hold !== undefined) return;
+  if (sites.writers !== undefined && !isWriter(sites)) return;
+  const reports = await readLinkReports(kv, bucket, options);
+  const upTo = await receivedByAll(parts, bucket, reports, options);
+  const maxRemovedMs = parts.wallMs() - parts.limits.keepTombstonesMs;
+  let isAgreed = !isWriter(sites);
+  const drop = async (tombstones: readonly Stored<unknown>[]) => {
+    const expect = [unchanged(await findUnchanged(kv, bucket, options)), ...tombstones.map(unchanged)];
+    await kv.commit({ expect, delete: tombstones.map(({ key }) => key) }, options);
+  };
+  const old: Stored<unknown>[] = [];
+  for await (const tombstone of scanRecords(kv, tombstoneCodec, tombstonesIn(bucket.id), options)) {
+    if (tombstone.revision > upTo || tombstone.record.removedAtMs > maxRemovedMs) continue;
+    isAgreed ||= await agreeWithWriters(parts, bucket, reports, options);
+    if (!isAgreed) return;
+    if (old.push(tombstone) === deletesPerCommit) await drop(old.splice(0));
+  }
+  if (old.length > 0) await drop(old);
+}
+
+async function receivedByAll(
+  { context: { kv }, limits }: SiteParts,
+  { id, sites }: ReplicatedBucket,
+  reports: Reports,
+  options: CallOptions,
+): Promise<Revision> {
+  const { revision } = await kv.status(options);
+  const removals = (await readRecord(kv, logHeadCodec, logHeadKey(id), options))?.record.end.removals ?? 0;
+  const isWaitedFor = (site: string) =>
+    ticketOf(sites, site) !== undefined ||
+    removals - (reports.get(site)?.record.applied?.removals ?? 0) <= limits.maxLogChanges;
+  const waitedFor = readersOf(sites).filter(isWaitedFor);
+  return Math.min(revision, ...waitedFor.map((site) => reports.get(site)?.record.revision ?? 0));
+}
+
+/** Runs steps 2 and 3. Resolves with false if a writer no longer has what it has reported. */
+async function agreeWithWriters(parts: SiteParts, bucket: ReplicatedBucket, reports: Reports, options: CallOptions) {
+  const { kv, clock } = parts.context;
+  const { self, selfNumber } = bucket.sites;
+  using limit = deadline(clock, maxCatchUpMs, 'catching up with the other writers', options);
+  for (const site of sourcesOf(bucket.sites)) {
+    const floor = reports.get(site)?.record.applied?.sequence;
+    const applied = await catchUpWith({ parts, bucket, site }, { signal: limit.signal });
+    if (floor === undefined || applied === undefined || applied.sequence < floor) return false;
+    const first = { ...noReport, site: self, siteNumber: selfNumber };
+    const withFloor = (own: LinkReport = first) => ({ ...own, floor: Math.max(floor, own.floor ?? 0) });
+    await changeReport(kv, { bucket, from: site, to: self }, withFloor, options);
+  }
+  return true;
+}

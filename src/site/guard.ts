@@ -1,0 +1,146 @@
+/**
+ * Wraps the object store, so that requests to a replicated bucket wait for other sites where its roles demand that.
+ *
+ * - Before a write, a site that has just started hears from the other sites, and a move of the home ends.
+ * - After a write, the standby confirms it. That includes a write that has changed nothing or has failed its condition,
+ *   because its answer reveals a state that the standby may lack.
+ * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+import { deadline } from '../base/clock.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, requireWriter, sourcesOf } from '../catalog/replicated.ts';
+import { readRecord } from '../catalog/stored.ts';
+import type { ObjectStore, WriteOptions } from '../object/store.ts';
+import type { CatchUp } from './catch-up.ts';
+import { haveSameEpoch } from './core/roles.ts';
+import { isSilent, readOwnReport } from './link/reports.ts';
+import type { SiteParts } from './parts.ts';
+import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
+import type { RoleExchange } from './roles/role-exchange.ts';
+
+export type GuardParts = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
+
+const maxHoldMs = 5_000;
+const holdPollMs = 20;
+const maxWriteDelayMs = 2_000;
+
+export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
+  // The buckets of a site that is in no group are not read an additional time before each request.
+  const read = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardRead(parts, bucket, work, { signal });
+  const write = <T>(bucket: string, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
+    guardWrite(parts, { bucket, decides: condition !== undefined }, work, { signal });
+  const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    guardWrite(parts, { bucket, decides: true }, work, { signal });
+  return {
+    ...store,
+    get: (bucket, key, options) => read(bucket, options, () => store.get(bucket, key, options)),
+    head: (bucket, key, options) => read(bucket, options, () => store.head(bucket, key, options)),
+    list: (bucket, query, options) => read(bucket, options, () => store.list(bucket, query, options)),
+    listVersions: (bucket, query, options) => read(bucket, options, () => store.listVersions(bucket, query, options)),
+    copyPart: (from, to, options) => read(from.bucket, options, () => store.copyPart(from, to, options)),
+    copy: (from, to, options) =>
+      read(from.bucket, options, () => write(to.bucket, options, () => store.copy(from, to, options))),
+    put: (bucket, key, object, options) => write(bucket, options, () => store.put(bucket, key, object, options)),
+    delete: (bucket, key, options) => write(bucket, options, () => store.delete(bucket, key, options)),
+    completeUpload: (upload, completion, options) =>
+      write(upload.bucket, options, () => store.completeUpload(upload, completion, options)),
+    createUpload: async (bucket, key, options) => {
+      await admit(parts, { bucket, decides: false }, { signal: options.signal });
+      return await store.createUpload(bucket, key, options);
+    },
+    changeObject: (bucket, key, change, options) =>
+      decide(bucket, options, () => store.changeObject(bucket, key, change, options)),
+    changeBucket: (bucket, change, options) =>
+      decide(bucket, options, () => store.changeBucket(bucket, change, options)),
+  };
+}
+
+async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
+  const bucket = (await readRecord(context.kv, bucketCodec, bucketKey(name), options))?.record;
+  return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
+}
+
+async function guardRead<T>(parts: GuardParts, name: string, work: () => Promise<T>, options: CallOptions) {
+  const found = await findReplicated(parts, name, options);
+  if (found?.sites.readsLatest !== true) return await work();
+  await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
+  const catchUp = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return undefined;
+    if (bucket.sites.isIncomplete === true || bucket.sites.hold === 'restored') requireWriter(bucket);
+    await parts.catchUp.withSources(bucket, options);
+    return bucket;
+  };
+  const before = await withCurrentRoles(parts, name, catchUp, options);
+  return await settled(parts, { name, before }, work, options);
+}
+
+type Write = { readonly bucket: string; readonly decides: boolean };
+
+async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
+  const before = await admit(parts, write, options);
+  if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
+  return await settled(parts, { name: write.bucket, before }, work, options);
+}
+
+/** Resolves with the bucket if it is replicated. The store itself refuses a write that this site may not make. */
+async function admit(parts: GuardParts, { bucket: name, decides }: Write, options: CallOptions) {
+  const { clock } = parts.context;
+  let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
+  if (bucket === undefined) return undefined;
+  if (await parts.exchange.waitForSites(bucket, { needsAnswers: decides }, options))
+    bucket = await findReplicated(parts, name, options);
+  const endMs = clock.monotonicMs() + maxHoldMs;
+  while (bucket?.sites.hold !== undefined && bucket.sites.hold !== 'restored' && clock.monotonicMs() < endMs) {
+    await clock.sleep(holdPollMs, options);
+    bucket = await findReplicated(parts, name, options);
+  }
+  return bucket;
+}
+
+/**
+ * A client that has written in another site expects its next write to replace that one. So a writer catches up first,
+ * but only with the sites that it can reach, because it must accept writes during a partition.
+ */
+async function seeEarlierWrites(parts: GuardParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const { kv, clock } = parts.context;
+  using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
+  const catchUp = async (site: string) => {
+    const report = await readOwnReport(kv, bucket, site, options);
+    if (report !== undefined && isSilent(report.record, parts.wallMs())) return;
+    await parts.catchUp.withSite(bucket, site, limit).catch((error: unknown) => {
+      if (!isSiteFailure(error) && !isCopysetError(error, 'conflict')) throw error;
+    });
+  };
+  await Promise.all(sourcesOf(bucket.sites).map(catchUp));
+}
+
+type Request = { readonly name: string; readonly before: ReplicatedBucket | undefined };
+
+/** Runs the work, and holds back its result until that can be trusted. */
+async function settled<T>(parts: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
+  const result = await work().catch(async (error: unknown) => {
+    if (isCopysetError(error, 'not_found', 'precondition_failed')) await confirm(parts, request, options);
+    throw error;
+  });
+  await confirm(parts, request, options);
+  return result;
+}
+
+/** The roles are read after the work, because the bucket may have got a standby while a long upload was running. */
+async function confirm(parts: GuardParts, { name, before }: Request, options: CallOptions): Promise<void> {
+  if (before === undefined && (await findReplicated(parts, name, options)) === undefined) return;
+  const wait = async (bucket: BucketRecord) => {
+    const { sites } = bucket;
+    if (sites === undefined) return;
+    const wasSynchronous = before?.sites.standby !== undefined && before.sites.standby.state !== 'behind';
+    const hasFailedOver = wasSynchronous && before.sites.home === sites.self && !haveSameEpoch(before.sites, sites);
+    const hasStartedOver = sites.isIncomplete === true && before?.sites.isIncomplete !== true;
+    if (hasFailedOver || hasStartedOver || sites.hold === 'restored')
+      throw new CopysetError('site.unreachable', `This site stopped serving bucket ${name} during the request`);
+    if (isReplicated(bucket)) await parts.catchUp.waitForStandby(bucket, options);
+  };
+  await withCurrentRoles(parts, name, wait, options);
+}

@@ -1,0 +1,14 @@
+/** The components that the jobs and the calls of bucket replication share. */
+import type { LinkSignals } from './link/link-signals.ts';
+import type { LogWriter } from './log/log-writer.ts';
+import type { ReplicationLimits, ReplicationOptions } from './replication.ts';
+
+export type SiteParts = ReplicationOptions & {
+  readonly limits: ReplicationLimits;
+  readonly writer: LogWriter;
+  /** The signal aborts when the process stops. */
+  readonly stopping: AbortSignal;
+  readonly signals: LinkSignals;
+  /** Makes the jobs of this process look at the buckets now, because the roles of one have changed. */
+  readonly onNewRoles: () => void;
+};

@@ -1,0 +1,80 @@
+/**
+ * Every call about a bucket carries the caller's roles, and is answered only if the other site has the same ones.
+ * Whichever of the two has older roles takes over the newer ones first.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { findBucket } from '../../catalog/buckets.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { isReplicated, type ReplicatedBucket } from '../../catalog/replicated.ts';
+import { haveSameRoles, sitesOf } from '../core/roles.ts';
+import { type BucketRequest, readCopies } from '../link/messages.ts';
+import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../link/problems.ts';
+import type { SiteParts } from '../parts.ts';
+import { ask, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
+import { findSame, hearRoles } from './store-roles.ts';
+
+/** The other site of a call about a bucket. */
+export type Partner = { readonly parts: SiteParts; readonly bucket: ReplicatedBucket; readonly site: string };
+
+const maxRoleChanges = 8;
+
+/** Rejects with `conflict` if this site has newer roles now, and with `site.refused` if the two sites cannot agree. */
+export async function askAbout<Q, A>(
+  { parts, bucket, site }: Partner,
+  question: Question<Q, A>,
+  request: Omit<Q, keyof BucketRequest>,
+  options: PeerCallOptions,
+): Promise<A> {
+  const { name, id, sites: roles } = bucket;
+  const to = { peers: parts.peers, site };
+  try {
+    return await ask(to, question, { ...request, name, id, roles } as Q, options);
+  } catch (error) {
+    if (!haveRolesChanged(error)) throw error;
+    const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
+    if (copies[0] === undefined) throw notShared(name, site);
+    const { sites } = await hearRoles(parts, bucket, copies[0].roles, options);
+    const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
+    throw canAgree ? error : notShared(name, site);
+  }
+}
+
+/** Finds the bucket of a call from another site. Throws unless both sites have the same roles. */
+export async function findAgreed(parts: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
+  const stored = await findSame(parts.context.kv, request, options);
+  const bucket = stored && (await hearRoles(parts, stored.record, request.roles, options));
+  if (bucket === undefined || !isReplicated(bucket) || !haveSameRoles(bucket.sites, request.roles))
+    throw rolesChanged(request.name);
+  const { sites, name } = bucket;
+  if (!sitesOf(sites).includes(peer.name)) throw notShared(name, sites.self);
+  if (sites.hold === 'restored') throw homeWasRestored(name, sites.self);
+  return bucket;
+}
+
+/** Runs `work` with the bucket's current record, and again whenever it fails because the roles have changed. */
+export async function withCurrentRoles<T>(
+  { context }: SiteParts,
+  name: string,
+  work: (bucket: BucketRecord) => Promise<T>,
+  options: CallOptions,
+): Promise<T> {
+  for (let changes = 0; ; changes++) {
+    try {
+      return await work((await findBucket(context.kv, name, options)).record);
+    } catch (error) {
+      if (!haveRolesChanged(error)) throw error;
+      if (changes === maxRoleChanges) throw new CopysetError('busy', `the sites of bucket ${name} keep changing`);
+    }
+  }
+}
+
+/** Whether the error means that another site cannot do its part now. */
+export function isSiteFailure(error: unknown): error is CopysetError {
+  return isCopysetError(error, 'site.unreachable', 'site.refused', 'site.not_home', 'timeout', 'busy', 'not_serving');
+}
+
+/** For `catch` in a job that tries again. The status of the group and of the links already shows these problems. */
+export function ignorePassing(error: unknown): undefined {
+  if (!isSiteFailure(error) && !isCopysetError(error, 'conflict', 'not_found', 'already_exists')) throw error;
+}

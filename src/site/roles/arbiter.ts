@@ -1,0 +1,203 @@
+/**
+ * Automatic failover. A standby that loses contact cannot tell whether the home is down or only the link is cut. The
+ * *arbiter*, a database in a third place, tells it. It has one record for each bucket:
+ *
+ * 1. The home rewrites the record every second. The record names the standby if that site may take over.
+ * 2. If the record has not changed for six seconds and the home does not answer, the standby claims the record.
+ * 3. The standby then forces a failover to itself.
+ *
+ * A wrong guess loses nothing, because the home acknowledges only what the standby has confirmed, and the standby
+ * confirms nothing after step 3. So the home needs no lease, and keeps working while the arbiter is down. It needs the
+ * arbiter only to stop waiting for a standby: it must first erase that site from the record.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes, utf8 } from '../../base/bytes.ts';
+import { deadline } from '../../base/clock.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { idField, textField, uintField } from '../../catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
+import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
+import { type ReplicatedBucket, readLinkReports } from '../../catalog/replicated.ts';
+import { isReadyStandby, needsArbiter } from '../core/change-roles.ts';
+import { compareRoles, haveSameEpoch } from '../core/roles.ts';
+import type { SiteParts } from '../parts.ts';
+import type { ForcedOptions } from '../replication.ts';
+import { askForCopies } from './copies.ts';
+import { changeSites, findUnchanged } from './store-roles.ts';
+
+const fields = {
+  epoch: required(1, uintField),
+  epochSite: optional(2, uintField),
+  changeCount: required(3, uintField),
+  home: required(4, textField),
+  standby: optional(5, textField),
+  /** The standby has reported this position. If it is behind that, it was restored from an old copy. */
+  sequence: required(6, uintField),
+  /** A random id, so that every heartbeat changes the record. */
+  nonce: required(7, idField<string>()),
+};
+
+type Claim = RecordOf<typeof fields>;
+const claimCodec = defineRecord('record in the arbiter', 1, fields);
+
+/** How often the home writes the record, and the standby reads it. */
+export const heartbeatMs = 1_000;
+const maxSilenceMs = 6_000;
+const maxCallMs = 2_000;
+
+/** The record of one bucket, as it was read. */
+type Entry = { readonly claim: Claim | undefined; readonly value: Uint8Array | undefined; replace: Replace };
+/** Resolves with false if the record has changed since it was read. */
+type Replace = (claim: Omit<Claim, 'nonce'>) => Promise<boolean>;
+
+async function readEntry({ arbiter, context }: SiteParts, { id, sites }: ReplicatedBucket, options: CallOptions) {
+  if (arbiter === undefined) throw new CopysetError('precondition_failed', needsArbiter);
+  const call = async <T>(work: (call: CallOptions) => Promise<T>) => {
+    using limit = deadline(context.clock, maxCallMs, 'a call to the arbiter', options);
+    return await work({ signal: limit.signal });
+  };
+  const key = utf8(`home/${id}/${sites.lineage}`);
+  const value = (await call((each) => arbiter.get(key, each)))?.value;
+  const replace: Replace = async ({ epoch, epochSite, changeCount, home, standby, sequence }) => {
+    const next = { epoch, epochSite, changeCount, home, standby, sequence, nonce: newId<string>(context.random) };
+    const expect = [
+      value === undefined ? ({ kind: 'absent', key } as const) : ({ kind: 'value', key, value } as const),
+    ];
+    const put = [{ key, value: claimCodec.encode(next) }];
+    return (await call((each) => arbiter.commit({ expect, put }, each))).committed;
+  };
+  return { claim: value && claimCodec.decode(value), value, replace } satisfies Entry;
+}
+
+/** Call this before the home stores `next`. It makes sure that a standby which loses its role cannot take over. */
+export async function releaseStandby(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  next: BucketSites,
+  { force, ...options }: ForcedOptions,
+): Promise<void> {
+  const { failsOverAutomatically, standby } = bucket.sites;
+  if (failsOverAutomatically !== true || standby?.state !== 'ready') return;
+  if (next.failsOverAutomatically === true && next.standby?.site === standby.site) return;
+  try {
+    for (;;) {
+      const { claim, replace } = await readEntry(parts, bucket, options);
+      if (claim !== undefined && claim.epoch > bucket.sites.epoch)
+        throw new CopysetError('conflict', `site ${claim.home} has taken over`);
+      const changeCount = bucket.sites.changeCount + 1;
+      if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return;
+    }
+  } catch (error) {
+    throwIfBug(error);
+    if (force === true) return;
+    const problem = `The arbiter cannot confirm that site ${standby.site} will not take over bucket ${bucket.name}`;
+    const advice = `Try again, or add --force if you know that site ${standby.site} is down`;
+    throw new CopysetError('precondition_failed', `${problem}: ${toCopysetError(error).message}. ${advice}`);
+  }
+}
+
+/** Step 3, which take-over.ts implements. */
+type RaiseEpoch = (minSequence: number, options: CallOptions) => Promise<unknown>;
+
+/** Plays this site's part for one bucket, as long as its roles stay the same. */
+export class ArbiterWatch {
+  /** Why automatic failover does not work at the moment, as full sentences. */
+  problem: string | undefined;
+  readonly #parts: SiteParts;
+  readonly #bucket: ReplicatedBucket;
+  readonly #raiseEpoch: RaiseEpoch;
+  #seen: { readonly value: Uint8Array | undefined; readonly sinceMs: number } | undefined;
+
+  constructor(parts: SiteParts, bucket: ReplicatedBucket, raiseEpoch: RaiseEpoch) {
+    this.#parts = parts;
+    this.#bucket = bucket;
+    this.#raiseEpoch = raiseEpoch;
+  }
+
+  /** Every node calls this once per heartbeat, so that each knows the problem. Only the coordinator acts. */
+  async round(options: CallOptions): Promise<void> {
+    const { name, sites } = this.#bucket;
+    try {
+      const entry = await readEntry(this.#parts, this.#bucket, options);
+      const isQuiet = this.#isQuiet(entry);
+      const isStrange = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.claim);
+      this.problem = isStrange ? unknownToArbiter(name, sites) : undefined;
+      if (!this.#parts.isCoordinator()) return;
+      if (sites.home === sites.self) await this.#beat(entry, options);
+      else await this.#watch(entry, isQuiet, options);
+    } catch (error) {
+      throwIfBug(error);
+      this.#seen = undefined;
+      this.problem = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
+    }
+  }
+
+  #isQuiet({ value }: Entry): boolean {
+    const nowMs = this.#parts.context.clock.monotonicMs();
+    const empty = new Uint8Array(0);
+    if (this.#seen === undefined || !equalBytes(this.#seen.value ?? empty, value ?? empty))
+      this.#seen = { value, sinceMs: nowMs };
+    return nowMs - this.#seen.sinceMs >= maxSilenceMs;
+  }
+
+  #mayTakeOver(claim: Claim | undefined): boolean {
+    const { sites } = this.#bucket;
+    if (claim?.standby !== sites.self || claim.home !== sites.home) return false;
+    return haveSameEpoch(claim, sites) && isReadyStandby(sites);
+  }
+
+  async #beat({ claim, replace }: Entry, options: CallOptions): Promise<void> {
+    const [parts, bucket] = [this.#parts, this.#bucket];
+    const { sites } = bucket;
+    if (claim !== undefined && compareRoles(claim, sites) > 0) {
+      // A change that released the standby was interrupted. New roles make sure that it can no longer commit.
+      const renew = (own: BucketSites) => ({ sites: { ...own, changeCount: own.changeCount + 1 } });
+      const isInterrupted = haveSameEpoch(claim, sites) && claim.changeCount === sites.changeCount + 1;
+      if (isInterrupted && claim.home === sites.self && this.#isQuietFor(2))
+        await changeSites(parts, bucket, renew, options);
+      return;
+    }
+    await findUnchanged(parts.context.kv, bucket, options);
+    const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
+    const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
+    const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
+    const earlier = claim !== undefined && haveSameEpoch(claim, sites) ? claim.sequence : 0;
+    await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
+  }
+
+  #isQuietFor(heartbeats: number): boolean {
+    const sinceMs = this.#seen?.sinceMs ?? Number.POSITIVE_INFINITY;
+    return this.#parts.context.clock.monotonicMs() - sinceMs >= heartbeats * heartbeatMs;
+  }
+
+  async #watch({ claim, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
+    const [parts, bucket] = [this.#parts, this.#bucket];
+    const { sites } = bucket;
+    if (claim === undefined) return;
+    const isClaimed = claim.home === sites.self && claim.epoch === sites.epoch + 1;
+    if (!isClaimed) {
+      if (!isQuiet || !this.#mayTakeOver(claim)) return;
+      const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
+      if (copy?.state === 'writing') return;
+      const next = { ...claim, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
+      if (!(await replace({ ...next, standby: undefined }))) return;
+    }
+    try {
+      await this.#raiseEpoch(claim.sequence, options);
+    } catch (error) {
+      // This site cannot take over after all, so the home must get its record back.
+      const entry = await readEntry(parts, bucket, options);
+      if (toCopysetError(error).code === 'precondition_failed' && entry.claim?.home === sites.self)
+        await entry.replace({ ...sites, standby: undefined, sequence: claim.sequence });
+      throw error;
+    }
+  }
+}
+
+function unknownToArbiter(bucket: string, { home, self }: BucketSites): string {
+  return (
+    `Site ${self} will not take over bucket ${bucket} by itself, because the arbiter does not name it as a standby ` +
+    `that has every write. Check that sites ${home} and ${self} use the same arbiter.`
+  );
+}

@@ -1,0 +1,66 @@
+/** The call in which two sites tell each other their roles, and describe their copies of buckets. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { linkCodec, linkKey } from '../../catalog/records/link.ts';
+import { isReplicated, isWriter, type ReplicatedBucket } from '../../catalog/replicated.ts';
+import { readRecord } from '../../catalog/stored.ts';
+import { reachMs } from '../catch-up.ts';
+import { sitesOf } from '../core/roles.ts';
+import { type Copy, readCopies } from '../link/messages.ts';
+import { readOwnReport } from '../link/reports.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, ask, type PeerMethod } from '../peers.ts';
+import { ignorePassing } from './agree.ts';
+import { findSame, hearRoles } from './store-roles.ts';
+
+const maxCallMs = 10_000;
+
+type CopyQuery = {
+  readonly site: string;
+  readonly buckets: readonly ReplicatedBucket[];
+  readonly listsAll?: boolean;
+  readonly source?: string;
+};
+
+/** Tells the site this site's roles, and resolves with its copies. Resolves with undefined if it does not answer. */
+export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
+  const { site, listsAll = false, source } = query;
+  const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
+  using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
+  const answer = ask({ peers, site }, readCopies, { buckets, listsAll, source }, { signal: limit.signal, reachMs });
+  return (await answer.catch(ignorePassing))?.copies;
+}
+
+export function serveCopies(parts: SiteParts): PeerMethod {
+  const { kv } = parts.context;
+  return answering(readCopies, async ({ buckets, listsAll, source }, peer, options) => {
+    const found = new Map<string, BucketRecord>();
+    for (const bucket of listsAll ? await listBuckets(kv, options) : [])
+      if (isReplicated(bucket) && sitesOf(bucket.sites).includes(peer.name)) found.set(bucket.name, bucket);
+    for (const request of buckets) {
+      const stored = await findSame(kv, request, options);
+      if (stored !== undefined) found.set(request.name, await hearRoles(parts, stored.record, request.roles, options));
+    }
+    const copies: Copy[] = [];
+    for (const { sites, ...bucket } of found.values())
+      if (sites !== undefined)
+        copies.push(await describeCopy(parts, { ...bucket, sites }, source ?? peer.name, options));
+    return { copies };
+  });
+}
+
+export async function describeCopy(parts: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
+  const { kv } = parts.context;
+  const { name, id, sites } = bucket;
+  const { applied, appliedOfNext = 0 } = (await readRecord(kv, linkCodec, linkKey(id, source), options))?.record ?? {};
+  const floor = isWriter(sites) ? (await readOwnReport(kv, bucket, source, options))?.record.floor : undefined;
+  return { name, id, roles: sites, state: stateOf(bucket), applied, appliedOfNext, floor } satisfies Copy;
+}
+
+function stateOf({ sites }: ReplicatedBucket): Copy['state'] {
+  if (sites.hold === 'restored') return 'restored';
+  if (sites.isIncomplete === true) return 'incomplete';
+  return sites.home === sites.self || isWriter(sites) ? 'writing' : 'following';
+}

@@ -1,0 +1,105 @@
+/**
+ * A planned move makes another site the home without losing a write.
+ *
+ * 1. The new home catches up while writes continue, and then asks the old home to hand over.
+ * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything.
+ * 3. The old home commits the new roles. Until then any failure cancels the move; afterwards nothing does.
+ * 4. The new home accepts writes as soon as it hears of these roles, from the answer or from any other site.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
+import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
+import { linkCodec, linkKey } from '../../catalog/records/link.ts';
+import { isWriter, type ReplicatedBucket, requireHome } from '../../catalog/replicated.ts';
+import { readRecord, unchanged } from '../../catalog/stored.ts';
+import { catchUpWith, confirmAt } from '../catch-up.ts';
+import { movedRoles } from '../core/change-roles.ts';
+import { requestHome } from '../link/messages.ts';
+import { rolesChanged } from '../link/problems.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, type PeerMethod } from '../peers.ts';
+import { askAbout, findAgreed } from './agree.ts';
+import { becomeWriter } from './become-writer.ts';
+import { changeSites, hearRoles } from './store-roles.ts';
+
+/** Writes are held back for at most this long. */
+export const maxMoveMs = 4_000;
+/** Another replica gets this long to catch up, which saves it a scan. */
+const courtesyMs = 500;
+
+/** The new home's side. Rejects with `conflict` if the roles have changed meanwhile. */
+export async function moveHere(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const home = { parts, bucket, site: bucket.sites.home };
+  await catchUpWith(home, options);
+  if (bucket.sites.writers !== undefined && !isWriter(bucket.sites)) {
+    await becomeWriter(parts, bucket, options);
+    throw rolesChanged(bucket.name);
+  }
+  await hearRoles(parts, bucket, (await askAbout(home, requestHome, {}, options)).roles, options);
+}
+
+/** Creates the old home's side. */
+export function serveMoves(parts: SiteParts): PeerMethod {
+  return answering(requestHome, async (request, peer, options) => {
+    const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
+    const found = await findAgreed(parts, request, peer, options);
+    const hold = (sites: BucketSites) => {
+      requireHome({ ...found, sites });
+      return { sites: { ...sites, hold: 'moving' as const, holdUntilMs } };
+    };
+    const bucket = await changeSites(parts, found, hold, options);
+    try {
+      using limit = deadline(parts.context.clock, maxMoveMs, `catching up in site ${peer.name}`, options);
+      return { roles: await handOver(parts, bucket, peer.name, { signal: limit.signal }) };
+    } catch (error) {
+      await cancelMove(parts, bucket, { signal: parts.stopping }).catch(throwIfBug);
+      throw error;
+    }
+  });
+}
+
+async function handOver(parts: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+  const { kv, random } = parts.context;
+  for (;;) {
+    const end = await confirmAll(parts, bucket, target, options);
+    const plan = async (own: BucketSites) => {
+      if (!isSameMove(own, bucket.sites))
+        throw new CopysetError('timeout', 'The move took too long, and was cancelled');
+      const sites = movedRoles(own, target, end);
+      if (own.writers !== undefined) return { sites };
+      // The log can grow without writes, as when objects move to other volumes. No replica may be beyond the new home.
+      const head = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options);
+      if (head?.record.end.nonce !== end.nonce) return undefined;
+      const value = linkCodec.encode({ token: newId<string>(random), applied: end, appliedOfNext: 0 });
+      return { sites, also: { expect: [unchanged(head)], put: [{ key: linkKey(bucket.id, target), value }] } };
+    };
+    const { sites } = await changeSites(parts, bucket, plan, options);
+    if (sites.home === target) return sites;
+  }
+}
+
+/** Resolves with a position that covers all writes, and that the target and the standby have reached. */
+async function confirmAll(parts: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+  const { replicas, standby, writers } = bucket.sites;
+  using courtesy = deadline(parts.context.clock, courtesyMs, 'catching up', options);
+  const confirm = (site: string): Promise<unknown> | undefined => {
+    if (site === standby?.site && standby.state !== 'behind') return confirmAt({ parts, bucket, site }, options);
+    return writers === undefined ? confirmAt({ parts, bucket, site }, courtesy).catch(throwIfBug) : undefined;
+  };
+  const others = replicas.filter((site) => site !== target).map(confirm);
+  return (await Promise.all([confirmAt({ parts, bucket, site: target }, options), ...others]))[0];
+}
+
+function isSameMove(own: BucketSites, held: BucketSites): boolean {
+  return own.hold === 'moving' && own.holdUntilMs === held.holdUntilMs;
+}
+
+/** Lets writes continue, unless the move has ended or another one has begun since `bucket` was read. */
+export async function cancelMove(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const plan = (own: BucketSites) =>
+    isSameMove(own, bucket.sites) ? { sites: { ...own, hold: undefined, holdUntilMs: undefined } } : undefined;
+  await changeSites(parts, bucket, plan, options);
+}

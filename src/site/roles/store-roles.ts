@@ -1,0 +1,187 @@
+/**
+ * Stores new roles. The same commit deletes every position, report and log that the new roles make invalid. Writes and
+ * links expect the bucket's record, so that commit also fences all work that began under the old roles.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { logHeadKey } from '../../catalog/records/bucket-log.ts';
+import type { BucketSites, Roles } from '../../catalog/records/bucket-sites.ts';
+import { linkCodec, linkKey, linkReportCodec, linkReportKey, noReport } from '../../catalog/records/link.ts';
+import { isReplicated, type ReplicatedBucket, readersOf, sourcesOf } from '../../catalog/replicated.ts';
+import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
+import type { Commit, Kv, Put } from '../../kv/kv.ts';
+import {
+  adoptRoles,
+  compareRoles,
+  haveSameEpoch,
+  haveSameHome,
+  haveSameRoles,
+  independent,
+  playsSamePart,
+  sitesOf,
+  type Transition,
+  ticketOf,
+  whenRestored,
+} from '../core/roles.ts';
+import type { BucketName } from '../link/messages.ts';
+import { rolesChanged } from '../link/problems.ts';
+import type { SiteParts } from '../parts.ts';
+
+/** `also` is committed together with the transition. */
+type Planned = Transition & { readonly also?: Commit };
+type Plan = (bucket: BucketRecord) => Planned | undefined | Promise<Planned | undefined>;
+
+/** Resolves with undefined if the bucket was deleted, even if a new bucket has its name. */
+export async function findSame(kv: Kv, { name, id }: BucketName, options: CallOptions) {
+  const stored = await readRecord(kv, bucketCodec, bucketKey(name), options);
+  return stored?.record.id === id ? stored : undefined;
+}
+
+/** Reads the bucket again. Rejects with `conflict` unless this site still plays the same part in it. */
+export async function findUnchanged(kv: Kv, bucket: ReplicatedBucket, options: CallOptions) {
+  const stored = await findSame(kv, bucket, options);
+  if (stored === undefined || !playsSamePart(bucket.sites, stored.record.sites)) throw rolesChanged(bucket.name);
+  return stored as Stored<ReplicatedBucket>;
+}
+
+/** Commits what `plan` returns for the current record, and resolves with the record as it is afterwards. */
+export async function storeSites(parts: SiteParts, name: BucketName, plan: Plan, options: CallOptions) {
+  const { kv } = parts.context;
+  const attempt = async () => {
+    const stored = await findSame(kv, name, options);
+    if (stored === undefined)
+      throw new CopysetError('not_found', `bucket ${name.name} was deleted`, { details: { what: 'bucket' } });
+    const planned = await plan(stored.record);
+    const after = planned === undefined ? stored.record : { ...stored.record, sites: planned.sites };
+    const commit = planned === undefined ? {} : await planTransition(parts, stored, planned, options);
+    return { commit, value: { before: stored.record, after } };
+  };
+  const { before, after } = await transact(kv, attempt, options);
+  if (after === before) return after;
+  logTransition(parts, before, after.sites as BucketSites);
+  parts.onNewRoles();
+  return after;
+}
+
+/** Works like `storeSites`, but rejects with `conflict` if this site's part has changed since `bucket` was read. */
+export function changeSites(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  plan: (sites: BucketSites) => ReturnType<Plan>,
+  options: CallOptions,
+): Promise<ReplicatedBucket> {
+  const ifUnchanged: Plan = ({ sites }) => {
+    if (sites === undefined || !playsSamePart(bucket.sites, sites)) throw rolesChanged(bucket.name);
+    return plan(sites);
+  };
+  return storeSites(parts, bucket, ifUnchanged, options) as Promise<ReplicatedBucket>;
+}
+
+/** Takes over the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
+export async function hearRoles(parts: SiteParts, own: BucketRecord, heard: Roles, options: CallOptions) {
+  if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
+  const { kv, random } = parts.context;
+  const plan: Plan = async (bucket) => {
+    if (!isReplicated(bucket)) return whenForgotten(parts, bucket, heard, options);
+    const { sites } = bucket;
+    if (sites.lineage !== heard.lineage) return undefined;
+    if (!sitesOf(heard).includes(sites.self) || heard.replicas.length === 0)
+      return compareRoles(heard, sites) > 0 ? { sites: independent(sites, newId(random)) } : undefined;
+    const key = linkKey(bucket.id, sites.home);
+    const link = await readRecord(kv, linkCodec, key, options);
+    const transition = adoptRoles(sites, heard, link?.record);
+    // The link is expected only if the decision rests on it, because a busy link changes all the time.
+    const restsOnLink = heard.writers === undefined && !haveSameHome(heard, sites);
+    return transition && { ...transition, also: { expect: restsOnLink ? [asRead(key, link)] : [] } };
+  };
+  return await storeSites(parts, own, plan, options);
+}
+
+/** A home that was restored from a copy that is older than the replication has no roles, or has outdated ones. */
+async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: Roles, options: CallOptions) {
+  const self = (await parts.readGroup(options))?.self;
+  if (self?.name !== heard.home || heard.replicas.length === 0) return undefined;
+  if (sites !== undefined && (sites.lineage !== heard.lineage || compareRoles(heard, sites) <= 0)) return undefined;
+  return whenRestored({ ...heard, self: self.name, selfNumber: self.number });
+}
+
+/** Records that another site has seen more of this one than it remembers. */
+export async function noteRestored(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  await changeSites(parts, bucket, whenRestored, options);
+}
+
+async function planTransition(
+  parts: SiteParts,
+  stored: Stored<BucketRecord>,
+  { also = {}, ...transition }: Planned,
+  options: CallOptions,
+): Promise<Commit> {
+  const { record } = stored;
+  const { sites: after, rejoins } = transition;
+  const put: Put[] = [{ key: stored.key, value: bucketCodec.encode({ ...record, sites: after }) }, ...(also.put ?? [])];
+  const expect = [unchanged(stored), ...(also.expect ?? [])];
+  const fromHome = linkKey(record.id, after.home);
+  if (rejoins === true) {
+    const rejoin = { isRunning: true, setAside: 0, undoneDeletes: 0 };
+    const token = newId<string>(parts.context.random);
+    put.push({ key: fromHome, value: linkCodec.encode({ token, appliedOfNext: 0, rejoin }) });
+  }
+  const before = record.sites;
+  const hasNewHome = before !== undefined && before.home !== after.home && after.replicas.length > 0;
+  if (hasNewHome && after.writers === undefined && transition.startsOver !== true) {
+    const link = await parts.context.kv.get(linkKey(record.id, before.home), options);
+    if (after.home === after.self)
+      put.push(...(await continueLog(parts, { ...record, sites: after }, before, options)));
+    else if (link !== undefined && before.home !== before.self) put.push({ key: fromHome, value: link.value });
+  }
+  const isPut = (key: Uint8Array) => put.some((each) => Buffer.compare(each.key, key) === 0);
+  return { expect, put, delete: outdatedKeys(record, transition).filter((key) => !isPut(key)), isEssential: true };
+}
+
+/**
+ * The new home's log begins at the position that it had in the old home's log, so replicas at that position need no
+ * scan. Their reports keep the log from being trimmed before they have asked for it.
+ */
+async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, before: Roles, options: CallOptions) {
+  const { inherited, self, replicas } = sites;
+  if (inherited === undefined) return [];
+  const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(parts.wallMs()) };
+  const mayContinue = replicas.filter((site) => site !== before.home || haveSameEpoch(before, sites));
+  return [
+    await parts.writer.planStart(id, inherited, options),
+    ...mayContinue.map((to) => ({
+      key: linkReportKey(id, { from: self, to }),
+      value: linkReportCodec.encode({ ...report, site: to }),
+    })),
+  ];
+}
+
+/** A record is kept only if its link or log exists before and after the transition, and has the same history. */
+function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, startsOver }: Transition): Uint8Array[] {
+  const { self } = after;
+  const notKept = (partnersOf: (sites: BucketSites) => readonly string[], isSame = (_site: string) => true) => {
+    const [earlier, later] = [before === undefined ? [] : partnersOf(before), partnersOf(after)];
+    const isKept = (site: string) => earlier.includes(site) && later.includes(site) && isSame(site) && !startsOver;
+    return [...new Set([...earlier, ...later])].filter((site) => !isKept(site));
+  };
+  const hasSameLog = (site: string) => [undefined, ticketOf(after, site)].includes(before && ticketOf(before, site));
+  const hadLog = before !== undefined && before.replicas.length > 0 && (before.home === self || !!before.ticket);
+  return [
+    ...notKept(sourcesOf, hasSameLog).flatMap((from) => [linkKey(id, from), linkReportKey(id, { from, to: self })]),
+    ...notKept(readersOf).map((to) => linkReportKey(id, { from: self, to })),
+    // Removals have no tombstones while a bucket is not replicated, so an earlier log must not be continued.
+    ...(hadLog && startsOver !== true ? [] : [logHeadKey(id)]),
+  ];
+}
+
+function logTransition({ log }: SiteParts, { name: bucket, sites: before }: BucketRecord, after: BucketSites): void {
+  const { home, epoch, hold, replicas } = after;
+  if (hold === 'restored' && before?.hold !== hold)
+    log.error('This site has forgotten changes of a bucket, and accepts no writes to it.', { bucket });
+  else if (before !== undefined && before.home !== home && replicas.length > 0)
+    log.warn('A bucket has a new home.', { bucket, home, epoch, formerHome: before.home });
+  else if (before?.ticket !== undefined && after.isIncomplete === true)
+    log.warn('This site accepts no writes to a bucket until it has compared its copy with the home.', { bucket });
+}

@@ -1,0 +1,197 @@
+/**
+ * Makes this site the home of a bucket. If the home answers, that is a planned move (move-home.ts). Otherwise it is a
+ * forced failover, in which the operator asserts that the home is down:
+ *
+ * 1. This site asks the other sites what they have. If one is a better successor, it takes over first.
+ * 2. The successor commits new roles with a higher epoch. Its links from the old home can then commit nothing more.
+ * 3. In a multi-primary bucket, it catches up with the writers that have answered. They learn the epoch from that call,
+ *    and stop reading from the old home. The successor then knows every decision of the old home that has survived.
+ *
+ * The old home learns the epoch at its first contact with any of these sites, and starts over (core/roles.ts).
+ */
+import type { TakeOver } from '../../admin/replication-status.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
+import { linkCodec, linkKey } from '../../catalog/records/link.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, sourcesOf } from '../../catalog/replicated.ts';
+import { asRead, readRecord } from '../../catalog/stored.ts';
+import { catchUpWith } from '../catch-up.ts';
+import { forcedRoles, isReadyStandby } from '../core/change-roles.ts';
+import { haveSameRoles, sitesOf } from '../core/roles.ts';
+import { type Copy, requestFailover } from '../link/messages.ts';
+import { rolesChanged } from '../link/problems.ts';
+import { readOwnReport } from '../link/reports.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, type PeerMethod } from '../peers.ts';
+import type { ForcedOptions } from '../replication.ts';
+import { askAbout, findAgreed, withCurrentRoles } from './agree.ts';
+import { askForCopies, describeCopy } from './copies.ts';
+import { moveHere } from './move-home.ts';
+import { changeSites, findUnchanged, hearRoles } from './store-roles.ts';
+
+/** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
+type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<string, Copy> };
+
+/** See `Replication.previewTakeOver`. */
+export function previewTakeOver(parts: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
+  const preview = async (bucket: BucketRecord) => describe(parts, await survey(parts, bucket, options), options);
+  return withCurrentRoles(parts, name, preview, options);
+}
+
+/** See `Replication.takeOver`. */
+export async function takeOver(parts: SiteParts, name: string, { force, ...options }: ForcedOptions) {
+  let outcome: TakeOver | undefined;
+  const step = async (record: BucketRecord): Promise<TakeOver> => {
+    const found = await survey(parts, record, options);
+    const { bucket } = found;
+    const plan = await describe(parts, found, options);
+    if (plan.kind === 'forced' && force !== true) throw needsForce(bucket);
+    if (outcome?.kind !== 'forced' && (outcome === undefined || plan.kind !== 'none')) outcome = plan;
+    if (plan.kind === 'none') await finishTakeOver(parts, bucket, options);
+    else if (plan.kind === 'planned') await moveHere(parts, bucket, options);
+    else if (plan.via === undefined) await forceHere(parts, found, options);
+    else {
+      const { roles } = await askAbout({ parts, bucket, site: plan.via }, requestFailover, {}, options);
+      await hearRoles(parts, bucket, roles, options);
+      throw rolesChanged(name);
+    }
+    return outcome;
+  };
+  const result = await withCurrentRoles(parts, name, step, options);
+  await withCurrentRoles(parts, name, async (bucket) => requireAccepting(bucket), options);
+  return result;
+}
+
+function requireAccepting({ name, sites }: BucketRecord): void {
+  if (sites?.home === sites?.self && sites?.hold !== 'restored') return;
+  const advice = 'Run `copyset status` to see which site is the home now';
+  throw new CopysetError('conflict', `The sites of bucket ${name} changed during the failover. ${advice}`);
+}
+
+function needsForce({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
+  const state = home === self ? 'was restored from an old copy' : 'does not answer, or cannot hand over';
+  const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, add --force`;
+  return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
+}
+
+/** Creates the end of step 1 in the better successor. */
+export function serveFailovers(parts: SiteParts): PeerMethod {
+  return answering(requestFailover, async (request, peer, options) => {
+    const bucket = await findAgreed(parts, request, peer, options);
+    return { roles: await forceHere(parts, await survey(parts, bucket, options), options) };
+  });
+}
+
+async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
+  if (!isReplicated(bucket)) throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is not replicated`);
+  const { self, home: source } = bucket.sites;
+  const copies = new Map<string, Copy>();
+  const askSite = async (site: string) => {
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source }, options)) ?? [];
+    if (copy === undefined) return;
+    if (haveSameRoles(copy.roles, bucket.sites)) copies.set(site, copy);
+    else await hearRoles(parts, bucket, copy.roles, options);
+  };
+  await Promise.all(sitesOf(bucket.sites).flatMap((site) => (site === self ? [] : askSite(site))));
+  const { record } = await findUnchanged(parts.context.kv, bucket, options);
+  return { bucket: record, copies: copies.set(self, await describeCopy(parts, record, source, options)) };
+}
+
+async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
+  const { bucket, copies } = found;
+  const { home, self, replicas, standby } = bucket.sites;
+  const silentSites = replicas.filter((site) => !copies.has(site));
+  const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
+  // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
+  const isStuck = home === self && bucket.sites.hold === 'taking-over' && !sourcesOf(bucket.sites).every(isWriting);
+  if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
+  const successor = home === self ? self : chooseSuccessor(found);
+  const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
+  return {
+    ...ends,
+    kind: 'forced',
+    isLossless: standby?.site === successor && standby.state === 'ready',
+    via: successor === self ? undefined : successor,
+    watermarkMs: report?.watermarkMs,
+    lastContactMs: report?.contactMs,
+    pendingChanges: report?.pendingChanges ?? 0,
+    pendingBytes: report?.pendingBytes ?? 0,
+  };
+
+  function isWriting(site: string): boolean {
+    return copies.get(site)?.state === 'writing';
+  }
+}
+
+/** A writer is better than a replica that only follows. Of those, the one that has received the most is the best. */
+function chooseSuccessor({ bucket, copies }: Survey): string {
+  const { self, replicas, standby, home } = bucket.sites;
+  const merits = (site: string) => {
+    const { state, applied, appliedOfNext = 0 } = copies.get(site) ?? {};
+    if (state === 'writing') return [2];
+    if (state !== 'following') return [0];
+    return [1, applied?.sequence ?? 0, appliedOfNext, site === standby?.site && standby.state === 'ready' ? 1 : 0];
+  };
+  const isBetter = (left: string, right: string) =>
+    (merits(left)
+      .map((merit, at) => merit - (merits(right)[at] ?? 0))
+      .find((difference) => difference !== 0) ?? 0) > 0;
+  const best = replicas.reduce((sofar, site) => (isBetter(site, sofar) ? site : sofar), self);
+  if (merits(best)[0] === 0) throw incomplete(bucket.name, home);
+  return best;
+}
+
+function incomplete(bucket: string, home: string): CopysetError {
+  return new CopysetError(
+    'precondition_failed',
+    `No site that answers has a complete copy of bucket ${bucket}, because each is in the middle of a scan. Bring ` +
+      `site ${home} back, or keep what this site has with \`copyset bucket replicate ${bucket} --stop --force\``,
+  );
+}
+
+/** Runs steps 2 and 3, and resolves with the new roles. */
+async function forceHere(parts: SiteParts, { bucket, copies }: Survey, options: CallOptions): Promise<BucketSites> {
+  const { self, home, hold } = bucket.sites;
+  const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
+  // The other writers have what a restored home has forgotten, and the operator has decided against that.
+  const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
+  const forced = await raiseEpoch(parts, bucket, { survivors }, options);
+  await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
+  return forced.sites;
+}
+
+type Conditions = {
+  readonly survivors: readonly string[];
+  /** The failover is refused unless this site is the ready standby and has reached this position. */
+  readonly minSequence?: number;
+};
+
+/** Step 2. */
+export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
+  const { kv, random } = parts.context;
+  const { survivors, minSequence } = conditions;
+  const plan = async (own: BucketSites) => {
+    if (own.isIncomplete === true) throw incomplete(bucket.name, own.home);
+    const key = linkKey(bucket.id, own.home);
+    const link = await readRecord(kv, linkCodec, key, options);
+    const { applied, appliedOfNext } = link?.record ?? {};
+    if (minSequence !== undefined && (!isReadyStandby(own) || (applied?.sequence ?? -1) < minSequence))
+      throw new CopysetError('precondition_failed', `This site lacks acknowledged writes of bucket ${bucket.name}`);
+    const ticket = (isWriter(own) && own.ticket) || newId<string>(random);
+    const sites = forcedRoles(own, { inherited: appliedOfNext === 0 ? applied : undefined, survivors, ticket });
+    return { sites, startsOver: own.hold === 'restored', also: { expect: [asRead(key, link)] } };
+  };
+  return changeSites(parts, bucket, plan, options);
+}
+
+/** Step 3. It does nothing unless it is due. */
+export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
+  await Promise.all(sourcesOf(bucket.sites).map((site) => catchUpWith({ parts, bucket, site }, options)));
+  const plan = (sites: BucketSites) =>
+    sites.hold === 'taking-over' ? { sites: { ...sites, hold: undefined } } : undefined;
+  await changeSites(parts, bucket, plan, options);
+}
