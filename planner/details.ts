@@ -3,11 +3,12 @@ import { type Column, printTable } from '../src/command/print.ts';
 import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
 import type { Failure } from './failures.ts';
 import { complete, type InputName, inputs, keyOf } from './inputs.ts';
+import type { Failover, Links } from './links.ts';
 import { type Delays, latencyOf } from './load.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, influencesOf, type Plan, type Question } from './plan.ts';
 import { onceIn } from './summary.ts';
-import { printBytes, printCount, printShare, printTime, printUsd } from './units.ts';
+import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd } from './units.ts';
 
 export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays>): string {
   const { design, failures, limits, peakLoad, catalog } = plan;
@@ -20,6 +21,8 @@ export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays
     `\n${sites} catalog in ${catalog}.\n`,
     section('Sites', printTable(siteColumns, design.sites)),
     section('Failures', printTable(failureColumns, failures)),
+    ...(plan.links === undefined ? [] : [section('Links', linkLines(plan.links))]),
+    ...(plan.links === undefined ? [] : [section('Failover', printTable(failoverColumns, plan.links.failovers))]),
     section(
       'Risk of losing data within a year',
       [
@@ -59,6 +62,27 @@ const failureColumns: readonly Column<Failure>[] = [
   { head: 'WRITES', cell: ({ writes }) => writes },
   { head: 'COPIED AGAIN', cell: ({ repair }) => (repair === undefined ? '-' : printBytes(repair.bytes)), right: true },
   { head: 'WITHIN', cell: ({ repair }) => (repair === undefined ? '-' : printTime(repair.seconds)), right: true },
+];
+
+function linkLines({ topology, count, rate, averageRate, burstRate, siteRate, times }: Links): string {
+  const time = (seconds: number | undefined) => (seconds === undefined ? 'never ends' : printTime(seconds));
+  return [
+    `a ${topology} of ${plural(count, 'link')} with ${printBitRate(rate)} each way`,
+    `a link needs on average   ${printBitRate(averageRate)}`,
+    `and during a checkpoint   ${printBitRate(burstRate)}`,
+    `a site sends on average   ${printBitRate(siteRate)}`,
+    `first copy                ${time(times?.firstCopySec)}`,
+    `catching up               ${time(times?.catchUpSec)}`,
+    ...(times?.checkpointSec === 0 ? [] : [`delivering a checkpoint   ${time(times?.checkpointSec)}`]),
+    '',
+  ].join('\n');
+}
+
+const failoverColumns: readonly Column<Failover>[] = [
+  { head: 'MODE', cell: ({ mode }) => mode },
+  { head: 'LOST', cell: ({ lost }) => (lost === undefined ? 'no limit' : printBytes(lost.bytes)), right: true },
+  { head: 'WRITES WAIT', cell: ({ downSec }) => printTime(downSec), right: true },
+  { head: 'ADDED TO A WRITE', cell: ({ addedWriteSec }) => printTime(addedWriteSec), right: true },
 ];
 
 const limitColumns: readonly Column<Plan['limits'][number]>[] = [

@@ -19,6 +19,7 @@ import {
 } from './capacity.ts';
 import { type Failure, failureOf, type Risks, risksOf } from './failures.ts';
 import { type InputName, inputs, type KnownInputs } from './inputs.ts';
+import { type Links, linkShortcomings, linksOf, writtenRateOf } from './links.ts';
 import { loadOf } from './load.ts';
 import { sumOf } from './model/math.ts';
 import { monthSec, plural, printBytes, printCount, printShare, type Unit } from './units.ts';
@@ -58,8 +59,8 @@ export type Plan = {
   readonly catalog: 'SQLite' | 'etcd' | 'PostgreSQL';
   /** Why the existing hardware, or any hardware, is not sufficient. */
   readonly shortcomings: readonly string[];
-  /** False: this version cannot run the design yet. */
-  readonly runsToday: boolean;
+  /** Undefined for a single site. */
+  readonly links: Links | undefined;
 };
 
 const busyLimit = 0.8;
@@ -80,6 +81,7 @@ export function planFor(question: Question): Plan {
   const { copies, sites } = design;
   const data = dataAtEnd(sites);
   const [site] = sites;
+  const links = linksOf(sites);
   const fills = sites.map((each) => {
     const perData = fillOf(each, copies, 'disk').partitions / partitionCount / usableDiskBytes(each.values);
     return { today: each.values.data * perData, atEnd: data * perData };
@@ -99,8 +101,9 @@ export function planFor(question: Question): Plan {
         return requests.length === 1 ? found : found.map((each) => `${request.name}: ${each}`);
       }),
       ...tooManyObjects(site, data),
+      ...(links === undefined ? [] : linkShortcomings(links)),
     ],
-    runsToday: sites.length === 1,
+    links,
   };
 }
 
@@ -170,7 +173,7 @@ function costOf(site: Site): number {
 
 /** The cost of sending new data to every other site once. */
 function trafficCostOf([first, ...others]: Some<Site>): number {
-  return (others.length * first.values.growth * monthSec * first.values.trafficCost) / 1e9;
+  return (others.length * writtenRateOf(first.values) * monthSec * first.values.trafficCost) / 1e9;
 }
 
 /**

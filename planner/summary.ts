@@ -1,10 +1,11 @@
 /** The answer in a few sentences; the first one answers the question. */
 import { disksOf, rawBytesOf, type Site, type SiteRequest, serversOf } from './capacity.ts';
 import type { Failure } from './failures.ts';
-import { complete, keyOf } from './inputs.ts';
+import { complete, keyOf, type Values } from './inputs.ts';
+import type { Links } from './links.ts';
 import { sumOf } from './model/math.ts';
 import { type Design, designWith, influencesOf, type Plan, type Question } from './plan.ts';
-import { plural, printBytes, printCount, printShare, printTime, printUsd, yearSec } from './units.ts';
+import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd, yearSec } from './units.ts';
 
 export type Layout = {
   /** Of the longest line. */
@@ -20,9 +21,10 @@ export function summaryOf(plan: Plan, question: Question, { columns, advice }: L
     ...racksIn(plan, question),
     ['Space', spaceIn(plan)],
     ['Failures', failuresIn(plan.failures)],
+    ...(plan.links === undefined ? [] : [['Links', linksIn(plan.links, plan.design.sites[0].values)]]),
+    ...(plan.links === undefined ? [] : [['Failover', failoverIn(plan.links)]]),
     ['Copies', copiesIn(plan)],
     ['Assumed', assumptionsIn(plan, question)],
-    ...(plan.runsToday ? [] : [['Not yet', 'This version of Copyset cannot replicate between sites.']]),
   ];
   const labelled = sections.map(([label = '', text = '']) => wrapped(`${label.padEnd(10)}${text}`, columns, 10));
   return [wrapped(answerTo(question, plan), columns), '\n', ...labelled].join('');
@@ -112,10 +114,35 @@ function failuresIn(failures: readonly Failure[]): string {
             `all copies are restored in ${listed(times, 'or')}.`,
         ]),
     ...(down.length === 0 ? [] : [`While the ${levelsOf(down)} is down, so is the data.`]),
-    ...(failures.some(({ level, reads }) => level === 'site' && reads === 'continue')
-      ? ['When a site fails, the others go on; writes of its last seconds may be lost.']
-      : []),
   ];
+  return sentences.join(' ');
+}
+
+function linksIn({ count, rate, averageRate, burstRate, times }: Links, values: Values): string {
+  const { checkpoint, checkpointWithin, checkpointEvery, outage } = values;
+  const within = printTime(Math.min(checkpointWithin, checkpointEvery));
+  const burst = checkpoint === 0 ? '' : `, and ${printBitRate(burstRate)} to deliver a checkpoint in ${within}`;
+  const subject = count === 1 ? 'The link' : `Each of the ${count} links`;
+  const need = `${subject} needs ${printBitRate(averageRate)} on average${burst}.`;
+  if (times === undefined) return need;
+  return (
+    `${need} At ${printBitRate(rate)}, the first copy takes ${printTime(times.firstCopySec)}, and catching up after ` +
+    `an outage of ${printTime(outage)} takes ${printTime(times.catchUpSec)}.`
+  );
+}
+
+function failoverIn({ topology, failovers }: Links): string {
+  const sentences = failovers.map(({ mode, lost, downSec, addedWriteSec }) => {
+    if (mode === 'synchronous')
+      return `A synchronous standby loses nothing, but adds ${printTime(addedWriteSec)} to each write.`;
+    if (mode === 'automatic') return `With an arbiter, it takes over by itself in about ${printTime(downSec)}.`;
+    const loss = lost && `up to ${printBytes(lost.bytes)}, the writes of the last ${printTime(lost.seconds)}`;
+    const waiting = topology === 'star' ? 'Writes' : 'The other sites go on; only conditional writes and settings';
+    return (
+      `When a site is lost, a failover loses ${loss ?? 'all that its links have not caught up with'}. ` +
+      `${waiting} wait until an operator fails over, in an assumed ${printTime(downSec)}.`
+    );
+  });
   return sentences.join(' ');
 }
 

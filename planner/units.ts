@@ -79,6 +79,12 @@ export function printBytes(bytes: number): string {
   return `${significant(bytes / sizes[unit])} ${unit}`;
 }
 
+/** Prints bytes per second as links are sold, such as `3.56 Gbit/s`. */
+export function printBitRate(bytesPerSec: number): string {
+  const unit = bytesPerSec >= bits['Gbit/s'] ? 'Gbit/s' : 'Mbit/s';
+  return `${significant(bytesPerSec / bits[unit])} ${unit}`;
+}
+
 /** `10 hours`, `3.7 days`, `15 months`. */
 export function printTime(seconds: number): string {
   if (seconds === yearSec) return '1 year';

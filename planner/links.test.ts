@@ -1,0 +1,92 @@
+/** docs/planner/sites.md calculates these cases by hand. */
+import { expect, test } from 'vitest';
+import { detailsOf } from './details.ts';
+import { planFor } from './plan.ts';
+import { questionFrom, type RawInputs } from './question.ts';
+import { summaryOf } from './summary.ts';
+
+/** With these rates, a link carries 900 MB/s of data, and checkpoints add 250 MB/s to the steady 150 MB/s. */
+const training = {
+  data: '500TB',
+  growth: '30MB/s',
+  churn: '120MB/s',
+  checkpoint: '900GB',
+  link: '8Gbit/s',
+  'round-trip': '100ms',
+  'checkpoint-within': '30min',
+  sites: 3,
+};
+
+const questionOf = (raw: RawInputs) => questionFrom([[{ ...training, ...raw }, 'given']]);
+const planOf = (raw: RawInputs) => planFor(questionOf(raw));
+const near = (value: number) => expect.closeTo(value, 3 - Math.floor(Math.log10(value)));
+
+function textOf(raw: RawInputs): string {
+  const [plan, question] = [planOf(raw), questionOf(raw)];
+  return summaryOf(plan, question, { columns: 1000, advice: [] }) + detailsOf(plan, question, {});
+}
+
+test('a home with two replicas', () => {
+  const standby = { lost: { bytes: 0, seconds: 0 }, addedWriteSec: 0.2 };
+  expect(planOf({}).shortcomings).toEqual([]);
+  expect(planOf({}).links).toEqual({
+    topology: 'star',
+    count: 2,
+    rate: 1e9,
+    averageRate: near(444.44e6),
+    burstRate: near(722.22e6),
+    siteRate: near(888.89e6),
+    times: { firstCopySec: near(1e6), catchUpSec: near(69_120), checkpointSec: expect.closeTo(1200.25) },
+    failovers: [
+      {
+        mode: 'asynchronous',
+        lost: { bytes: near(1.08e12), seconds: expect.closeTo(1200.25) },
+        downSec: 900,
+        addedWriteSec: 0,
+      },
+      { mode: 'synchronous', downSec: 900, ...standby },
+      { mode: 'automatic', downSec: 8, ...standby },
+    ],
+  });
+  expect(textOf({})).toContain('Each of the 2 links needs 3.56 Gbit/s on average, and 5.78 Gbit/s');
+  expect(textOf({})).toContain('loses up to 1.08 TB, the writes of the last 20 minutes');
+});
+
+test('three sites that all write share the steady writes, and have no standby', () => {
+  expect(planOf({ writers: 3 }).links).toMatchObject({
+    topology: 'mesh',
+    count: 3,
+    averageRate: near(333.33e6),
+    burstRate: near(611.11e6),
+    siteRate: near(666.67e6),
+    times: { firstCopySec: near(833_333), catchUpSec: near(43_200), checkpointSec: near(1059.07) },
+    failovers: [{ mode: 'asynchronous', lost: { bytes: near(952.95e9) } }],
+  });
+  expect(planOf({ writers: 2, sites: 4 }).links?.count).toBe(5);
+  expect(() => planOf({ writers: 4 })).toThrow('must not exceed the number of sites');
+});
+
+test('without checkpoints, one object is at risk', () => {
+  const { links } = planOf({ checkpoint: '0B', 'object-size': '75MB' });
+  expect(links?.burstRate).toBe(links?.averageRate);
+  expect(links?.failovers[0]?.lost).toEqual({ bytes: near(127.5e6), seconds: near(0.35) });
+});
+
+test('the slowest link decides, and is a problem if it is too slow', () => {
+  const slow = (link: string) => ({ sites: [{ name: 'a' }, { name: 'b', link }] });
+  expect(planOf(slow('4Gbit/s')).shortcomings).toEqual([
+    'a link of 4 Gbit/s takes 50 minutes for a checkpoint; 5.78 Gbit/s would deliver it in time',
+  ]);
+  expect(planOf(slow('1Gbit/s'))).toMatchObject({
+    shortcomings: ['a link of 1 Gbit/s falls behind, because it needs 3.56 Gbit/s on average'],
+    links: { times: undefined, failovers: [{ lost: undefined }, {}, {}] },
+  });
+  expect(textOf(slow('1Gbit/s'))).not.toMatch(/NaN|∞|undefined|-\d/);
+});
+
+test('all new data counts as traffic, and a single site has no links', () => {
+  const usd = (raw: RawInputs) => planOf(raw).design.usdPerMonth;
+  // 400 MB/s are 1,051,920 GB a month, and go to two sites.
+  expect(usd({ 'traffic-cost': 0.01 }) - usd({})).toBeCloseTo(21_038.4);
+  expect(planOf({ sites: 1 }).links).toBeUndefined();
+});

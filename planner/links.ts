@@ -1,0 +1,102 @@
+/**
+ * The bandwidth that the links between sites need, and what a failover costs. docs/planner/sites.md has the formulas.
+ */
+import { CopysetError } from '../src/base/errors.ts';
+import type { Site, Some } from './capacity.ts';
+import type { Values } from './inputs.ts';
+import { printBitRate, printTime } from './units.ts';
+
+export type Failover = {
+  readonly mode: 'asynchronous' | 'synchronous' | 'automatic';
+  /** The most acknowledged data that is lost, and how far back those writes go. Undefined if the link falls behind. */
+  readonly lost: { readonly bytes: number; readonly seconds: number } | undefined;
+  /** How long writes that depend on the lost site fail. */
+  readonly downSec: number;
+  /** How much longer each small write takes while both sites are up. */
+  readonly addedWriteSec: number;
+};
+
+/** All rates are bytes per second in one direction, and include the overhead of the protocols. */
+export type Links = {
+  readonly topology: 'star' | 'mesh';
+  readonly count: number;
+  /** What the slowest link has. */
+  readonly rate: number;
+  /** What the busiest link needs on average, and to deliver a checkpoint within `checkpoint-within`. */
+  readonly averageRate: number;
+  readonly burstRate: number;
+  /** What the busiest site sends on average over all its links together. */
+  readonly siteRate: number;
+  /** Undefined if the link is too slow for the average rate, because it then falls further and further behind. */
+  readonly times:
+    | { readonly firstCopySec: number; readonly catchUpSec: number; readonly checkpointSec: number }
+    | undefined;
+  readonly failovers: readonly Failover[];
+};
+
+/** The share of a link's rate that carries data. It is the least that `npm run bench:sites` accepts. */
+const efficiency = 0.9;
+/** A change crosses an idle link three times: as a log entry, as the request for its block, and as the block. */
+const lagRoundTrips = 1.5;
+/** The time for which both sites work on a change, as the same benchmark has measured it. */
+const processingSec = 0.1;
+const standbyRoundTrips = 2;
+/** The standby waits for six seconds without a heartbeat, asks the home, and takes over. */
+const automaticSec = 8;
+
+/** The average rate of all new data, whether it stays or not. */
+export function writtenRateOf({ growth, churn, checkpoint, checkpointEvery }: Values): number {
+  return growth + churn + checkpoint / checkpointEvery;
+}
+
+/** Returns undefined for a single site. The workload is that of the first site, and the links are the worst of all. */
+export function linksOf(sites: Some<Pick<Site, 'values'>>): Links | undefined {
+  const [{ values }] = sites;
+  const { data, growth, churn, checkpoint, checkpointEvery, checkpointWithin, writers, outage } = values;
+  if (writers > sites.length)
+    throw new CopysetError('request.invalid', `writers is ${writers}; it must not exceed the number of sites`);
+  if (sites.length === 1) return undefined;
+  const rate = Math.min(...sites.map((site) => site.values.link));
+  const roundTripSec = Math.max(...sites.map((site) => site.values.roundTrip));
+  // The writers share the steady writes, but all checkpoints may come from one of them.
+  const steady = (growth + churn) / writers;
+  const average = steady + checkpoint / checkpointEvery;
+  const usable = efficiency * rate;
+  const keepsUp = usable > average;
+  const lagSec = lagRoundTrips * roundTripSec + processingSec;
+  const secondsToSend = (bytes: number) => lagSec + bytes / (usable - steady);
+  const largest = Math.max(checkpoint, values.objectSize);
+  const lost = { bytes: largest + steady * secondsToSend(largest), seconds: secondsToSend(largest) };
+  const standby = { lost: { bytes: 0, seconds: 0 }, addedWriteSec: standbyRoundTrips * roundTripSec };
+  const withStandby: Failover[] = [
+    { mode: 'synchronous', downSec: values.response, ...standby },
+    { mode: 'automatic', downSec: automaticSec, ...standby },
+  ];
+  const times = {
+    firstCopySec: data / (usable - average),
+    catchUpSec: (average * outage) / (usable - average),
+    checkpointSec: checkpoint === 0 ? 0 : secondsToSend(checkpoint),
+  };
+  return {
+    topology: writers === 1 ? 'star' : 'mesh',
+    count: (writers * (writers - 1)) / 2 + writers * (sites.length - writers),
+    rate,
+    averageRate: average / efficiency,
+    burstRate: (steady + checkpoint / Math.min(checkpointWithin, checkpointEvery)) / efficiency,
+    siteRate: ((sites.length - 1) * average) / efficiency,
+    times: keepsUp ? times : undefined,
+    failovers: [
+      { mode: 'asynchronous', lost: keepsUp ? lost : undefined, downSec: values.response, addedWriteSec: 0 },
+      ...(writers === 1 ? withStandby : []),
+    ],
+  };
+}
+
+/** Describes why the links are not sufficient. */
+export function linkShortcomings({ rate, averageRate, burstRate, times }: Links): string[] {
+  const link = `a link of ${printBitRate(rate)}`;
+  if (times === undefined) return [`${link} falls behind, because it needs ${printBitRate(averageRate)} on average`];
+  if (burstRate <= rate) return [];
+  const late = `${link} takes ${printTime(times.checkpointSec)} for a checkpoint`;
+  return [`${late}; ${printBitRate(burstRate)} would deliver it in time`];
+}
