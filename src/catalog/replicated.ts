@@ -22,9 +22,14 @@ export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
   return bucket.sites !== undefined && bucket.sites.home !== bucket.sites.self;
 }
 
-/** Whether this site accepts writes to a multi-primary bucket. It may be the home or a replica. */
+/** Whether this site is one of the writers of a multi-primary bucket. It may be the home or a replica. */
 export function isWriter({ writers, self, ticket }: BucketSites): boolean {
   return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
+}
+
+/** Whether this site makes ordinary writes itself, although it may not be the home. */
+export function acceptsWrites(sites: BucketSites): boolean {
+  return isWriter(sites) && sites.isDraining !== true;
 }
 
 /** Returns the sites whose logs this site reads. Writers read each other's logs, and other replicas read the home's. */
@@ -65,7 +70,7 @@ const holds = {
 
 /** Works like `requireHome`, for an ordinary write. Every writer of a multi-primary bucket may make those. */
 export function requireWriter(bucket: BucketRecord): void {
-  if (!isReplica(bucket) || !isWriter(bucket.sites)) requireHome(bucket);
+  if (!isReplica(bucket) || !acceptsWrites(bucket.sites)) requireHome(bucket);
 }
 
 /** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */

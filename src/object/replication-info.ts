@@ -2,7 +2,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
-import { isReplica, isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
+import { acceptsWrites, isReplica, isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
 import type { Scanned } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 
@@ -75,5 +75,5 @@ export function bucketSitesInfo(bucket: BucketRecord): BucketSitesInfo {
 function replicaOf(bucket: BucketRecord): ReplicaOf | undefined {
   if (!isReplica(bucket)) return undefined;
   const { sites } = bucket;
-  return { home: sites.home, isIncomplete: sites.isIncomplete === true, isWriter: isWriter(sites) };
+  return { home: sites.home, isIncomplete: sites.isIncomplete === true, isWriter: acceptsWrites(sites) };
 }

@@ -8,7 +8,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { newId } from '../base/ids.ts';
 import { findBucket, isEmpty } from '../catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import { rolesCodec } from '../catalog/records/bucket-sites.ts';
+import { type BucketSites, rolesCodec } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
 import { isHome, isReplica, isReplicated, requireHome, sharedSettings, sourcesOf } from '../catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../catalog/stored.ts';
@@ -24,7 +24,7 @@ import { ask, type GroupView, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
 import { isSiteFailure } from './roles/agree.ts';
 import { releaseStandby } from './roles/arbiter.ts';
-import { hearRoles, storeSites } from './roles/store-roles.ts';
+import { changeSites, hearRoles, storeSites } from './roles/store-roles.ts';
 
 type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
 
@@ -71,11 +71,16 @@ function checkHome(bucket: BucketRecord): void {
   requireHome(bucket);
 }
 
-/** The other writers stop accepting writes. Whatever the home has not received by then needs a rejoin. */
-async function collectWrites(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
-  if (!isReplicated(bucket)) return;
+/** Makes the other writers stop, and then catches up with them. If that fails, they accept writes again. */
+async function collectWrites(parts: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
+  if (!isReplicated(found) || found.sites.writers === undefined) return;
+  const drain = (isDraining: true | undefined) => (sites: BucketSites) => ({
+    sites: { ...sites, isDraining, changeCount: sites.changeCount + 1 },
+  });
+  const bucket = await changeSites(parts, found, drain(true), options);
   for (const site of sourcesOf(bucket.sites))
-    await catchUpWith({ parts, bucket, site }, options).catch((error: unknown) => {
+    await catchUpWith({ parts, bucket, site }, options).catch(async (error: unknown) => {
+      await changeSites(parts, bucket, drain(undefined), { signal: parts.stopping });
       if (!isSiteFailure(error)) throw error;
       const advice = 'Try again later, or add --force; a rejoin there then sets them aside';
       throw new CopysetError('precondition_failed', `Site ${site} may have writes that this site lacks. ${advice}`);

@@ -46,6 +46,8 @@ const roleFields = {
   inherited: optional(14, logPositionField),
   /** The epoch began with a failover to a standby that was ready, so no acknowledged write was left behind. */
   isLossless: optional(15, flagField),
+  /** The bucket is about to stop being multi-primary. The other writers forward writes, but still send their logs. */
+  isDraining: optional(16, flagField),
 };
 
 const ownFields = {

@@ -24,7 +24,7 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
   const standby = changedStandby(before, change);
   const after: BucketSites = {
     ...before,
-    ...{ replicas, lineage, ticket, standby },
+    ...{ replicas, lineage, ticket, standby, isDraining: undefined },
     writers: writers?.length === before.writers?.length ? before.writers : writers,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
     failsOverAutomatically: change.failsOverAutomatically ?? (standby && before.failsOverAutomatically),
@@ -92,6 +92,7 @@ function withHome(sites: BucketSites, home: string): BucketSites {
     replicas: sitesOf(sites).filter((site) => site !== home),
     standby: standby?.site === home ? { ...standby, site: sites.home } : standby,
     changeCount: sites.changeCount + 1,
+    isDraining: undefined,
     hold: undefined,
     holdUntilMs: undefined,
   };

@@ -196,6 +196,11 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
 /** Whether this site lacks the record. Throws if it has a later state than the home, unless it is a writer. */
 async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
   const local = await readLocal(run, version);
+  if (!run.merges && local.record !== undefined && !isSameWrite(local.record, version)) {
+    if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a version of "${version.key}"`);
+    await setAside(run, version);
+    return true;
+  }
   if (!local.isRemoved && (local.record === undefined || isNewer(version, local.record))) return true;
   if (run.merges) return false;
   if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
@@ -203,6 +208,11 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
   if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a change of "${version.key}"`);
   await discardLocalState(run, local, version);
   return true;
+}
+
+/** A site that was restored can give a new write the id of one that it has forgotten, if its stamps are ahead. */
+function isSameWrite(left: VersionRecord, right: VersionRecord): boolean {
+  return left.modifiedAtMs === right.modifiedAtMs && left.etag === right.etag;
 }
 
 function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {

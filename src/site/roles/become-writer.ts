@@ -38,7 +38,7 @@ export function serveEnlisting(parts: SiteParts): PeerMethod {
     const bucket = await findAgreed(parts, request, peer, options);
     const plan = (sites: BucketSites) => {
       requireHome({ ...bucket, sites });
-      if (sites.writers === undefined) return undefined;
+      if (sites.writers === undefined || sites.isDraining === true) return undefined;
       const added = { site: peer.name, ticket: newId<string>(parts.context.random) };
       const writers = [...sites.writers.filter(({ site }) => site !== peer.name), added];
       return { sites: { ...sites, writers, changeCount: sites.changeCount + 1 } };

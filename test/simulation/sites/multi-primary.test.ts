@@ -90,8 +90,32 @@ test('a bucket becomes primary-replica again without losing the writes of the ot
     const change = () => sites.replication('a').replicate(bucket, { isMultiPrimary: false });
     await expect(change()).rejects.toThrow('Site c may have writes');
     sites.heal();
-    await change();
+    const written = ['key'];
+    const writeUntilRefused = async () => {
+      for (let key = 'key 0'; ; key = `key ${written.push(key)}`)
+        await sites.write('b', key).then(() => sites.clock.sleep(5));
+    };
+    await Promise.all([change(), expect(writeUntilRefused()).rejects.toMatchObject(notHome)]);
     await sites.settled('a', 'b', 'c');
-    await expect(sites.write('c', 'refused')).rejects.toMatchObject(notHome);
-    expect(sites.keys('b')).toEqual(['key']);
+    expect(sites.keys('c')).toEqual(written.sort());
+  }));
+
+test('a restored writer that gives a new write the id of a forgotten one does not stay different', () =>
+  tellRoles({ roles }, async (sites) => {
+    sites.home.clockErrorMs = 600_000;
+    await sites.write('a', 'key');
+    await sites.settled('a', 'b', 'c');
+    const restore = await sites.backUp('c');
+    await sites.write('c', 'key', 'forgotten');
+    await sites.settled('a', 'b', 'c');
+    sites.cutOff('c');
+    await restore();
+    await sites.write('c', 'key', 'new');
+    sites.heal();
+    await sites.stoppedIn('c');
+    await sites.replication('c').rejoin(bucket);
+    expect([await sites.text('c', 'key'), await sites.text('c', 'key', 'runs.unreplicated')]).toEqual([
+      'forgotten',
+      'new',
+    ]);
   }));
