@@ -204,6 +204,26 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetConflicts"}', value: 1 }
 
+  - name: what a failover can leave behind
+    interval: 1m
+    input_series:
+      - { series: 'copyset_standby_ready{job="copyset-b", bucket="m", standby="a"}', values: "1x20 0x40" }
+      - { series: 'copyset_standby_ready{job="copyset-b", bucket="n", standby="a"}', values: "1x20 0x40" }
+      - { series: 'copyset_bucket_held{job="copyset-a", bucket="m", reason="moving"}', values: "1x20" }
+      - { series: 'copyset_bucket_held{job="copyset-a", bucket="o", reason="restored"}', values: "_x21 1x40" }
+      - { series: 'copyset_arbiter_up{job="copyset-a", instance="x"}', values: "1x60" }
+      - { series: 'copyset_arbiter_up{job="copyset-a", instance="y"}', values: "1x20 0x40" }
+      - { series: 'copyset_unreplicated_versions{job="copyset-a", bucket="m.unreplicated"}', values: "_x21 3x40" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetStandbyNotReady"}', value: 1 }
+          - { labels: '{alertname="CopysetHomeRestored"}', value: 1 }
+          - { labels: '{alertname="CopysetArbiterUnreachable"}', value: 1 }
+          - { labels: '{alertname="CopysetUnreplicatedWrites"}', value: 1 }
+
   - name: a slow link and a wrong clock
     interval: 1m
     input_series:

@@ -122,6 +122,38 @@ groups:
           summary: "The catalog of site {{ $labels.from }} keeps {{ $value | humanize }} changes for site {{ $labels.to }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetmanypendingchanges
 
+      - alert: CopysetStandbyNotReady
+        expr: count by (standby) (min by (bucket, standby) (copyset_standby_ready) == 0)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} buckets are unprotected, because their standby, site {{ $labels.standby }}, is not ready"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetstandbynotready
+
+      - alert: CopysetHomeRestored
+        expr: count by (job) (max by (job, bucket) (copyset_bucket_held{reason="restored"}))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} was restored from an old copy, and accepts no writes to {{ $value }} buckets"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethomerestored
+
+      - alert: CopysetArbiterUnreachable
+        expr: min by (job) (copyset_arbiter_up) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} cannot reach the arbiter, so there may be no automatic failover"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetarbiterunreachable
+
+      - alert: CopysetUnreplicatedWrites
+        expr: max by (job, bucket) (copyset_unreplicated_versions) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} writes wait for a decision in bucket {{ $labels.bucket }} of {{ $labels.job }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetunreplicatedwrites
+
       - alert: CopysetClockSkew
         expr: max by (job, peer) (abs(copyset_site_clock_skew_seconds)) > 5
         for: 10m

@@ -24,7 +24,7 @@ import { cachedObject } from './cached-object.ts';
 import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
-import { judgeLinks } from './link-problems.ts';
+import { groupHealth } from './group-health.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { describeLoss, storeProblems } from './problems.ts';
@@ -107,9 +107,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     nodes: site?.nodes,
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
-  const group = await parts.sites.group.status(options);
-  const replication = await parts.sites.replication.status(options);
-  const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
+  const sites = await groupHealth(parts, buckets, options);
+  const early = await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options);
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -117,27 +116,21 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   return {
     ...judgeSafety({
       ...facts,
-      linkDegradation: links.degradation,
+      linkDegradation: sites.degradation,
       copies: (buckets.length > 0 ? buckets : [parts.identity]).map(({ copies }) => copies),
       sharesOneDisk: hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock)),
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
-    group,
+    ...sites.fields,
     ...facts,
-    ...(await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options)),
-    problems: [
-      ...problems.map((problem) => withVolumeNames(problem, volumes)),
-      ...(group?.problems ?? []),
-      ...links.problems,
-    ],
+    ...early,
+    warnings: [...early.warnings, ...sites.warnings],
+    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...sites.problems],
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
-    replication,
-    arbiter: parts.arbiter?.status(),
-    receivedBytes: Object.fromEntries(parts.sites.replication.receivedBytes()),
     jobs: siteJobs(parts, reports),
   };
 }

@@ -35,3 +35,9 @@ test('stopped links come first and keep their remedies, up to a limit', () => {
     expect.stringContaining('Site b is more than 15 minutes behind with s3://slow.'),
   ]);
 });
+
+test('the two links between the writers of a bucket are one problem, which names the bucket once', () => {
+  const links = [{}, { from: 'b', to: 'a' }].flatMap((ends) => link('m', { ...ends, state: 'unreachable' }).links);
+  const { problems } = judgeLinks([{ ...link('m', {}), links }], atHome);
+  expect(problems).toEqual([expect.stringContaining('no contact with site b about s3://m. ')]);
+});

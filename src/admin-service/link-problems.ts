@@ -1,6 +1,12 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
 import type { GroupStatus } from '../admin/group-service.ts';
-import { type BucketLink, type BucketReplicationStatus, lagMsOf, linksOf } from '../admin/replication-status.ts';
+import {
+  type BucketLink,
+  type BucketReplicationStatus,
+  lagMsOf,
+  linksOf,
+  nameBuckets,
+} from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 
 /** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
@@ -30,7 +36,6 @@ export function judgeLinks(
     working.filter((link) => (lagMsOf(link, nowMs) ?? 0) > maxLagMs),
     ({ to }) => to,
   );
-  const more = stopped.length - maxListed;
   const degradations = [
     ...(stopped.length === 0
       ? []
@@ -41,15 +46,22 @@ export function judgeLinks(
   return {
     degradation: degradations[0],
     problems: [
-      ...stopped.slice(0, maxListed).map(describeStopped),
-      ...(more > 0 ? [`${counted(more, 'more link has', 'more links have')} stopped. ${detailsAdvice}`] : []),
+      ...listSome(
+        stopped.map(describeStopped),
+        (more) => `${counted(more, 'more link has', 'more links have')} stopped.`,
+      ),
       ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),
       ...behind.entries().map(([site, affected]) => describeBehind(site, affected)),
     ],
   };
 }
 
-const detailsAdvice = '`copyset status --details` lists them.';
+/** Returns the first problems, and a line that counts the others. */
+export function listSome(problems: readonly string[], describeMore: (count: number) => string): readonly string[] {
+  const more = problems.length - maxListed;
+  if (more <= 0) return problems;
+  return [...problems.slice(0, maxListed), `${describeMore(more)} \`copyset status --details\` lists them.`];
+}
 
 function describeStopped({ bucket, from, to, problem = '' }: BucketLink): string {
   return `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
@@ -67,8 +79,4 @@ function describeBehind(site: string, links: readonly BucketLink[]): string {
     `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
     'If it does not catch up, check the network and the bandwidth limit, which `copyset site ls` shows.'
   );
-}
-
-function nameBuckets(links: readonly BucketLink[]): string {
-  return links.length <= 3 ? links.map(({ bucket }) => `s3://${bucket}`).join(', ') : counted(links.length, 'bucket');
 }

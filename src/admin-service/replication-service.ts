@@ -1,4 +1,4 @@
-/** The admin operations that start, stop and repair the replication of a bucket between sites. */
+/** The admin operations that start, stop, move and repair the replication of a bucket between sites. */
 import type { ReplicationService } from '../admin/replication-service.ts';
 import type { BucketReplicationStatus, RejoinReport } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -6,7 +6,7 @@ import { counted } from '../base/counted.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { JobControl } from '../jobs/jobs.ts';
-import type { Replication } from '../site/replication.ts';
+import type { Replication, RoleChange } from '../site/replication.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export function replicationService(parts: ServiceParts): ReplicationService {
@@ -17,11 +17,17 @@ export function replicationService(parts: ServiceParts): ReplicationService {
     throw new CopysetError('precondition_failed', `bucket ${bucket} is not replicated`);
   };
   return {
-    replicateBucket: async ({ bucket, sites, force }, options) => {
+    replicateBucket: async ({ bucket, force, ...given }, options) => {
       const replication = await replicationOf(parts);
-      await replication.replicate(bucket, { sites }, { ...options, force });
+      const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby });
+      const set: RoleChange = Object.fromEntries(change.filter(([, value]) => value !== undefined));
+      await replication.replicate(bucket, set, { ...options, force });
       return statusOf(replication, bucket, options);
     },
+    listReplication: async (_, options) => (await replicationOf(parts)).status(options),
+    previewTakeOver: async ({ bucket }, options) => (await replicationOf(parts)).previewTakeOver(bucket, options),
+    takeOverBucket: async ({ bucket, force }, options) =>
+      (await replicationOf(parts)).takeOver(bucket, { ...options, force }),
     stopReplicating: async ({ bucket, force }, options) => {
       const replication = await replicationOf(parts);
       const before = await statusOf(replication, bucket, options);
@@ -66,7 +72,8 @@ async function rejoin(
     report = await Promise.race([rejoining, storage.repair.clock.sleep(progressMs, job).then(() => undefined)]);
     job.advance(received() - countedBytes);
     countedBytes = received();
-    const link = (await replication.status(job)).find((each) => each.bucket === bucket)?.links[0];
+    const links = (await replication.status(job)).find((each) => each.bucket === bucket)?.links;
+    const link = links?.find(({ from }) => from === home);
     job.expect(report === undefined ? (link?.pendingBytes ?? 0) : 0);
   }
   for (const problem of describeRejoin(report, home)) job.find({ where: `s3://${bucket}`, problem });
@@ -76,7 +83,9 @@ function describeRejoin(
   { setAside, setAsideIn, undoneDeletes, changedSettings }: RejoinReport,
   home: string,
 ): string[] {
-  const moved = `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, because site ${home} has no such version`;
+  const moved =
+    `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, which site ${home} does not have. ` +
+    `\`copyset ls -r --versions s3://${setAsideIn}\` lists them`;
   const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted (see the log)`;
   const changed = `replaced these settings with those of site ${home}: ${changedSettings.join(', ')}`;
   return [setAside > 0 && moved, undoneDeletes > 0 && restored, changedSettings.length > 0 && changed].filter(

@@ -15,6 +15,8 @@ const reads: readonly string[] = [
   'listConflicts',
   'listKeys',
   'listSites',
+  'listReplication',
+  'previewTakeOver',
   'lostObjects',
   'objectLocations',
   'verifyObject',

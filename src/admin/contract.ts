@@ -16,7 +16,7 @@ import type { JobProgress } from './job-progress.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
 import type { ReplicationService } from './replication-service.ts';
-import type { ArbiterStatus, BucketReplicationStatus } from './replication-status.ts';
+import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { SiteStatus } from './site-status.ts';
 
 /**
@@ -160,6 +160,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly group?: GroupStatus | undefined;
   /** Undefined if no arbiter is configured. */
   readonly arbiter?: ArbiterStatus | undefined;
+  /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
+  readonly unreplicated?: readonly UnreplicatedWrites[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;
   readonly jobs: readonly JobProgress[];

@@ -117,7 +117,7 @@ function readInput(name: OperationName, text: string): Readonly<Record<string, u
     if (!Object.hasOwn(fields, field)) throw invalid(name, `unknown field "${field}"`);
   }
   for (const [field, type] of Object.entries(fields)) {
-    const expected = type === 'strings' ? 'list of strings' : type.replace('?', ' or missing');
+    const expected = type.replace('strings', 'list of strings').replace('?', ' or missing');
     if (!fits(given[field], type)) throw invalid(name, `${field} must be a ${expected}`);
   }
   return given;
@@ -134,8 +134,9 @@ function parseObject(name: OperationName, text: string): Readonly<Record<string,
 }
 
 function fits(value: unknown, type: FieldType): boolean {
-  if (type === 'strings') return Array.isArray(value) && value.every((each) => typeof each === 'string');
-  return value === undefined ? type.endsWith('?') : typeof value === type.replace('?', '');
+  if (value === undefined) return type.endsWith('?');
+  if (type === 'strings?') return Array.isArray(value) && value.every((each) => typeof each === 'string');
+  return typeof value === type.replace('?', '');
 }
 
 function invalid(name: OperationName, problem: string): CopysetError {

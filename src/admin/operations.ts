@@ -4,7 +4,7 @@ import type { AdminService } from './contract.ts';
 export type OperationName = keyof AdminService;
 
 /** `?` marks an optional field. */
-export type FieldType = 'string' | 'string?' | 'strings' | 'number?' | 'boolean?';
+export type FieldType = 'string' | 'string?' | 'strings?' | 'number?' | 'boolean?';
 
 export type Operation = {
   /** Whether the reply is one JSON value, or a stream with one JSON value per line. */
@@ -50,7 +50,21 @@ export const operations = {
   placeBucket: { reply: 'stream', input: { bucket: 'string', placement: 'string', copies: 'number?' } },
   setQuota: { reply: 'value', input: { bucket: 'string', bytes: 'number?' } },
   removeBucket: { reply: 'value', input: { bucket: 'string' } },
-  replicateBucket: { reply: 'value', input: { bucket: 'string', sites: 'strings', force: 'boolean?' } },
+  replicateBucket: {
+    reply: 'value',
+    input: {
+      bucket: 'string',
+      sites: 'strings?',
+      isMultiPrimary: 'boolean?',
+      standby: 'string?',
+      readsLatest: 'boolean?',
+      failsOverAutomatically: 'boolean?',
+      force: 'boolean?',
+    },
+  },
+  listReplication: { reply: 'value', input: {} },
+  previewTakeOver: { reply: 'value', input: { bucket: 'string' } },
+  takeOverBucket: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
   stopReplicating: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
   rejoinBucket: { reply: 'stream', input: { bucket: 'string' } },
   createKey: { reply: 'value', input: { name: 'string', policy: 'string', parent: 'string?' } },

@@ -1,19 +1,43 @@
 /** The part of the admin API that replicates buckets between sites. The guarantees of contract.ts apply. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { JobProgress } from './job-progress.ts';
-import type { BucketReplicationStatus } from './replication-status.ts';
+import type { BucketReplicationStatus, TakeOver } from './replication-status.ts';
+
+type Nothing = Readonly<Record<never, never>>;
+
+/** A field that is missing stays as it is. docs/operating/failover.md explains the settings. */
+export type ReplicationChange = {
+  readonly bucket: string;
+  /** The sites that have the bucket. A replica that is left out keeps an independent copy. */
+  readonly sites?: readonly string[] | undefined;
+  readonly isMultiPrimary?: boolean | undefined;
+  /** The site that must have every write before it is acknowledged. An empty name removes the standby. */
+  readonly standby?: string | undefined;
+  readonly readsLatest?: boolean | undefined;
+  readonly failsOverAutomatically?: boolean | undefined;
+  /** Makes an independent copy with objects a replica again, or changes the standby although the arbiter is down. */
+  readonly force?: boolean | undefined;
+};
 
 /** All operations reject with `precondition_failed` if this site belongs to no group. */
 export type ReplicationService = {
   /**
-   * Sets the sites that have the bucket. This site is or becomes its home, whether or not it is in the list. A replica
-   * that is left out keeps an independent copy. The call does not wait until the objects have arrived. With
-   * `force`, an independent copy that has objects becomes a replica again.
+   * Changes how the bucket is replicated. This site is or becomes its home, whether or not it is among the sites. The
+   * call does not wait until the objects have arrived, the standby is ready, or the sites accept writes.
    */
-  replicateBucket(
-    input: { readonly bucket: string; readonly sites: readonly string[]; readonly force?: boolean },
+  replicateBucket(input: ReplicationChange, options?: CallOptions): Promise<BucketReplicationStatus>;
+  /** Returns the field `replication` of `status`, and is much cheaper than that. */
+  listReplication(input: Nothing, options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
+  /** Says what `takeOverBucket` would do and lose, and changes nothing. */
+  previewTakeOver(input: { readonly bucket: string }, options?: CallOptions): Promise<TakeOver>;
+  /**
+   * Makes this site the bucket's home, and resolves when it accepts writes. If the home hands the bucket over, nothing
+   * is lost. Otherwise the call needs `force`, and rejects with `precondition_failed` without it.
+   */
+  takeOverBucket(
+    input: { readonly bucket: string; readonly force?: boolean },
     options?: CallOptions,
-  ): Promise<BucketReplicationStatus>;
+  ): Promise<TakeOver>;
   /**
    * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket. No
    * object is deleted. Returns the replication as it was before the call. A replica that is scanning needs `force`.

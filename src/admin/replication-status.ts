@@ -1,4 +1,5 @@
 /** The state of replication between sites, as the admin API reports it. */
+import { counted } from '../base/counted.ts';
 
 /**
  * - `in-sync`: the replica has everything.
@@ -79,6 +80,14 @@ export type ArbiterStatus = {
   readonly failure?: string | undefined;
 };
 
+/** A local bucket in which a rejoin has set writes aside. Delete markers count as versions. */
+export type UnreplicatedWrites = {
+  readonly bucket: string;
+  readonly versions: number;
+  /** False if the bucket has more versions than were counted. */
+  readonly isAll: boolean;
+};
+
 /** The changes that a rejoin has made to a replica. */
 export type RejoinReport = {
   /** The number of versions that the home did not know. They were moved to `setAsideIn`. */
@@ -101,4 +110,10 @@ export function linksOf(replication: readonly BucketReplicationStatus[]): Bucket
 /** Returns the age of the link's watermark. At a replica, it includes the difference between the two sites' clocks. */
 export function lagMsOf({ watermarkMs }: LinkStatus, nowMs: number): number | undefined {
   return watermarkMs === undefined ? undefined : Math.max(0, nowMs - watermarkMs);
+}
+
+/** Names up to three buckets, such as `s3://a, s3://b`, or else counts them. Each bucket counts once. */
+export function nameBuckets(items: readonly { readonly bucket: string }[]): string {
+  const names = [...new Set(items.map(({ bucket }) => `s3://${bucket}`))];
+  return names.length <= 3 ? names.join(', ') : counted(names.length, 'bucket');
 }

@@ -18,6 +18,7 @@ import { conflicts } from './commands/conflicts.ts';
 import { dev } from './commands/dev.ts';
 import { doctor } from './commands/doctor.ts';
 import { exportCommand } from './commands/export.ts';
+import { failover } from './commands/failover.ts';
 import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
 import { nodeCommands } from './commands/nodes.ts';
@@ -50,6 +51,7 @@ export const commands: readonly Command[] = [
   ...nodeCommands,
   ...siteCommands,
   conflicts,
+  failover,
   ...objectCommands,
   scrub,
   follow,
@@ -162,6 +164,8 @@ function addCommand(parser: Parser, command: Command, action: Action): void {
     `${before === undefined ? '' : `${before}\n`}${++position} ${text}`;
   const attributes = command.options.filter(hasFlag).map((name) => {
     const option = new Option(`${shortOf(name)}${flagOf(name)} ${formOf(name)}`.trim(), helpOf(name, command));
+    // A flag such as --no-wait is an option of its own. Commander would make it the opposite of --wait.
+    option.negate = false;
     const { repeats, isOrdered } = (options[name] as OptionEntry).type;
     if (repeats) option.argParser(isOrdered ? inOrder : joined);
     parser.addOption(option);

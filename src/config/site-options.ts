@@ -1,6 +1,6 @@
 /** The part of the table of options (options.ts) for the commands that connect sites and replicate buckets. */
 import { option, optional } from './option.ts';
-import { list, nodeName, switchValue } from './value.ts';
+import { list, nodeName, oneOf, switchValue } from './value.ts';
 
 export const siteOptions = {
   as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
@@ -8,6 +8,28 @@ export const siteOptions = {
   siteNames: {
     ...optional(list(nodeName), 'the sites that have the bucket; this site is its home, and need not be named'),
     flag: 'sites',
+  },
+  multiPrimary: option(switchValue, false, 'accept writes in every site of the bucket'),
+  noMultiPrimary: option(switchValue, false, 'accept writes only at the home again'),
+  standby: optional(
+    { ...nodeName, form: 'SITE|none' },
+    'site that must have every write before it is acknowledged; writes fail while it is unreachable',
+  ),
+  reads: optional(
+    oneOf('latest', 'local'),
+    'with `latest`, a read in any site sees all acknowledged writes or fails; `local` is the default',
+  ),
+  failover: optional(
+    oneOf('automatic', 'manual'),
+    'whether the standby takes over by itself when the home is down; `automatic` needs an arbiter',
+  ),
+  noWait: option(switchValue, false, 'do not wait until the standby is ready, or until all sites accept writes'),
+  fromSite: {
+    ...optional(
+      { ...nodeName, form: 'SITE' },
+      "take over all buckets of this site, and the group's home if it has that",
+    ),
+    flag: 'from',
   },
   stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
 } as const;

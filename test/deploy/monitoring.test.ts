@@ -39,6 +39,11 @@ const siteMetrics = [
   'copyset_link_lag_seconds',
   'copyset_link_pending_bytes',
   'copyset_link_pending_changes',
+  'copyset_bucket_epoch',
+  'copyset_bucket_held',
+  'copyset_standby_ready',
+  'copyset_arbiter_up',
+  'copyset_unreplicated_versions',
   'copyset_site_received_bytes',
   'copyset_site_clock_skew_seconds',
 ];

@@ -21,6 +21,8 @@ export type ProxyOptions = {
   readonly folder: string;
   /** One or two. */
   readonly servers: readonly Addresses[];
+  /** Replaces the section `backend` in the configuration of HAProxy. */
+  readonly backend?: string;
 };
 
 /** Starts a store of its own that has the same root key as all others, and an empty bucket named `bucket`. */
@@ -63,7 +65,7 @@ export class RunningProxy implements AsyncDisposable {
     await writeFile(join(folder, 'copyset.key'), testCertificate.key);
     await writeFile(join(folder, 'copyset.pem'), testCertificate.cert + testCertificate.key);
     const start = { nginx: startNginx, haproxy: startHaproxy }[name];
-    const child = await start(folder, port, options.servers);
+    const child = await start(folder, port, options);
     while (!(await isListening(port))) await wait(50);
     return new RunningProxy(`https://localhost:${port}`, child);
   }
@@ -87,12 +89,13 @@ async function isListening(port: number): Promise<boolean> {
   }
 }
 
-type Start = (folder: string, port: number, servers: readonly Addresses[]) => Promise<ChildProcess>;
+type Start = (folder: string, port: number, options: ProxyOptions) => Promise<ChildProcess>;
 
 /** The configuration with the addresses and files of this test. */
-async function configure(file: string, ...[folder, port, servers]: Parameters<Start>): Promise<string> {
+async function configure(file: string, ...[folder, port, options]: Parameters<Start>): Promise<string> {
   let text = await readFile(new URL(`../../deploy/proxy/${file}`, import.meta.url), 'utf8');
-  for (const [at, { endpoint, metrics }] of servers.entries()) {
+  if (options.backend !== undefined) text = text.replace(/^backend .*/ms, options.backend);
+  for (const [at, { endpoint, metrics }] of options.servers.entries()) {
     text = text
       .replaceAll(
         `10.0.0.${at + 1}:9000 check port 9101`,
@@ -107,16 +110,16 @@ async function configure(file: string, ...[folder, port, servers]: Parameters<St
     .replaceAll(/\/etc\/(nginx|haproxy)\//g, `${folder}/`);
 }
 
-const startNginx: Start = async (folder, port, servers) => {
+const startNginx: Start = async (folder, port, options) => {
   const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
   const settings = paths.map((name) => `${name}_temp_path ${folder}/${name};`).join('\n');
   const main = `pid ${folder}/nginx.pid; daemon off; error_log stderr crit; events {}
-    http { access_log off; ${settings} ${await configure('nginx.conf', folder, port, servers)} }`;
+    http { access_log off; ${settings} ${await configure('nginx.conf', folder, port, options)} }`;
   await writeFile(join(folder, 'nginx.conf'), main);
   return spawn('nginx', ['-e', 'stderr', '-p', folder, '-c', join(folder, 'nginx.conf')], { stdio: 'inherit' });
 };
 
-const startHaproxy: Start = async (folder, port, servers) => {
-  await writeFile(join(folder, 'haproxy.cfg'), await configure('haproxy.cfg', folder, port, servers));
+const startHaproxy: Start = async (folder, port, options) => {
+  await writeFile(join(folder, 'haproxy.cfg'), await configure('haproxy.cfg', folder, port, options));
   return spawn('haproxy', ['-db', '-q', '-f', join(folder, 'haproxy.cfg')], { stdio: 'inherit' });
 };

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../../test/support/admin-data.ts';
-import { describeLinks } from './links.ts';
+import { describeBuckets, describeLinks } from './links.ts';
 
 beforeAll(() => void vi.stubEnv('TZ', 'UTC'));
 afterAll(() => void vi.unstubAllEnvs());
@@ -28,4 +28,22 @@ test('100 buckets share one line, which claims only what holds for all of them',
   ]);
   expect(describeLinks([...links, link('new', { watermarkMs: undefined })], brief)[0]).not.toContain('durable');
   expect(describeLinks([...links, late], { showsDetails: true, nowMs })).toHaveLength(100);
+});
+
+test('buckets with the same settings share a line, and a standby that is not ready stands out', () => {
+  const plain = Array.from({ length: 4 }, (_, at) => link(`b${at}`, {}));
+  const standby = { site: 'b', state: 'behind' } as const;
+  expect(describeBuckets([...plain, { ...link('runs', {}), standby, failsOverAutomatically: true }], false)).toEqual([
+    '4 buckets: primary-replica, home a, epoch 0',
+    's3://runs: primary-replica, home a, epoch 0, standby b (NOT READY), automatic failover',
+  ]);
+});
+
+test('a writer shows the links over which it receives only if they do not work', () => {
+  const ends = [{}, { to: 'c' }, { from: 'b', to: 'a' }, { from: 'c', to: 'a', state: 'stopped' }] as const;
+  const mesh = { ...link('m', {}), writers: ['a', 'b', 'c'], links: ends.flatMap((each) => link('m', each).links) };
+  const pairs = (showsDetails: boolean) =>
+    describeLinks([mesh], { showsDetails, nowMs, self: 'a' }).map((line) => /. → ./.exec(line)?.[0]);
+  expect(pairs(false)).toEqual(['a → b', 'a → c', 'c → a']);
+  expect(pairs(true)).toHaveLength(4);
 });

@@ -1,6 +1,12 @@
 /** The lines of `status` about the replication between sites. */
 import type { GroupStatus } from '../../admin/group-service.ts';
-import { type BucketLink, type BucketReplicationStatus, linksOf } from '../../admin/replication-status.ts';
+import {
+  type BucketLink,
+  type BucketReplicationStatus,
+  type LinkStatus,
+  linksOf,
+  nameBuckets,
+} from '../../admin/replication-status.ts';
 import { counted } from '../../base/counted.ts';
 import { printBytes, printLine } from '../../command/print.ts';
 
@@ -22,12 +28,58 @@ export function describeSites({ sites }: GroupStatus): string {
   return `Sites: ${names.join(', ')}`;
 }
 
-/** Returns one line for each link. Without `showsDetails`, many links between the same two sites share a line. */
+const standbyTexts = { behind: 'NOT READY', arming: 'NOT READY yet', ready: 'ready' } as const;
+const holdTexts = {
+  moving: 'writes wait while the home moves',
+  'taking-over': 'writes wait while this site takes over',
+  restored: 'WRITES ARE REFUSED because this site was restored',
+} as const;
+
+/** Describes the settings of a bucket, such as `primary-replica, home a, epoch 1, standby b (ready)`. */
+export function describeRoles(status: BucketReplicationStatus): string {
+  const { home, epoch, sites, writers, standby, readsLatest, failsOverAutomatically, hold } = status;
+  const others = sites.filter((site) => writers?.includes(site) === false);
+  return [
+    writers === undefined ? 'primary-replica' : `multi-primary (${writers.join(', ')})`,
+    `home ${home}, epoch ${epoch}`,
+    others.length > 0 && `no writes yet in ${others.join(' and ')}`,
+    standby !== undefined && `standby ${standby.site} (${standbyTexts[standby.state]})`,
+    failsOverAutomatically && 'automatic failover',
+    readsLatest && 'reads latest',
+    hold !== undefined && holdTexts[hold],
+  ]
+    .filter((part) => part !== false)
+    .join(', ');
+}
+
+/** Without `showsDetails`, buckets with the same settings share a line. */
+export function describeBuckets(replication: readonly BucketReplicationStatus[], showsDetails: boolean): string[] {
+  if (!showsDetails)
+    return [...Map.groupBy(replication, describeRoles)].map(([roles, buckets]) => `${nameBuckets(buckets)}: ${roles}`);
+  return replication.flatMap((status) => [
+    `s3://${status.bucket}: ${describeRoles(status)}`,
+    ...(status.problem === undefined ? [] : [`  ${printLine(status.problem)}`]),
+  ]);
+}
+
+/**
+ * Returns one line for each link. Without `showsDetails`, many links between the same two sites share a line, and the
+ * links over which this site receives the writes of a multi-primary bucket appear only if they do not work.
+ */
 export function describeLinks(
   replication: readonly BucketReplicationStatus[],
-  { showsDetails, nowMs }: { readonly showsDetails: boolean; readonly nowMs: number },
+  {
+    showsDetails,
+    nowMs,
+    self,
+  }: { readonly showsDetails: boolean; readonly nowMs: number; readonly self?: string | undefined },
 ): string[] {
-  const pairs = Map.groupBy(linksOf(replication), ({ from, to }) => `${from} → ${to}`);
+  const shown = replication.map((status) => {
+    if (showsDetails || self === undefined || status.writers?.includes(self) !== true) return status;
+    const isQuiet = ({ to, state }: LinkStatus) => to === self && (state === 'in-sync' || state === 'catching-up');
+    return { ...status, links: status.links.filter((link) => !isQuiet(link)) };
+  });
+  const pairs = Map.groupBy(linksOf(shown), ({ from, to }) => `${from} → ${to}`);
   return [...pairs].flatMap(([pair, links]) => {
     if (!showsDetails && links.length > maxBucketsPerPair)
       return `${counted(links.length, 'bucket')}, ${pair}: ${describeTogether(links, nowMs)}`;
@@ -38,8 +90,8 @@ export function describeLinks(
   });
 }
 
-/** Describes links to one site. The oldest of their watermarks holds for all of them. */
-function describeTogether(links: readonly BucketLink[], nowMs: number): string {
+/** Describes the states of links and what they lack, such as `catching up, 12 changes pending (38 GiB)`. */
+export function describeState(links: readonly LinkStatus[]): string {
   const states = Object.entries(stateTexts).flatMap(([state, text]) => {
     const { length } = links.filter((link) => link.state === state);
     if (length === 0) return [];
@@ -48,17 +100,22 @@ function describeTogether(links: readonly BucketLink[], nowMs: number): string {
   const changes = links.reduce((sum, { pendingChanges }) => sum + pendingChanges, 0);
   const bytes = links.reduce((sum, { pendingBytes }) => sum + pendingBytes, 0);
   const pending = changes === 0 ? [] : [`${counted(changes, 'change')} pending (${printBytes(bytes)})`];
+  return [...states, ...pending].join(', ');
+}
+
+/** Describes links to one site. The oldest of their watermarks holds for all of them. */
+function describeTogether(links: readonly BucketLink[], nowMs: number): string {
   const site = links[0]?.to;
   const watermarks = links.flatMap(({ watermarkMs }) => watermarkMs ?? []);
   const durable =
     watermarks.length < links.length
       ? `no complete copy is confirmed in site ${site}`
       : `everything written before ${printTime(Math.min(...watermarks), nowMs)} is durable in site ${site}`;
-  return `${[...states, ...pending].join(', ')}; ${durable}`;
+  return `${describeState(links)}; ${durable}`;
 }
 
 /** Prints the local time with its zone, and the date unless it is today. Milliseconds are cut off, never rounded up. */
-function printTime(ms: number, nowMs: number): string {
+export function printTime(ms: number, nowMs: number): string {
   // The Swedish format of dates is that of ISO 8601.
   const [date, today] = [ms, nowMs].map((each) => new Date(each).toLocaleDateString('sv-SE'));
   const time = new Date(ms).toLocaleTimeString('en-US', { hourCycle: 'h23', timeZoneName: 'short' });

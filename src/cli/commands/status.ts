@@ -6,7 +6,7 @@ import { defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import { describeProgress, followProgress } from '../progress.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
-import { describeLinks, describeSites } from './links.ts';
+import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 
@@ -80,7 +80,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
-    ...section('Replication', describeLinks(store.replication ?? [], { showsDetails, nowMs: systemClock.wallMs() })),
+    ...section('Replication', describeReplication(store, showsDetails)),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
@@ -92,6 +92,16 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     ),
     showsDetails ? `\n${printDetails(store)}` : '',
   ].join('');
+}
+
+function describeReplication({ replication = [], group, arbiter }: StoreStatus, showsDetails: boolean): string[] {
+  return [
+    ...describeBuckets(replication, showsDetails),
+    ...describeLinks(replication, { showsDetails, nowMs: systemClock.wallMs(), self: group?.self }),
+    ...(arbiter === undefined
+      ? []
+      : [`Arbiter ${arbiter.url}: ${arbiter.failure === undefined ? 'ok' : 'unreachable'}`]),
+  ];
 }
 
 /**

@@ -76,7 +76,7 @@ export function welcomeToGroup(
   const steps =
     bucket === undefined || replica === undefined
       ? 'No bucket is replicated. `copyset bucket replicate BUCKET --sites b` changes that.\n'
-      : replicationSteps(bucket, replica);
+      : replicationSteps(bucket, replica) + failoverSteps(bucket, sites[0] as RunningSite, replica);
   return `Copyset is running. Data directory: ${options.directory} (${counted(sites.length, 'site')})
 
 ${table.replace(/^(?=.)/gm, '  ')}
@@ -101,6 +101,16 @@ Without the AWS CLI, write \`copyset\` in place of \`aws s3\`. Then kill site ${
 
   kill -9 ${pid}; aws s3 cp README.md s3://${bucket}/again; copyset status
   copyset dev --dir ${shellWord(dir)}
+`;
+}
+
+function failoverSteps(bucket: string, home: RunningSite, { name, dir }: RunningSite): string {
+  return `
+Or lose site ${home.name}, see what a failover to site ${name} would cost, and make it:
+
+  kill -9 ${home.pid}; copyset failover ${bucket} --dry-run --dir ${shellWord(dir)}
+  copyset failover ${bucket} --force --dir ${shellWord(dir)}
+  copyset dev --dir ${shellWord(home.dir)}
 `;
 }
 

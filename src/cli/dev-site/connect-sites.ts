@@ -20,13 +20,18 @@ export async function connectSites(sites: readonly StartedSite[], call: CallOpti
     throw new CopysetError('precondition_failed', `the first site's data in ${first.dir} is gone. ${advice}`);
   }
   const added = others.filter(({ isNew }) => isNew);
-  for (const site of added) await join(first, site, call);
+  // A failover may have moved the group's home, or that of the example bucket.
+  const named = (name: string | undefined) => sites.find((site) => site.name === name && !site.isNew) ?? first;
+  for (const site of added) await join(named((await home.status({}, call)).group?.home), site, call);
   if (added.length > 0) {
     const buckets = await home.listBuckets({ withoutCounting: true }, call);
     const existing = buckets.find(({ name }) => name === exampleBucket);
     if (existing === undefined) await home.createBucket({ bucket: exampleBucket }, call);
     const names = new Set([...(existing?.sites ?? []), ...added.map(({ name }) => name)]);
-    await home.replicateBucket({ bucket: exampleBucket, sites: [...names] }, call);
+    await connectAdmin(named(existing?.sites?.[0]).dir).replicateBucket(
+      { bucket: exampleBucket, sites: [...names] },
+      call,
+    );
   }
   const { replication = [] } = await home.status({}, call);
   const bucket = (replication.find((each) => each.bucket === exampleBucket) ?? replication[0])?.bucket;

@@ -32,6 +32,36 @@ export function defineLinks(gauge: StatusGauge, clock: Clock): void {
   );
 }
 
+/** Every site of a bucket reports the roles as it knows them. */
+export function defineRoles(gauge: StatusGauge): void {
+  gauge(
+    'copyset_bucket_epoch',
+    'Increases with every forced failover; the home is in the label.',
+    ({ replication = [] }) =>
+      replication.map(({ bucket, home, epoch }) => ({ value: epoch, labels: { bucket, home } })),
+  );
+  gauge('copyset_bucket_held', 'Always 1; the label says why this home accepts no writes.', ({ replication = [] }) =>
+    replication.flatMap(({ bucket, hold }) =>
+      hold === undefined ? [] : [{ value: 1, labels: { bucket, reason: hold } }],
+    ),
+  );
+  gauge('copyset_standby_ready', '1 if the standby has every write that was acknowledged.', ({ replication = [] }) =>
+    replication.flatMap(({ bucket, standby }) =>
+      standby === undefined
+        ? []
+        : [{ value: standby.state === 'ready' ? 1 : 0, labels: { bucket, standby: standby.site } }],
+    ),
+  );
+  gauge('copyset_arbiter_up', '1 if the arbiter answers this process.', ({ arbiter }) =>
+    arbiter === undefined ? [] : [{ value: arbiter.failure === undefined ? 1 : 0 }],
+  );
+  gauge(
+    'copyset_unreplicated_versions',
+    'Writes that a rejoin has set aside, counted up to 1,000.',
+    ({ unreplicated = [] }) => unreplicated.map(({ bucket, versions }) => ({ value: versions, labels: { bucket } })),
+  );
+}
+
 function labelsOf({ bucket, from, to }: BucketLink) {
   return { bucket, from, to };
 }

@@ -8,7 +8,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineConflicts } from './conflict-metrics.ts';
-import { defineLinks } from './link-metrics.ts';
+import { defineLinks, defineRoles } from './link-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
 
 const statusTimeoutMs = 5_000;
@@ -32,6 +32,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineWarnings(gauge);
   defineConflicts(gauge);
   defineLinks(gauge, clock);
+  defineRoles(gauge);
   return {
     refresh: async (service) => {
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');

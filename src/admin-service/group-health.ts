@@ -1,0 +1,52 @@
+/** The part of `status` about this site's group and its replicated buckets. */
+import type { StoreStatus } from '../admin/contract.ts';
+import type { UnreplicatedWrites } from '../admin/replication-status.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { systemClock } from '../base/clock.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { versionsIn } from '../catalog/records/version.ts';
+import type { Kv } from '../kv/kv.ts';
+import { judgeLinks } from './link-problems.ts';
+import { describeUnreplicated, judgeRoles } from './role-problems.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+type GroupHealth = {
+  readonly fields: Pick<StoreStatus, 'group' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes'>;
+  readonly problems: readonly string[];
+  readonly warnings: readonly string[];
+  /** The worst problem, as the end of the status summary. */
+  readonly degradation: string | undefined;
+};
+
+/** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
+const maxCounted = 1_000;
+
+export async function groupHealth(
+  parts: ServiceParts,
+  buckets: readonly BucketRecord[],
+  options: CallOptions,
+): Promise<GroupHealth> {
+  const group = await parts.sites.group.status(options);
+  const replication = await parts.sites.replication.status(options);
+  const arbiter = parts.arbiter?.status();
+  const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
+  const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
+  const roles = judgeRoles(replication, { self: group?.self, arbiter });
+  const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
+  return {
+    fields: { group, replication, arbiter, unreplicated, receivedBytes },
+    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems],
+    warnings: unreplicated.map(describeUnreplicated),
+    degradation: roles.degradation ?? links.degradation,
+  };
+}
+
+/** Only a rejoin creates buckets that are reserved for the root key. */
+async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
+  const found: UnreplicatedWrites[] = [];
+  for (const { id, name } of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
+    const { entries, more } = await kv.range({ ...versionsIn(id), limit: maxCounted }, options);
+    if (entries.length > 0) found.push({ bucket: name, versions: entries.length, isAll: !more });
+  }
+  return found;
+}
