@@ -4,7 +4,7 @@ import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
 
-/** Watermarks are times of another site's clock, so they mislead if the clocks differ by more than this. */
+/** Beyond this difference, watermarks mislead, and the earlier of two concurrent writes often becomes current. */
 const maxSkewMs = 5_000;
 
 export type GroupFacts = {
