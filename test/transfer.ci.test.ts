@@ -12,6 +12,7 @@ import type { S3Client, S3Path } from '../src/s3-client/client.ts';
 import { openS3Client } from '../src/s3-client/open-s3-client.ts';
 import { CopysetProgram, type DevProcess, startDev } from './support/dev-process.ts';
 import { bytesOf } from './support/load/content.ts';
+import { runWithText } from './support/run-command.ts';
 
 const largeBytes = 120 * MiB + 17;
 
@@ -53,8 +54,10 @@ function launch(args: readonly string[], environment: Record<string, string> = {
 }
 
 async function ended(program: CopysetProgram): Promise<Ran> {
-  const code = await program.ended;
-  const { out, err } = program;
+  return withLines({ code: await program.ended, out: program.out, err: program.err });
+}
+
+function withLines({ code, out, err }: Omit<Ran, 'lines'>): Ran {
   const lines = out.startsWith('{')
     ? out
         .trimEnd()
@@ -64,8 +67,10 @@ async function ended(program: CopysetProgram): Promise<Ran> {
   return { code, out, err, lines };
 }
 
-function run(...args: readonly string[]): Promise<Ran> {
-  return ended(launch([...args, '--dir', join(store, 'store')]));
+/** Runs the command in this process, because a start of the program takes longer than most commands. */
+async function run(...args: readonly string[]): Promise<Ran> {
+  const environment = { AWS_ACCESS_KEY_ID: '', AWS_SECRET_ACCESS_KEY: '', COPYSET_STATE_DIR: join(folder, 'state') };
+  return withLines(await runWithText([...args, '--dir', join(store, 'store')], environment, false));
 }
 
 async function keys(prefix = ''): Promise<string[]> {

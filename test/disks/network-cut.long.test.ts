@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { startDev } from '../support/dev-process.ts';
 import { volumesIn } from '../support/remote-volumes.ts';
 import { StoredObjects } from './stored-objects.ts';
@@ -41,6 +42,8 @@ test('volumes with the last copies are kept, others are given up, and all are us
     await expect.poll(remote, waiting).toMatchObject([isKept, isKept, isKept]);
     await expectRecovery();
 
+    // lost-volumes.test.ts covers volumes that are given up, and does not have to wait for a network.
+    if (!isFullRun) return;
     relays[0]?.cut();
     await expect.poll(async () => (await remote()).map(({ isLost }) => isLost), waiting).toEqual([true, false, false]);
     await objects.write(dev, 5);

@@ -1,12 +1,13 @@
 /**
  * Parts of the store are lost, damaged or restored from an older copy under load, and the process is killed. Whichever
  * part it is, the store must serve every acknowledged object unchanged, or refuse to start. The short run has one round
- * instead of ten, with an eighth of the load.
+ * instead of ten, with an eighth of the load. If only a share of the long tests runs, it replaces only two volumes.
  */
 import { cp, mkdtemp, open, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { copyset } from '../../support/dev-process.ts';
 import { type LoadReport, loadBucket } from '../../support/load/load.ts';
 import { longestLog, Trial, wait } from './trial.ts';
@@ -40,7 +41,7 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 
   'each volume is deleted in turn, and another one added': async (trial) => {
-    for (const { path } of trial.dev.ready.volumes) {
+    for (const { path } of trial.dev.ready.volumes.slice(0, isFullRun ? undefined : 2)) {
       await trial.underLoad(() => remove(path));
       await trial.goOn();
       await restart(trial);
