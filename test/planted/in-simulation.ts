@@ -13,7 +13,10 @@ import { type PlantedFault, readFaults, withPlanted } from './fault.ts';
 const simulations = {
   simulation: { worker: 'test/simulation/seed-worker.ts', seedsTried: 20, seedsPerWorker: 1 },
   nodes: { worker: 'test/simulation/nodes/seed-worker.ts', seedsTried: 600, seedsPerWorker: 10 },
+  failover: { worker: 'test/simulation/failover/seed-worker.ts', seedsTried: 1_500, seedsPerWorker: 30 },
 };
+
+const subjects = { simulation: '', nodes: ' of several nodes', failover: ' of failovers' };
 
 type List = keyof typeof simulations;
 type Failure = Extract<SeedOutcome, { readonly failure: string }>;
@@ -29,7 +32,7 @@ export async function describePlantedSimulation(
   const seeded = (await readFaults(list)).filter(({ suite, seed }) => suite === undefined && seed !== undefined);
   const faults = seeded.filter(({ name }) => names?.includes(name) ?? true);
   if (names !== undefined) expect(faults.map(({ name }) => name).toSorted()).toEqual([...names].toSorted());
-  describe(list === 'nodes' ? 'the simulation of several nodes finds' : 'the simulation finds', () => {
+  describe(`the simulation${subjects[list]} finds`, () => {
     for (const fault of faults) test(fault.name, () => mustBeFound(list, fault, file), timeoutMs);
     test('nothing in the program itself, by the same seeds', () => mustFindNothing(list, faults), timeoutMs);
   });
@@ -42,7 +45,9 @@ async function mustBeFound(list: List, fault: PlantedFault, file: string): Promi
   if (found === undefined)
     throw new Error(`no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replay(seeds[0] as number)}`);
   const { seed, failure } = found;
-  expect(failure, 'how it was found').toMatch(/^(Violation|CopysetError): /);
+  expect(failure, 'how it was found').toMatch(
+    /^((Violation|CopysetError): |Error: (at \d+ ms|the sites do not settle))/,
+  );
   console.log(`${fault.name}: found by seed ${seed}; replay it with: ${replay(seed)}\n  ${failure.split('\n')[0]}`);
 }
 

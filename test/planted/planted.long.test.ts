@@ -10,6 +10,7 @@ if (!isFullRun) test.skip('all planted faults are found: skipped: only in a full
 else {
   await describePlantedSimulation('test/planted/planted.long.test.ts');
   await describePlantedSimulation('test/planted/planted.long.test.ts', { list: 'nodes' });
+  await describePlantedSimulation('test/planted/planted.long.test.ts', { list: 'failover' });
   await describePlantedSuites('test/planted/planted.long.test.ts');
   await describePlantedUnits('simulation');
   await describePlantedUnits('journal');

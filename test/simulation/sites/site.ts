@@ -43,6 +43,7 @@ export type Running = {
   readonly context: ObjectContext;
   readonly store: ObjectStore;
   readonly nodes: readonly Replication[];
+  readonly startedMs: number;
   /** The signal aborts when the site crashes. Only callers outside the site use it. */
   readonly crashed: AbortController;
 };
@@ -54,6 +55,8 @@ export class SimSite {
   running: Running | undefined;
   isSpaceNeeded = false;
   arbiter: ReplicationOptions['arbiter'];
+  /** One in ten calls to the catalog is delayed, by up to this time. */
+  maxCatalogDelayMs = 20;
   /** How far all clocks of the site are ahead. Set this before the first start. */
   clockOffsetMs = 0;
   /** How far the system time has jumped ahead. That affects watermarks and stamps, but not the steady clock. */
@@ -68,10 +71,14 @@ export class SimSite {
     this.number = number;
   }
 
+  get systemMs(): number {
+    return this.#around.time.clock(this.clockOffsetMs).wallMs() + this.clockErrorMs;
+  }
+
   async start(): Promise<Running> {
     const { time, random, limits, peersOf, groupOf, onLog } = this.#around;
     const clock = time.clock(this.clockOffsetMs);
-    const wallMs = () => clock.wallMs() + this.clockErrorMs;
+    const wallMs = () => this.systemMs;
     const { file, volumes } = this.disks;
     const storage = await startMemoryStorage({
       clock,
@@ -104,9 +111,10 @@ export class SimSite {
       }),
     );
     const store = createObjectStore(context);
+    const startedMs = time.nowMs;
     const crashed = new AbortController();
     setMaxListeners(0, crashed.signal);
-    this.running = { clock, storage, context, store, nodes, crashed };
+    this.running = { clock, storage, context, store, nodes, startedMs, crashed };
     return this.running;
   }
 
@@ -133,7 +141,7 @@ export class SimSite {
   #delayed(kv: MemoryKv, clock: SimClock): Kv {
     const { random, onCommit } = this.#around;
     const pause = async (options?: CallOptions) => {
-      if (clock.isStopped || random.float() < 0.1) await clock.sleep(random.integer(20), options);
+      if (clock.isStopped || random.float() < 0.1) await clock.sleep(random.integer(this.maxCatalogDelayMs), options);
     };
     const turn = new Semaphore('commits', 1, Number.POSITIVE_INFINITY);
     const delayed =

@@ -1,0 +1,238 @@
+/**
+ * Follows every version through every commit of every site. It knows which request made a commit, and otherwise reads
+ * only the records, so it shares no logic with replication. The rules:
+ *
+ * - Only a request creates a version. Its id is new, and it becomes the current version in its site.
+ * - A version leaves a site only if a request has removed it in some site, or if it is set aside.
+ * - A version is set aside, and a removed version returns to a site, only if risks.ts has a reason.
+ * - A site concludes that it was restored only if it was.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { getOrCreate } from '../../../src/base/memoize.ts';
+import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/catalog/records/bucket.ts';
+import { bucketOfVersion, type VersionRecord, versionCodec, versionKey } from '../../../src/catalog/records/version.ts';
+import { mapKey } from '../../../src/kv/draft.ts';
+import type { Commit, Put } from '../../../src/kv/kv.ts';
+import { bucket as bucketName } from '../sites/world.ts';
+import { type Request, Risks } from './risks.ts';
+
+export type Version = {
+  readonly name: string;
+  readonly record: VersionRecord;
+  readonly writer: Request;
+  readonly removers: Request[];
+  /** The tags that a request has set last. */
+  tags: VersionRecord['tags'];
+  /** Whether all sites had the version when they were last equal. */
+  wasEverywhere: boolean;
+  isSetAside: boolean;
+  /** Whether a restore has destroyed its last copy. */
+  isDestroyed: boolean;
+};
+
+/** What the ledger knows about one site. A restore of the site restores this, too. */
+export type Holdings = {
+  bucket: BucketRecord | undefined;
+  /** The versions, by their keys in the catalog. */
+  readonly present: Map<string, Version>;
+  readonly removed: Set<Version>;
+};
+
+/** Clients write these keys only with If-None-Match and never delete them, as in the log of a Delta table. */
+export const commitPrefix = 'log/';
+
+const versionPrefix = keyPrefixes.object.charCodeAt(0);
+const recordKey = mapKey(bucketKey(bucketName));
+
+export class Ledger {
+  risks = new Risks();
+  /** Whether an operator has ever used force. Without that, every failover must be lossless. */
+  wasForced = false;
+  readonly requests = new WeakMap<Commit, Request>();
+  readonly written = new WeakMap<Request, Version>();
+  /** Called after a site has stored other roles. */
+  onRoles: ((site: string) => void) | undefined;
+  readonly #versions = new Map<string, Version>();
+  readonly #sites = new Map<string, Holdings>();
+  /** The policy that a request has set last. */
+  #policy: string | undefined;
+  /** The keys that a restored home has let clients create twice. */
+  #twice = new Set<string>();
+  readonly #fail: (what: string) => void;
+  readonly #note: (event: string, details: string) => void;
+
+  constructor(fail: (what: string) => void, note: (event: string, details: string) => void) {
+    this.#fail = fail;
+    this.#note = note;
+  }
+
+  holdingsOf(site: string): Holdings {
+    return getOrCreate(this.#sites, site, () => ({ bucket: undefined, present: new Map(), removed: new Set() }));
+  }
+
+  epochOf(site: string): string {
+    const { epoch = 0, epochSite = 0 } = this.holdingsOf(site).bucket?.sites ?? {};
+    return `${epoch}.${epochSite}`;
+  }
+
+  /** Returns the acknowledged versions that one site has written and that another lacks without a reason. */
+  missing(from: string, to: string): Version[] {
+    const lacks = ([key, { writer, removers }]: [string, Version]) =>
+      writer.site === from &&
+      writer.acknowledgedMs !== undefined &&
+      removers.length === 0 &&
+      !this.holdingsOf(to).present.has(key);
+    return [...this.holdingsOf(from).present].filter(lacks).map(([, version]) => version);
+  }
+
+  copyOf(site: string): Holdings {
+    const { bucket, present, removed } = this.holdingsOf(site);
+    return { bucket, present: new Map(present), removed: new Set(removed) };
+  }
+
+  restore(site: string, backup: Holdings): void {
+    const before = this.holdingsOf(site).present;
+    this.#sites.set(site, backup);
+    this.#sites.set(site, this.copyOf(site));
+    this.risks.restored.add(site);
+    for (const [key, version] of before)
+      version.isDestroyed ||= ![...this.#sites.values()].some(({ present }) => present.has(key));
+  }
+
+  onCommit(site: string, commit: Commit): void {
+    const request = this.requests.get(commit);
+    if (request !== undefined) request.epoch = this.epochOf(site);
+    const setAside = new Set<string>();
+    for (const put of commit.put ?? []) {
+      const id = this.holdingsOf(site).bucket?.id;
+      if (put.key[0] !== versionPrefix) {
+        if (mapKey(put.key) === recordKey) this.#onBucket(site, bucketCodec.decode(put.value), request);
+      } else if (bucketOfVersion(put.key) === id) this.#onVersion(site, put, request);
+      else if (id !== undefined) setAside.add(mapKey(versionKey(id, versionCodec.decode(put.value))));
+    }
+    const { present, removed } = this.holdingsOf(site);
+    for (const key of (commit.delete ?? []).filter((each) => each[0] === versionPrefix).map(mapKey)) {
+      const version = present.get(key);
+      if (version === undefined) continue;
+      present.delete(key);
+      if (setAside.has(key)) this.#onSetAside(site, version);
+      else removed.add(version);
+      if (request?.key === version.record.key) version.removers.push(request);
+      if (request !== undefined) this.#note('', `${site} removes ${version.name}`);
+      if (!setAside.has(key) && version.removers.length === 0)
+        this.#fail(`site ${site} drops ${version.name}, which no request has removed`);
+    }
+  }
+
+  /** Checks what must hold when all sites are equal, and forgets the risks. `site` is any of them. */
+  onSettled(site: string, records: readonly VersionRecord[]): void {
+    const { present, bucket } = this.holdingsOf(site);
+    const stored = new Map(records.map((record) => [nameOf(record), record]));
+    for (const [key, version] of this.#versions) {
+      const { name, writer, removers, isSetAside, isDestroyed } = version;
+      version.wasEverywhere = present.has(key);
+      const isAccountedFor = version.wasEverywhere || removers.length > 0 || isSetAside || isDestroyed;
+      if (writer.acknowledgedMs !== undefined && !isAccountedFor)
+        this.#fail(`the acknowledged version ${name} is lost`);
+      if (!version.wasEverywhere) continue;
+      if (removers.some((remover) => !this.risks.excuses(remover, this.epochOf(site))))
+        this.#fail(`the removed version ${name} is still there`);
+      const { tags } = stored.get(name) ?? {};
+      if (this.risks.isEmpty && !isDeepStrictEqual(tags, version.tags)) this.#fail(`${name} has outdated tags`);
+      version.tags = tags;
+      removers.length = 0;
+    }
+    const commits = records.filter(({ key }) => key.startsWith(commitPrefix)).map(({ key }) => key);
+    const twice = commits.find((key, at) => commits[at - 1] === key && !this.#twice.has(key));
+    if (twice !== undefined && this.risks.restored.size === 0)
+      this.#fail(`two conditional creates of ${twice} survive`);
+    this.#twice = new Set(commits.filter((key, at) => commits[at - 1] === key));
+    if (this.risks.isEmpty && bucket?.policy !== this.#policy) this.#fail('the bucket has an outdated policy');
+    this.#policy = bucket?.policy;
+    this.risks = new Risks();
+  }
+
+  #onVersion(site: string, put: Put, request: Request | undefined): void {
+    const { present, removed, bucket } = this.holdingsOf(site);
+    const key = mapKey(put.key);
+    const known = this.#versions.get(key);
+    if (known !== undefined && present.has(key)) {
+      if (request !== undefined) known.tags = versionCodec.decode(put.value).tags;
+    } else if (request !== undefined) {
+      if (known !== undefined) this.#fail(`site ${site} uses the id of ${known.name} again`);
+      this.#onWrite(key, versionCodec.decode(put.value), request);
+    } else if (known === undefined) this.#fail(`site ${site} has a version that no request has written`);
+    else {
+      present.set(key, known);
+      if (!removed.delete(known)) return;
+      this.#note('undone delete', `${site} gets back ${known.name}`);
+      const isExcused = known.removers.some((remover) => this.risks.excuses(remover, this.epochOf(site)));
+      if (!isExcused || bucket?.sites?.isIncomplete !== true)
+        this.#fail(`site ${site} has the removed version ${known.name} again`);
+    }
+  }
+
+  #onWrite(key: string, record: VersionRecord, writer: Request): void {
+    const { present } = this.holdingsOf(writer.site);
+    const name = nameOf(record);
+    for (const [otherKey, other] of present)
+      if (other.record.key === record.key && otherKey < key) this.#fail(`${name} loses to ${other.name}`);
+    const marks = { wasEverywhere: false, isSetAside: false, isDestroyed: false };
+    const version = { name, record, writer, removers: [], tags: record.tags, ...marks };
+    this.written.set(writer, version);
+    this.#versions.set(key, version);
+    present.set(key, version);
+    this.#note('', `${writer.site} writes ${name}${record.isNull ? ' (null)' : ''}`);
+  }
+
+  /** A site that has missed a tombstone sets aside a version that was removed. That loses nothing. */
+  #onSetAside(site: string, version: Version): void {
+    const { risks } = this;
+    version.isSetAside = true;
+    this.#note('version set aside', `${site} sets aside ${version.name}`);
+    if (version.removers.length > 0) return;
+    const isExcused = risks.excuses(version.writer, this.epochOf(site)) || risks.restored.has(site);
+    if (!isExcused || (version.wasEverywhere && risks.restored.size === 0))
+      this.#fail(`site ${site} sets aside ${version.name} without a cause`);
+  }
+
+  #onBucket(site: string, bucket: BucketRecord, request: Request | undefined): void {
+    const holdings = this.holdingsOf(site);
+    const [before, after] = [holdings.bucket?.sites, bucket.sites];
+    holdings.bucket = bucket;
+    if (request !== undefined) this.#policy = bucket.policy;
+    if (after === undefined || isDeepStrictEqual(before, after)) return;
+    this.#note('', `${site} stores ${JSON.stringify(after, shorten)}`);
+    this.onRoles?.(site);
+    if (before === undefined) return;
+    const isRestored = this.risks.restored.has(site);
+    const givesUpTicket = after.ticket === undefined && after.writers?.some(({ ticket }) => ticket === before.ticket);
+    if ((after.hold === 'restored' && before.hold !== 'restored') || givesUpTicket === true) {
+      this.#note('noticed restore', '');
+      if (!isRestored) this.#fail(`site ${site} believes that it was restored`);
+    }
+    if (after.home !== site || before.replicas.length === 0 || after.hold === 'restored') return;
+    // The other writers may have accepted writes after the home last caught up with them.
+    if (before.writers !== undefined && after.writers === undefined) this.risks.hadLossyFailover = true;
+    else if (after.epoch > before.epoch) this.#onFailover(site, after.isLossless === true);
+    else if (before.home !== site) this.#note('completed move', '');
+  }
+
+  /** A standby that was restored cannot know what it has forgotten. */
+  #onFailover(site: string, isLossless: boolean): void {
+    this.#note(isLossless ? 'lossless failover' : 'lossy failover', '');
+    if (!isLossless && !this.wasForced) this.#fail(`site ${site} takes over without force`);
+    if (isLossless && !this.risks.restored.has(site)) this.risks.hadLosslessFailover = true;
+    else this.risks.hadLossyFailover = true;
+  }
+}
+
+function nameOf({ key, stamp, site }: VersionRecord): string {
+  return `${key}@${stamp}.${site}`;
+}
+
+/** Makes the ids in a trace short. */
+function shorten(_field: string, value: unknown): unknown {
+  return typeof value === 'string' && /^[0-9a-f]{16}$/.test(value) ? value.slice(0, 4) : value;
+}
