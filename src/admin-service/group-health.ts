@@ -1,6 +1,7 @@
 /** The part of `status` about this site's group and its replicated buckets. */
 import type { StoreStatus } from '../admin/contract.ts';
-import type { UnreplicatedWrites } from '../admin/replication-status.ts';
+import type { GroupStatus } from '../admin/group-service.ts';
+import type { BucketReplicationStatus, LinkStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
@@ -27,7 +28,7 @@ export async function groupHealth(
   options: CallOptions,
 ): Promise<GroupHealth> {
   const group = await parts.sites.group.status(options);
-  const replication = await parts.sites.replication.status(options);
+  const replication = withoutContact(await parts.sites.replication.status(options), group);
   const arbiter = parts.arbiter?.status();
   const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
   const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
@@ -39,6 +40,19 @@ export async function groupHealth(
     warnings: unreplicated.map(describeUnreplicated),
     degradation: roles.degradation ?? links.degradation,
   };
+}
+
+/**
+ * A link that has never had contact, such as the one to the old home after a failover, reports that it is scanning. If
+ * the group cannot reach its other end either, it is unreachable.
+ */
+export function withoutContact(replication: readonly BucketReplicationStatus[], group: GroupStatus | undefined) {
+  const cutOff = new Set(group?.sites.filter(({ state }) => state === 'unreachable').map(({ name }) => name));
+  const correct = (link: LinkStatus): LinkStatus =>
+    link.lastContactMs === undefined && (cutOff.has(link.from) || cutOff.has(link.to))
+      ? { ...link, state: 'unreachable' }
+      : link;
+  return replication.map((status) => ({ ...status, links: status.links.map(correct) }));
 }
 
 /** Only a rejoin creates buckets that are reserved for the root key. */

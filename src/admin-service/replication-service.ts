@@ -7,6 +7,7 @@ import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import type { Replication, RoleChange } from '../site/replication.ts';
+import { withoutContact } from './group-health.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export function replicationService(parts: ServiceParts): ReplicationService {
@@ -24,7 +25,8 @@ export function replicationService(parts: ServiceParts): ReplicationService {
       await replication.replicate(bucket, set, { ...options, force });
       return statusOf(replication, bucket, options);
     },
-    listReplication: async (_, options) => (await replicationOf(parts)).status(options),
+    listReplication: async (_, options) =>
+      withoutContact(await (await replicationOf(parts)).status(options), await parts.sites.group.status(options)),
     previewTakeOver: async ({ bucket }, options) => (await replicationOf(parts)).previewTakeOver(bucket, options),
     takeOverBucket: async ({ bucket, force }, options) =>
       (await replicationOf(parts)).takeOver(bucket, { ...options, force }),

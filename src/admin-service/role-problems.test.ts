@@ -15,7 +15,10 @@ test('a standby that is ready and an arbiter that answers are no problem', () =>
 });
 
 test('100 unprotected buckets are one problem, and an arbiter that is down is another', () => {
-  const buckets = Array.from({ length: 100 }, (_, at) => withStandby(`b${at}`, 'behind'));
+  const buckets = Array.from({ length: 100 }, (_, at) => ({
+    ...withStandby(`b${at}`, 'behind'),
+    problem: 'It is refused.',
+  }));
   expect(judgeRoles(buckets, { self: 'a', arbiter: { url: 'etcd://x', failure: 'refused' } })).toEqual({
     degradation: 'the standby of 100 buckets is not ready',
     problems: [expect.stringContaining('100 buckets are unprotected'), expect.stringContaining('etcd://x cannot be')],

@@ -12,7 +12,8 @@ export function judgeRoles(
 ): LinkHealth {
   const restored = replication.filter(({ hold }) => hold === 'restored');
   const unprotected = replication.filter(({ standby }) => standby !== undefined && standby.state !== 'ready');
-  const withProblem = replication.filter(({ problem }) => problem !== undefined);
+  const isAboutArbiter = (problem: string) => arbiter?.failure !== undefined && problem.includes(arbiter.failure);
+  const withProblem = replication.filter(({ problem }) => problem !== undefined && !isAboutArbiter(problem));
   const blocked = replication.filter((status) => status.home === self && isWaitingForStandby(status));
   const byStandby = (buckets: Buckets) => [...Map.groupBy(buckets, ({ standby }) => standby?.site ?? '')];
   const degradations = [

@@ -31,5 +31,9 @@ export const siteOptions = {
     ),
     flag: 'from',
   },
+  forceFailover: {
+    ...option(switchValue, false, 'fail over although the home cannot hand over; --dry-run says what is lost'),
+    flag: 'force',
+  },
   stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
 } as const;

@@ -32,6 +32,8 @@ test('an operator loses a site, fails over, brings the site back and fails back'
   await sites.put('west', 'late');
   await sites.runAll([{ site: 'west', line: 'site invite north' }]);
 
+  await expect.poll(() => sites.bucket('west'), patiently).toMatchObject({ links: [{ state: 'unreachable' }] });
+
   await sites.start('east');
   await sites.until('east', 'stopped');
   expect(await follow(5)).toContain('`copyset ls -r --versions s3://runs.unreplicated`');

@@ -30,7 +30,7 @@ export function describeBucket(outcome: BucketOutcome, nowMs: number): string {
 
 function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   const { from, to, via, isLossless, watermarkMs, lastContactMs, pendingChanges, pendingBytes } = takeOver;
-  if (isLossless) return [`No acknowledged write is lost, because site ${to} is the standby and was ready.`];
+  if (isLossless) return [`No acknowledged write is lost, because site ${via ?? to} is the standby and was ready.`];
   if (from === to)
     return ['The writes that this copy lacks are lost. The other sites set them aside when they rejoin.'];
   const at = (ms: number) => `${printTime(ms, nowMs)} (${printDuration(nowMs - ms)} ago)`;
@@ -49,7 +49,7 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
 
 function describeOthers({ via, to, silentSites }: TakeOver): string[] {
   return [
-    ...(via === undefined ? [] : [`Site ${via} has received more than site ${to}, and passes that on first.`]),
+    ...(via === undefined ? [] : [`Site ${via} has the best copy, so it takes over first and hands over to ${to}.`]),
     ...silentSites.map((site) => `Site ${site} does not answer either. What only it has received is missing, too.`),
   ];
 }

@@ -18,8 +18,10 @@ export const failover = defineCommand({
   name: 'failover',
   text: 'make this site the home of buckets; without --force, it refuses if a write could be lost',
   arguments: [{ name: 'buckets...', text: 'names of the buckets, unless --from is given', optional: true }],
-  options: ['fromSite', 'dryRun', 'force', 'dir', 'config', 'json'],
-  run: async ({ args, options: { fromSite, dir, config, ...mode }, origins }, { connect, output, terminal }) => {
+  options: ['fromSite', 'dryRun', 'forceFailover', 'dir', 'config', 'json'],
+  run: async ({ args, options, origins }, { connect, output, terminal }) => {
+    const { fromSite, dryRun, forceFailover: force, dir, config } = options;
+    const mode = { dryRun, force };
     const service = connect(dir);
     const { buckets, movesGroup } = await choose(service, args.map(parseBucket), fromSite);
     let doneCount = 0;

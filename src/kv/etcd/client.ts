@@ -273,7 +273,7 @@ const rules: readonly Rule[] = [
 
 function etcdError(error: ServiceError, endpoint: string): CopysetError {
   const rule = rules.find(({ code, text = '' }) => error.code === code && error.details.includes(text));
-  const message = `etcd at ${endpoint}: ${error.details}`;
+  const message = `etcd at ${endpoint}: ${error.details.replace(/\.? Resolution note: $/, '')}`;
   return new CopysetError(rule?.meaning ?? 'bug', message, { cause: error });
 }
 
