@@ -17,16 +17,17 @@ export async function waitForRoles(
   { output, terminal }: CommandContext,
 ): Promise<BucketReplicationStatus> {
   let [status, workedAtMs, shown] = [stored, systemClock.monotonicMs(), ''];
+  const otherEnd = ({ from, to }: LinkStatus) => (from === stored.home ? to : from);
   for (let awaited = awaitedLinks(status); awaited.length > 0; awaited = awaitedLinks(status)) {
     const stuck = awaited.find(({ state }) => state === 'stopped' || state === 'unreachable');
     if (stuck === undefined) workedAtMs = systemClock.monotonicMs();
     else if (systemClock.monotonicMs() - workedAtMs > maxStuckMs) {
       output.progress('');
       const advice = 'The settings are stored, and take effect when it works again; `copyset status` says what to do';
-      throw new CopysetError('site.unreachable', `the link to site ${stuck.to} is ${stuck.state}. ${advice}`);
+      throw new CopysetError('site.unreachable', `the link to site ${otherEnd(stuck)} is ${stuck.state}. ${advice}`);
     }
     const goal = `waiting for ${status.writers === undefined ? 'the standby' : 'all sites to accept writes'}`;
-    const states = awaited.map((link) => `site ${link.to} is ${describeState([link])}`);
+    const states = awaited.map((link) => `site ${otherEnd(link)} is ${describeState([link])}`);
     if (terminal.errIsTerminal) output.progress(`${goal}: ${states.join('; ')}`);
     else if (goal !== shown) output.note(goal);
     shown = goal;
@@ -37,11 +38,12 @@ export async function waitForRoles(
   return status;
 }
 
-/** Returns the links from the home to the sites that do not have their role yet. */
+/** Returns the links between the home and the sites that do not have their role yet. */
 function awaitedLinks({ home, links, writers, standby }: BucketReplicationStatus): LinkStatus[] {
   const isAwaited = (site: string) =>
     writers?.includes(site) === false || (standby?.site === site && standby.state !== 'ready');
-  return links.filter(({ from, to }) => from === home && isAwaited(to));
+  // The home lists a writer shortly before that site accepts writes. Only then can the home read its log.
+  return links.filter(({ from, to, watermarkMs }) => (from === home ? isAwaited(to) : watermarkMs === undefined));
 }
 
 async function readStatus(service: AdminService, bucket: string): Promise<BucketReplicationStatus> {
