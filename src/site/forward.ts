@@ -1,5 +1,6 @@
 /**
- * Carries S3 requests from a replica to the bucket's home, as one call with an upload.
+ * Carries S3 requests from a replica to the bucket's home, as one call with an upload. In a multi-primary bucket,
+ * the requests of a multipart upload travel in the same way to the writer that has the upload.
  *
  * 1. The replica sends the head of the request. The body follows at once, or when the home asks for it.
  * 2. While the home works, it sends a byte every few seconds, so that a long upload does not look like a stall.
@@ -64,8 +65,8 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     const call = held.use(new LinkedAbort(options.signal));
     held.defer(() => call.abort(undefined));
     // The home must know this site's earlier writes, such as the data files that a conditional commit names.
-    if (options.changes !== undefined) await parts.flush(options.changes, { signal: call.signal });
     const { site } = request;
+    if (options.changes !== undefined) await parts.flush(options.changes, { site, signal: call.signal });
     const wanted = Promise.withResolvers<void>();
     if (options.body === 'at once') wanted.resolve();
     const upload = (options.body ?? 'none') === 'none' ? undefined : bytesOf(body, wanted.promise);
@@ -79,11 +80,11 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     const { status, headers, rest } = await readHead(answer, site, wanted.resolve);
     // A slow operation begins its reply before it has ended. Such a reply has no length.
     const isLate = status === 200 && headers['content-length'] === undefined;
-    if (!isLate) await catchUp(parts, status, options);
+    if (!isLate) await catchUp(parts, { site, status }, options);
     const pieces = async function* () {
       yield rest;
       yield* { [Symbol.asyncIterator]: () => answer };
-      if (isLate) await catchUp(parts, status, options);
+      if (isLate) await catchUp(parts, { site, status }, options);
     };
     return { status, headers, body: replyBody(pieces(), held.move()) };
   };
@@ -123,11 +124,15 @@ async function readHead(answer: AsyncIterator<Uint8Array>, site: string, onWante
 }
 
 /** A client that has lost a race (409 or 412) will read the winner's write next, so those replies wait as well. */
-async function catchUp(parts: ForwarderOptions, status: number, { changes, signal }: ForwardOptions): Promise<void> {
+async function catchUp(
+  parts: ForwarderOptions,
+  { site, status }: { readonly site: string; readonly status: number },
+  { changes, signal }: ForwardOptions,
+): Promise<void> {
   if (changes === undefined || (status >= 300 && status !== 409 && status !== 412)) return;
   using limit = deadline(parts.clock, catchUpMs, 'catching up with the home', { signal });
   try {
-    await parts.catchUp(changes, { signal: limit.signal });
+    await parts.catchUp(changes, { site, signal: limit.signal });
   } catch (error) {
     throwIfBug(error);
     // The write is durable at the home, so the client must learn that it has succeeded.

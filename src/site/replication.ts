@@ -59,6 +59,9 @@ export type RoleChange = {
   readonly failsOverAutomatically?: boolean | undefined;
 };
 
+/** If this site and `site` are both writers of the bucket, `site` takes the place of the home. */
+export type PartnerOptions = CallOptions & { readonly site?: string | undefined };
+
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
@@ -89,9 +92,9 @@ export type Replication = {
    */
   rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
   /** Resolves when this site has every change that the bucket's home committed before the call. */
-  catchUp(bucket: string, options?: CallOptions): Promise<void>;
+  catchUp(bucket: string, options?: PartnerOptions): Promise<void>;
   /** In a writer, resolves when the home has every change that this site committed before the call. */
-  flush(bucket: string, options?: CallOptions): Promise<void>;
+  flush(bucket: string, options?: PartnerOptions): Promise<void>;
   /**
    * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
    * `site.unreachable`; a write may then have taken effect.

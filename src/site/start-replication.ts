@@ -11,6 +11,7 @@ import {
   isWriter,
   type ReplicatedBucket,
   readLinkReports,
+  sourcesOf,
 } from '../catalog/replicated.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
@@ -29,7 +30,7 @@ import { LogWriter } from './log/log-writer.ts';
 import { trimLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
 import { answering, type GroupView, type PeerMethod } from './peers.ts';
-import type { Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
+import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { serveCopies } from './roles/copies.ts';
@@ -65,10 +66,16 @@ export function startReplication(options: ReplicationOptions): Replication {
   };
   const parts = { ...site, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
   const jobs = startJobs(parts);
-  const inReplica = (work: (bucket: ReplicatedBucket, call: CallOptions) => Promise<void> | undefined) => {
-    return (name: string, call: CallOptions = {}) => {
-      const ifReplica = async (bucket: BucketRecord) => (isReplica(bucket) ? work(bucket, call) : undefined);
-      return withCurrentRoles(parts, name, ifReplica, call);
+  const withPartner = (
+    work: (bucket: ReplicatedBucket, site: string, call: CallOptions) => Promise<void> | undefined,
+  ) => {
+    return (name: string, { site, ...call }: PartnerOptions = {}) => {
+      const ifLinked = async (bucket: BucketRecord) => {
+        if (!isReplicated(bucket)) return;
+        if (site !== undefined && sourcesOf(bucket.sites).includes(site)) await work(bucket, site, call);
+        else if (isReplica(bucket)) await work(bucket, bucket.sites.home, call);
+      };
+      return withCurrentRoles(parts, name, ifLinked, call);
     };
   };
   return {
@@ -83,11 +90,11 @@ export function startReplication(options: ReplicationOptions): Replication {
     previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
     takeOver: (name, call = {}) => takeOver(parts, name, call),
     rejoin: (name, call = {}) => rejoin(parts, name, call),
-    catchUp: inReplica((bucket, call) =>
-      bucket.sites.isIncomplete === true ? undefined : parts.catchUp.withSite(bucket, bucket.sites.home, call),
+    catchUp: withPartner((bucket, site, call) =>
+      bucket.sites.isIncomplete === true ? undefined : parts.catchUp.withSite(bucket, site, call),
     ),
-    flush: inReplica((bucket, call) =>
-      isWriter(bucket.sites) ? parts.catchUp.waitFor(bucket, bucket.sites.home, call) : undefined,
+    flush: withPartner((bucket, site, call) =>
+      isWriter(bucket.sites) ? parts.catchUp.waitFor(bucket, site, call) : undefined,
     ),
     guard: (store) => guardStore(parts, store),
     status: async (call = {}) => {
