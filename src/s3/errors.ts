@@ -164,6 +164,7 @@ const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set([
 /** Messages that replace the general text of the S3 code for these errors of the store. */
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {
   'block.unavailable': 'No intact copy of the data can be read at the moment',
+  'site.unreachable': 'This request needs another site of the bucket, which does not answer; try again',
 };
 
 /** If one of the store's error codes has several meanings, `details.what` or `details.reason` selects the S3 code. */

@@ -1,6 +1,7 @@
 /**
  * Waits until an object is durable in several sites. The command asks the bucket's home through any site, because only
- * the home knows the current version and all replicas. It needs nothing but S3 credentials.
+ * the home knows the current version and all replicas. A writer of a multi-primary bucket answers itself, because the
+ * home may still lack its version. The command needs nothing but S3 credentials.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
