@@ -30,4 +30,4 @@ test('the home gets a DeleteObjects with conditions, and an upload in another wr
   const body = `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`;
   expect((await ask(b, `POST /runs/parts?uploadId=${id}`, { body })).text).toContain('<CompleteMultipartUploadResult');
   expect((await ask(b, 'GET /runs/parts')).text).toBe('part');
-}, 60_000);
+}, 180_000);

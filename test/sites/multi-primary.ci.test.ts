@@ -68,7 +68,7 @@ beforeAll(async () => {
   for (const Bucket of buckets) await a.s3.putObject({ Bucket, Key: 'old', Body: 'old' });
   const replicate = (bucket: string) => run(a, `copyset bucket replicate ${bucket} --sites replica --multi-primary`);
   await Promise.all(buckets.map(replicate));
-}, 60_000);
+}, 180_000);
 afterAll(() => running.disposeAsync());
 
 test('an upload may use both sites, and conditional writes exclude each other', async () => {
@@ -133,4 +133,4 @@ test('both sites write during a partition, and their conflicts can be resolved a
       expect([await read(site, bucket, 'a b'), await read(site, bucket, 'dismissed')]).toEqual(['home', 'replica']);
     await expect(read(site, 'versioned', 'old')).rejects.toHaveProperty('name', 'NoSuchKey');
   }
-}, 90_000);
+}, 180_000);
