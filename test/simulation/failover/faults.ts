@@ -79,7 +79,8 @@ export class Faults {
     'forced failover during an outage': () => this.#disturbed(() => this.#force(this.#anySite())),
     'two forced failovers': () => {
       const cut = pick(this.#random, [[this.#group.home], siteNames]);
-      const force = () => Promise.all(this.#replicas().map((site) => this.#force(site)));
+      const maxDelayMs = pick(this.#random, [100, 2_000]);
+      const force = () => Promise.all(this.#replicas().map((site) => this.#force(site, maxDelayMs)));
       return this.#during(this.#network.isolated, cut, force);
     },
     'restored site': () => this.#restore(this.#anySite(), { isCutOff: false }),
@@ -137,14 +138,15 @@ export class Faults {
 
   /** Resolves when some site has just stored new roles, or after three seconds. */
   #atNewRoles(): Promise<void> {
-    const { ledger, world } = this.#group;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    ledger.onRoles = () => this.#random.float() < 0.5 && resolve();
-    return Promise.race([promise, world.clock.sleep(3_000)]);
+    const wait = async () => {
+      do await this.#group.nextMoment();
+      while (this.#random.float() < 0.5);
+    };
+    return Promise.race([wait(), this.#group.world.clock.sleep(3_000)]);
   }
 
-  async #force(site: string): Promise<void> {
-    await this.#pause(2_000);
+  async #force(site: string, maxDelayMs = 2_000): Promise<void> {
+    await this.#pause(maxDelayMs);
     await this.#operator.takeOver(site, { force: true });
     await this.#pause(2_000);
   }
@@ -182,6 +184,7 @@ export class Faults {
     world.trace(`${name} starts`);
     await world.site(name).start();
     this.#down.delete(name);
+    this.#group.announceMoment();
   }
 
   async #during(set: Set<string>, entries: readonly string[], work: Fault): Promise<void> {
@@ -192,7 +195,7 @@ export class Faults {
   }
 
   async #later(work: Fault): Promise<void> {
-    await this.#pause(500);
+    await this.#pause(pick(this.#random, [50, 500]));
     await work();
   }
 

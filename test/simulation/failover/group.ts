@@ -1,6 +1,7 @@
 /**
  * Three simulated sites with an arbiter, in which any site may write or become the home. ledger.ts checks each commit.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../../src/base/assert.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { deadline } from '../../../src/base/clock.ts';
@@ -32,6 +33,7 @@ export class Group {
   /** Whether the system time of any site has jumped. */
   hasClockJumped = false;
   readonly #arbiter: Kv;
+  #moment = Promise.withResolvers<void>();
 
   constructor(options: Pick<WorldOptions, 'seed' | 'nodes' | 'limits' | 'trace'>) {
     this.ledger = new Ledger(this.fail.bind(this), (event, details) => {
@@ -40,7 +42,11 @@ export class Group {
     });
     this.world = new World({
       ...options,
-      onCommit: ({ name }, commit) => this.ledger.onCommit(name, commit),
+      onCommit: ({ name }, commit) => {
+        const before = this.rolesIn(name);
+        this.ledger.onCommit(name, commit);
+        if (before !== this.rolesIn(name) && !isDeepStrictEqual(before, this.rolesIn(name))) this.announceMoment();
+      },
     });
     this.#arbiter = new MemoryKv({ random: this.world.random });
     for (const site of this.world.sites.values()) {
@@ -62,6 +68,16 @@ export class Group {
   fail(what: string): void {
     this.world.trace(`VIOLATION: ${what}`);
     this.world.history.violations.push(`at ${this.world.time.nowMs} ms, ${what}`);
+  }
+
+  /** Resolves when a site has just started or stored new roles. Races are most likely at such moments. */
+  nextMoment(): Promise<void> {
+    return this.#moment.promise;
+  }
+
+  announceMoment(): void {
+    this.#moment.resolve();
+    this.#moment = Promise.withResolvers();
   }
 
   /** The roles as the site knows them. */

@@ -51,8 +51,6 @@ export class Ledger {
   wasForced = false;
   readonly requests = new WeakMap<Commit, Request>();
   readonly written = new WeakMap<Request, Version>();
-  /** Called after a site has stored other roles. */
-  onRoles: ((site: string) => void) | undefined;
   readonly #versions = new Map<string, Version>();
   readonly #sites = new Map<string, Holdings>();
   /** The policy that a request has set last. */
@@ -204,11 +202,11 @@ export class Ledger {
     if (request !== undefined) this.#policy = bucket.policy;
     if (after === undefined || isDeepStrictEqual(before, after)) return;
     this.#note('', `${site} stores ${JSON.stringify(after, shorten)}`);
-    this.onRoles?.(site);
     if (before === undefined) return;
     const isRestored = this.risks.restored.has(site);
-    const givesUpTicket = after.ticket === undefined && after.writers?.some(({ ticket }) => ticket === before.ticket);
-    if ((after.hold === 'restored' && before.hold !== 'restored') || givesUpTicket === true) {
+    const isListed = after.writers?.some(({ ticket }) => ticket === before.ticket);
+    const givesUpTicket = isListed === true && after.ticket === undefined && before.home !== site;
+    if ((after.hold === 'restored' && before.hold !== 'restored') || givesUpTicket) {
       this.#note('noticed restore', '');
       if (!isRestored) this.#fail(`site ${site} believes that it was restored`);
     }

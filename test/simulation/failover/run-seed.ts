@@ -6,6 +6,7 @@
  *     node test/simulation/failover/run-seed.ts 17         # replays seed 17 with a trace
  *     node test/simulation/failover/run-seed.ts 1 5000     # runs these seeds, one after the other
  */
+import { raceAbort } from '../../../src/base/async/abort.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { runShare, type Simulation } from '../seed-workers.ts';
 import { bucket } from '../sites/world.ts';
@@ -85,8 +86,17 @@ class Story {
     await Promise.all([stopOperator(), stopCollectors()]);
   }
 
+  /** Each site has two clients. The second one aims at the moments in which the roles change. */
   #startClients(): () => Promise<unknown> {
-    return this.#inAllSites(1_000, (site) => this.#clients.sendAny(site));
+    const group = this.#group;
+    const { random, clock } = group.world;
+    const stopFirst = this.#inAllSites(1_200, (site) => this.#clients.sendAny(site));
+    const stopSecond = this.#inAllSites(100, async (site, signal) => {
+      await raceAbort(group.nextMoment(), signal);
+      await clock.sleep(random.integer(60));
+      if (random.float() < 0.4) await this.#clients.sendAny(site);
+    });
+    return () => Promise.all([stopFirst(), stopSecond()]);
   }
 
   /** The operator adds missing sites again until that has worked. Everything else must heal by itself. */
@@ -120,7 +130,7 @@ class Story {
   }
 
   /** Repeats the work with random pauses, until the returned function is called. Only bugs count as failures. */
-  #inAllSites(maxPauseMs: number, work: (site: string) => Promise<unknown>): () => Promise<unknown> {
+  #inAllSites(maxPauseMs: number, work: (site: string, signal: AbortSignal) => Promise<unknown>): () => Promise<unknown> {
     const { clock, random } = this.#group.world;
     const stop = new AbortController();
     const loops = siteNames.map(async (site) => {
@@ -128,7 +138,7 @@ class Story {
         try {
           await clock
             .sleep(1 + random.integer(maxPauseMs), stop)
-            .then(() => work(site))
+            .then(() => work(site, stop.signal))
             .catch(throwIfBug);
         } catch (error) {
           this.#group.fail(error instanceof Error ? (error.stack ?? error.message) : String(error));
