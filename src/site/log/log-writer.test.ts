@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import type { BucketId } from '../../base/ids.ts';
 import { seededRandom } from '../../base/random.ts';
+import { logBatchKey, logHeadCodec } from '../../catalog/records/bucket-log.ts';
 import { tombstonePut } from '../../catalog/records/tombstone.ts';
 import { MemoryKv } from '../../kv/memory/memory-kv.ts';
 import { silentLog } from '../../observe/log.ts';
@@ -55,4 +56,19 @@ test('when the catalog has lost changes that were not logged, no earlier positio
   await kv.trim((await kv.status()).revision);
   const head = (await newWriter().open(bucket)).head.record;
   expect(await judgePosition({ kv, bucket, head }, end, {})).toBe('trimmed');
+});
+
+test('a position stays valid when the log is trimmed up to it while it is being judged', async () => {
+  const { kv, newWriter, remove } = start();
+  const bucket = bucketId(1);
+  const append = async (stamp: number) => {
+    await kv.commit({ put: remove(bucket, [stamp]) });
+    return (await newWriter().open(bucket)).head;
+  };
+  await newWriter().open(bucket);
+  const [first, second, { key, record: head }] = [await append(1), await append(2), await append(3)];
+  const put = [{ key, value: logHeadCodec.encode({ ...head, start: second.record.end }) }];
+  await kv.commit({ put, delete: [first, second].map(({ record }) => logBatchKey(bucket, record.end.sequence)) });
+  expect(await judgePosition({ kv, bucket, head }, second.record.end, {})).toBe('valid');
+  expect(await judgePosition({ kv, bucket, head }, first.record.end, {})).toBe('trimmed');
 });

@@ -8,6 +8,8 @@ import {
   type LogHead,
   logBatchCodec,
   logBatchKey,
+  logHeadCodec,
+  logHeadKey,
 } from '../../catalog/records/bucket-log.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { readRecord } from '../../catalog/stored.ts';
@@ -32,8 +34,10 @@ export async function judgePosition(log: BucketLog, position: LogPosition, optio
   if (position.sequence > end.sequence) return 'foreign';
   const known =
     [start, end].find(({ sequence }) => sequence === position.sequence) ??
-    (await readBatchHeader(log, position.sequence, options))?.end;
-  if (known === undefined) return 'trimmed';
+    (await readBatchHeader(log, position.sequence, options))?.end ??
+    // The log may have been trimmed up to this very position since its head was read.
+    (await readRecord(log.kv, logHeadCodec, logHeadKey(log.bucket), options))?.record.start;
+  if (known?.sequence !== position.sequence) return 'trimmed';
   return known.nonce === position.nonce ? 'valid' : 'foreign';
 }
 
