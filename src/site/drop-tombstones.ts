@@ -5,6 +5,8 @@
  * 2. A writer then catches up with every other writer, and so consumes all older entries of their logs.
  * 3. It records how far each had read as its *floor*. A writer that later has read less was restored from an old copy,
  *    and may have the version again. It must start over (roles/detect-restore.ts).
+ * 4. Any site but the home waits until the home has dropped the tombstone. The site may become the home, and only the
+ *    home knows what its replicas lack.
  *
  * A replica that accepts no writes is not waited for if it lacks more removals than a log may hold. If it needs a
  * dropped tombstone, it notices that in its scan, and stops.
@@ -14,18 +16,22 @@ import { deadline } from '../base/clock.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
 import { type LinkReport, noReport } from '../catalog/records/link.ts';
 import { tombstoneCodec, tombstonesIn } from '../catalog/records/tombstone.ts';
+import type { VersionName } from '../catalog/records/version.ts';
 import { isWriter, type ReplicatedBucket, readersOf, readLinkReports, sourcesOf } from '../catalog/replicated.ts';
 import { readRecord, type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
 import { catchUpWith } from './catch-up.ts';
 import { ticketOf } from './core/roles.ts';
+import { lookUpVersions } from './link/messages.ts';
 import { changeReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
+import { askAbout } from './roles/agree.ts';
 import { findUnchanged } from './roles/store-roles.ts';
 
 const deletesPerCommit = 32;
 const maxCatchUpMs = 10 * 60_000;
 
+type Tombstone = Stored<VersionName>;
 type Reports = ReadonlyMap<string, Stored<LinkReport>>;
 
 /** Drops the tombstones that are older than the limit, as far as the other sites allow that. */
@@ -39,11 +45,13 @@ export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket,
   const upTo = await receivedByAll(parts, bucket, reports, options);
   const maxRemovedMs = parts.wallMs() - parts.limits.keepTombstonesMs;
   let isAgreed = !isWriter(sites);
-  const drop = async (tombstones: readonly Stored<unknown>[]) => {
+  const drop = async (candidates: readonly Tombstone[]) => {
+    const tombstones = await droppedByHome(parts, bucket, candidates, options);
+    if (tombstones.length === 0) return;
     const expect = [unchanged(await findUnchanged(kv, bucket, options)), ...tombstones.map(unchanged)];
     await kv.commit({ expect, delete: tombstones.map(({ key }) => key) }, options);
   };
-  const old: Stored<unknown>[] = [];
+  const old: Tombstone[] = [];
   for await (const tombstone of scanRecords(kv, tombstoneCodec, tombstonesIn(bucket.id), options)) {
     if (tombstone.revision > upTo || tombstone.record.removedAtMs > maxRemovedMs) continue;
     isAgreed ||= await agreeWithWriters(parts, bucket, reports, options);
@@ -66,6 +74,20 @@ async function receivedByAll(
     removals - (reports.get(site)?.record.applied?.removals ?? 0) <= limits.maxLogChanges;
   const waitedFor = readersOf(sites).filter(isWaitedFor);
   return Math.min(revision, ...waitedFor.map((site) => reports.get(site)?.record.revision ?? 0));
+}
+
+/** Runs step 4. */
+async function droppedByHome(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  tombstones: readonly Tombstone[],
+  options: CallOptions,
+): Promise<readonly Tombstone[]> {
+  const { home, self } = bucket.sites;
+  if (home === self) return tombstones;
+  const versions = tombstones.map(({ record }) => record);
+  const { states } = await askAbout({ parts, bucket, site: home }, lookUpVersions, { versions }, options);
+  return tombstones.filter((_, at) => states[at] === 'unknown');
 }
 
 /** Runs steps 2 and 3. Resolves with false if a writer no longer has what it has reported. */

@@ -8,8 +8,8 @@
  * 3. *Add*: it reads the home's versions page by page, and receives those that it lacks.
  * 4. *Remove*: it asks about its own versions again, and removes those for which the home has a tombstone. Removals
  *    come last, so that an old checkpoint is deleted only after its successor has arrived.
- * 5. *Tombstones*: in a multi-primary bucket, it replaces its tombstones with the home's. They keep out the versions
- *    that another writer has not removed yet.
+ * 5. *Tombstones*: it copies the home's tombstones, which it needs if it becomes the home. In a multi-primary bucket
+ *    they replace its own, and keep out the versions that another writer has not removed yet.
  * 6. *Replay*: it notes the end of the log again, and follows the log from the first position to the second. Then it
  *    has a state that the home once had, and the bucket is complete.
  *
@@ -79,7 +79,7 @@ export async function continueScan(run: LinkRun): Promise<void> {
     await enter(run, { phase: 'tombstones' });
   }
   if (run.link.scan?.phase === 'tombstones') {
-    if (isMultiPrimary) await receive(run, (call) => pagesOfTombstones(run, call));
+    await receive(run, (call) => pagesOfTombstones(run, call));
     const { seen } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
     await enter(run, { phase: 'replay', seen });
   }

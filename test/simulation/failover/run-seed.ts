@@ -130,7 +130,10 @@ class Story {
   }
 
   /** Repeats the work with random pauses, until the returned function is called. Only bugs count as failures. */
-  #inAllSites(maxPauseMs: number, work: (site: string, signal: AbortSignal) => Promise<unknown>): () => Promise<unknown> {
+  #inAllSites(
+    maxPauseMs: number,
+    work: (site: string, signal: AbortSignal) => Promise<unknown>,
+  ): () => Promise<unknown> {
     const { clock, random } = this.#group.world;
     const stop = new AbortController();
     const loops = siteNames.map(async (site) => {

@@ -11,6 +11,8 @@ describe('a planned move', () => {
   test('loses no write and needs no scan, also on the way back', () =>
     tellRoles({ roles: { standby: 'b' } }, async (sites) => {
       const { scans } = sites;
+      // A move waits only briefly for the third site.
+      sites.network.slowRate = 0;
       for (const [from, to] of ['ab', 'bc', 'ca'].map((pair) => pair.split('') as [string, string])) {
         await sites.write(from, `before ${to}`);
         expect(await sites.replication(to).takeOver(bucket)).toMatchObject({ kind: 'planned', from, to });
@@ -20,6 +22,26 @@ describe('a planned move', () => {
       }
       expect([sites.keys('b').length, sites.scans, (await sites.status('a')).epoch]).toEqual([6, scans, 0]);
     }));
+
+  test.each(['log', 'scan'])('keeps the tombstones for a replica that is down (the new home got them by %s)', (way) =>
+    tellRoles({ limits: { keepTombstonesMs: 0 } }, async (sites) => {
+      await sites.write('a', 'deleted');
+      await sites.settled('a', 'b', 'c');
+      sites.site('c').crash();
+      if (way === 'scan') await sites.replication('a').replicate(bucket, { sites: ['c'] });
+      await sites.client('a').delete(bucket, 'deleted');
+      if (way === 'scan') {
+        await sites.until('b is independent', async () => (await sites.replication('b').status()).length === 0);
+        await sites.client('b').delete(bucket, 'deleted');
+        await sites.replication('a').replicate(bucket, { sites: ['b', 'c'] });
+      }
+      await sites.clock.sleep(4_000);
+      await sites.replication('b').takeOver(bucket);
+      await sites.site('c').start();
+      await sites.settled('a', 'b', 'c');
+      expect(sites.keys('c')).toEqual([]);
+    }),
+  );
 
   test('is cancelled if the old home crashes in the middle', () =>
     tellRoles({}, async (sites) => {
@@ -76,9 +98,12 @@ describe('a forced failover', () => {
         await sites.replication(site).takeOver(bucket, force);
         await sites.write(site, `in ${site}`);
       }
+      // Site a stays away, because it could copy the losing site first, and would then need a rejoin as well.
       sites.heal();
+      sites.cutOff('a');
       await sites.stoppedIn('c');
       await sites.replication('c').rejoin(bucket);
+      sites.heal();
       await sites.settled('a', 'b', 'c');
       expect([sites.keys('a'), await sites.unreplicated('c')]).toEqual([['in b'], ['in c']]);
     }));
@@ -102,6 +127,7 @@ describe('a standby', () => {
     tellRoles({ roles: { standby: 'b' } }, async (sites) => {
       await sites.write('a', 'acknowledged');
       expect(sites.keys('b')).toEqual(['acknowledged']);
+      await sites.settled('a', 'b', 'c');
       sites.cutOff('b');
       await expect(sites.write('a', 'unknown')).rejects.toMatchObject(unreachable);
       await sites.clock.sleep(60_000);

@@ -24,6 +24,8 @@ export class Network {
   readonly lostAnswers = new Set<string>();
   /** Whether a call that cannot get through waits for its timeout, instead of failing at once. */
   isBlackHole = false;
+  /** The chance that a step of a call takes up to 1.5 seconds instead of 30 ms. */
+  slowRate = 0.02;
   /** The chance that a connection breaks at each step of a call. */
   breakRate = 0;
   /** The chance that a request is delivered a second time, up to 15 seconds later. */
@@ -70,7 +72,7 @@ export class Network {
     const { clock } = from.running ?? (await new Promise<never>(() => undefined));
     const target = this.#sites.get(site)?.running;
     const travel = async (what: 'request' | 'answer') => {
-      await clock.sleep(1 + random.integer(random.float() < 0.02 ? 1_500 : 30), { signal });
+      await clock.sleep(1 + random.integer(random.float() < this.slowRate ? 1_500 : 30), { signal });
       const isCut = () =>
         !this.connects(from.name, site) || (what === 'answer' && this.lostAnswers.has(`${from.name}>${site}`));
       const endMs = clock.monotonicMs() + (what === 'request' ? reachMs : stallMs);
