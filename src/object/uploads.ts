@@ -13,9 +13,10 @@ import { putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
+import { tombstoneKey } from '../catalog/records/tombstone.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
-import { type VersionRecord, versionCodec } from '../catalog/records/version.ts';
-import { requireWriter } from '../catalog/replicated.ts';
+import { type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
+import { isReplicated, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../catalog/stored.ts';
 import {
   addUpload,
@@ -27,6 +28,7 @@ import {
   removeParts,
   totalPartBytes,
 } from '../catalog/uploads.ts';
+import type { Kv } from '../kv/kv.ts';
 import { checkChecksumKind, checksumOfContent, checksumOfParts } from './content/checksums.ts';
 import { multipartEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
@@ -236,7 +238,17 @@ async function findEarlierResult(
 ): Promise<ObjectInfo | undefined> {
   const finished = await findFinishedUpload(kv, path.id, options);
   const isThis = finished?.bucketId === bucket.id && finished.key === path.key && equalBytes(finished.request, request);
-  return finished !== undefined && isThis ? objectInfo(bucket, versionCodec.decode(finished.version)) : undefined;
+  if (finished === undefined || !isThis) return undefined;
+  const version = versionCodec.decode(finished.version);
+  return (await wasSetAside(kv, bucket, version, options)) ? undefined : objectInfo(bucket, version);
+}
+
+/** After a failover, a version that is neither stored nor removed was left behind, and must not be acknowledged. */
+async function wasSetAside(kv: Kv, bucket: BucketRecord, version: VersionRecord, options: CallOptions) {
+  if (!isReplicated(bucket) || bucket.sites.epoch === version.homeEpoch) return false;
+  requireWriter(bucket);
+  if ((await kv.get(versionKey(bucket.id, version), options)) !== undefined) return false;
+  return (await kv.get(tombstoneKey(bucket.id, version), options)) === undefined;
 }
 
 type CompletionTask = {

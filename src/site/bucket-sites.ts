@@ -8,15 +8,23 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { newId } from '../base/ids.ts';
 import { findBucket, isEmpty } from '../catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import { type BucketSites, rolesCodec } from '../catalog/records/bucket-sites.ts';
+import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
-import { isHome, isReplica, isReplicated, requireHome, sharedSettings, sourcesOf } from '../catalog/replicated.ts';
+import {
+  isHome,
+  isReplica,
+  isReplicated,
+  type ReplicatedBucket,
+  requireHome,
+  sharedSettings,
+  sourcesOf,
+} from '../catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { checkBucketName } from '../object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles } from './core/change-roles.ts';
-import { haveSameRoles, independent, sitesOf } from './core/roles.ts';
+import { haveSameRoles, independent, onlyRoles, playsSamePart, sitesOf, ticketOf } from './core/roles.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
 import { independentCopy } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -24,6 +32,7 @@ import { ask, type GroupView, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
 import { isSiteFailure } from './roles/agree.ts';
 import { releaseStandby } from './roles/arbiter.ts';
+import { askForCopies } from './roles/copies.ts';
 import { changeSites, hearRoles, storeSites } from './roles/store-roles.ts';
 
 type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
@@ -44,17 +53,19 @@ export async function setRoles(
   const { record } = await findBucket(context.kv, name, options);
   const planned = plan(record);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
-  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable.
+  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable, unless it
+  // would then go on serving stale reads.
+  const needsAll = planned.readsLatest === true && record.sites?.readsLatest !== true && force !== true;
   const offerToAll = (bucket: BucketRecord, onlyChecks: boolean) =>
     Promise.all(
       planned.replicas.map((site) =>
         ask({ peers, site }, offerBucket, { bucket, onlyChecks, force }, options).catch((error: unknown) => {
-          if (added.includes(site) || !isCopysetError(error, 'site.unreachable')) throw error;
+          if (needsAll || added.includes(site) || !isCopysetError(error, 'site.unreachable')) throw error;
         }),
       ),
     );
   await offerToAll({ ...record, sites: planned }, true);
-  if (planned.writers === undefined && force !== true) await collectWrites(parts, record, options);
+  if (force !== true) await collectWrites(parts, record, planned, options);
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
@@ -67,22 +78,29 @@ export async function setRoles(
 function checkHome(bucket: BucketRecord): void {
   const refuse = (problem: string) => new CopysetError('precondition_failed', `Bucket ${bucket.name} ${problem}`);
   if (bucket.isRootOnly === true) throw refuse('belongs to a rejoin, and cannot be replicated');
-  if (isReplica(bucket)) throw refuse(`is a replica here. Run the command in its home site ${bucket.sites.home}`);
+  if (isReplica(bucket)) throw refuse(`has its home in site ${bucket.sites.home}. Run the command there`);
   requireHome(bucket);
 }
 
-/** Makes the other writers stop, and then catches up with them. If that fails, they accept writes again. */
-async function collectWrites(parts: SiteParts, found: BucketRecord, options: CallOptions): Promise<void> {
-  if (!isReplicated(found) || found.sites.writers === undefined) return;
+/** Makes the other writers stop, and catches up with those that lose their role. If that fails, all write again. */
+async function collectWrites(
+  parts: SiteParts,
+  found: BucketRecord,
+  next: BucketSites,
+  options: CallOptions,
+): Promise<void> {
+  if (!isReplicated(found)) return;
+  const leaving = sourcesOf(found.sites).filter((site) => ticketOf(next, site) === undefined);
+  if (leaving.length === 0) return;
   const drain = (isDraining: true | undefined) => (sites: BucketSites) => ({
     sites: { ...sites, isDraining, changeCount: sites.changeCount + 1 },
   });
   const bucket = await changeSites(parts, found, drain(true), options);
-  for (const site of sourcesOf(bucket.sites))
+  for (const site of leaving)
     await catchUpWith({ parts, bucket, site }, options).catch(async (error: unknown) => {
       await changeSites(parts, bucket, drain(undefined), { signal: parts.stopping });
       if (!isSiteFailure(error)) throw error;
-      const advice = 'Try again later, or add --force; a rejoin there then sets them aside';
+      const advice = 'Try again later, or add --force to go on without them';
       throw new CopysetError('precondition_failed', `Site ${site} may have writes that this site lacks. ${advice}`);
     });
 }
@@ -90,15 +108,15 @@ async function collectWrites(parts: SiteParts, found: BucketRecord, options: Cal
 /** Takes the sites that have left the group out of a bucket whose home this site is. */
 export async function removeSites(parts: SiteParts, name: BucketName, group: GroupView, options: CallOptions) {
   const isMember = (site: string) => group.sites.some((each) => each.name === site);
-  const plan = (bucket: BucketRecord) => {
+  const plan = async (bucket: BucketRecord) => {
     if (!isHome(bucket) || bucket.sites.hold === 'restored' || bucket.sites.replicas.every(isMember)) return undefined;
     const { standby, replicas } = bucket.sites;
     const losesStandby = standby !== undefined && !isMember(standby.site);
     if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: name.name });
     const change = { sites: replicas.filter(isMember), ...(losesStandby && { standby: null }) };
-    return {
-      sites: changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) }),
-    };
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
+    await releaseStandby(parts, bucket, sites, { ...options, force: true });
+    return { sites };
   };
   await storeSites(parts, name, plan, options);
 }
@@ -123,8 +141,10 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   checkBucketName(name);
   if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
     throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
-  const roles = rolesCodec.decode(rolesCodec.encode(offered.sites));
-  const sites = { ...roles, self: self.name, selfNumber: self.number, isIncomplete: true };
+  const roles = onlyRoles(offered.sites);
+  // If the roles list this site as a writer, that was its predecessor, whose log is gone.
+  const spentTicket = ticketOf(roles, self.name);
+  const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
   const key = bucketKey(name);
   const attempt = async () => {
     const stored = await readRecord(kv, bucketCodec, key, options);
@@ -176,4 +196,21 @@ export async function detach(parts: SiteParts, name: BucketName, options: Forced
     return { sites };
   };
   await storeSites(parts, name, plan, { signal: options.signal });
+}
+
+/**
+ * Makes a replica independent whose home has left the group. The home may have moved before that without this site's
+ * knowledge, so nothing happens until all remaining sites of the bucket have answered.
+ */
+export async function outliveHome(parts: SiteParts, bucket: ReplicatedBucket, group: GroupView, options: CallOptions) {
+  const { self, replicas } = bucket.sites;
+  for (const site of replicas.filter((each) => each !== self && group.sites.some(({ name }) => name === each))) {
+    const copies = await askForCopies(parts, { site, buckets: [bucket] }, options);
+    if (copies === undefined) return;
+    for (const { roles } of copies) await hearRoles(parts, bucket, roles, options);
+  }
+  const plan = ({ sites }: BucketRecord) =>
+    playsSamePart(bucket.sites, sites) ? { sites: independent(bucket.sites, newId(parts.context.random)) } : undefined;
+  if (!isReplicated(await storeSites(parts, bucket, plan, options)))
+    parts.log.warn('A bucket is no longer replicated, because its home has left the group.', { bucket: bucket.name });
 }

@@ -14,7 +14,7 @@ import { isReplicated, isWriter, type ReplicatedBucket, requireWriter, sourcesOf
 import { readRecord } from '../catalog/stored.ts';
 import type { ObjectStore, WriteOptions } from '../object/store.ts';
 import type { CatchUp } from './catch-up.ts';
-import { haveSameEpoch } from './core/roles.ts';
+import { hasKeptHistory } from './core/roles.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
@@ -135,10 +135,7 @@ async function confirm(parts: GuardParts, { name, before }: Request, options: Ca
   const wait = async (bucket: BucketRecord) => {
     const { sites } = bucket;
     if (sites === undefined) return;
-    const wasSynchronous = before?.sites.standby !== undefined && before.sites.standby.state !== 'behind';
-    const hasFailedOver = wasSynchronous && before.sites.home === sites.self && !haveSameEpoch(before.sites, sites);
-    const hasStartedOver = sites.isIncomplete === true && before?.sites.isIncomplete !== true;
-    if (hasFailedOver || hasStartedOver || sites.hold === 'restored')
+    if (sites.hold === 'restored' || (before !== undefined && !hasKeptHistory(before.sites, sites)))
       throw new CopysetError('site.unreachable', `This site stopped serving bucket ${name} during the request`);
     if (isReplicated(bucket)) await parts.catchUp.waitForStandby(bucket, options);
   };

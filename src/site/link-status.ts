@@ -37,7 +37,7 @@ export async function readStatus(
       standby: standby && { site: standby.site, state: standby.state },
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
-      problem: arbiterProblems.get(bucket.id) ?? problemOf(parts, bucket, links),
+      problem: [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(Boolean).join(' ') || undefined,
     });
   }
   return statuses;

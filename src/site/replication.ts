@@ -74,7 +74,7 @@ export type Replication = {
    * with objects becomes a replica only with `force`.
    */
   replicate(bucket: string, change: RoleChange, options?: ForcedOptions): Promise<void>;
-  /** Says what `takeOver` would do. It changes nothing. */
+  /** Says what `takeOver` would do. It moves no home, but may learn of newer roles. */
   previewTakeOver(bucket: string, options?: CallOptions): Promise<TakeOver>;
   /**
    * Makes this site the home, and resolves when it accepts writes. If the home answers, nothing is lost. Otherwise the

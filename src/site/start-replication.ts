@@ -15,7 +15,7 @@ import {
 } from '../catalog/replicated.ts';
 import { readRecord, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
-import { acceptOffer, detach, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
+import { acceptOffer, detach, outliveHome, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { dropTombstones } from './drop-tombstones.ts';
 import { type GuardParts, guardStore } from './guard.ts';
@@ -145,11 +145,21 @@ function startJobs(parts: Parts) {
       const group = await parts.readGroup(call);
       await parts.exchange.run(group);
       if (group === undefined && !state.mayHaveRecords) return;
-      await runLinks(parts, group, call);
+      const buckets = (await listBuckets(kv, call)).filter(isReplicated);
+      await parts.links.run(
+        group,
+        buckets.filter(({ sites }) => group?.self.name === sites.self),
+      );
       if (!parts.isCoordinator()) return;
+      await followGroup(parts, buckets, call);
       if (group === undefined) await deleteLeftovers(kv, call);
       state.mayHaveRecords = group !== undefined;
     }),
+    orphans: start(
+      'buckets without a home',
+      trimPauseMs,
+      whenInUse((call) => findOrphans(parts, call)),
+    ),
     trimmer: start(
       'trimmer of the bucket logs',
       trimPauseMs,
@@ -166,29 +176,30 @@ function startJobs(parts: Parts) {
   };
 }
 
-async function runLinks(parts: Parts, group: GroupView | undefined, call: CallOptions): Promise<void> {
-  const { kv } = parts.context;
-  const buckets = (await listBuckets(kv, call)).filter(isReplicated);
-  const hasDeparted = (view: GroupView | undefined, { sites }: ReplicatedBucket) =>
-    view?.self.name !== sites.self || !view.sites.some(({ name }) => name === sites.home);
-  await parts.links.run(
-    group,
-    buckets.filter((bucket) => !hasDeparted(group, bucket)),
-  );
-  if (!parts.isCoordinator()) return;
-  // The group is read again after the buckets, so that a site which has just joined does not look like a removed one.
-  const now = await parts.readGroup(call);
-  const isMember = (site: string) => now?.sites.some(({ name }) => name === site) === true;
+/** The group is read after the buckets, so that a site which has just joined does not look like a removed one. */
+async function followGroup(parts: Parts, buckets: readonly ReplicatedBucket[], call: CallOptions): Promise<void> {
+  const group = await parts.readGroup(call);
   for (const bucket of buckets) {
-    if (now === undefined || hasDeparted(now, bucket)) {
+    if (group?.self.name !== bucket.sites.self) {
       await detach(parts, bucket, { ...call, force: true });
-      parts.log.warn('A bucket is no longer replicated, because its home and this site are not in one group.', {
+      parts.log.warn('A bucket is no longer replicated, because this site has left its group.', {
         bucket: bucket.name,
       });
-    } else if (isHome(bucket) && !bucket.sites.replicas.every(isMember)) {
-      await removeSites(parts, bucket, now, call);
-    }
+    } else if (isHome(bucket) && !bucket.sites.replicas.every((site) => isMember(group, site)))
+      await removeSites(parts, bucket, group, call);
   }
+}
+
+/** This has a job of its own, because it waits for other sites. */
+async function findOrphans(parts: Parts, call: CallOptions): Promise<void> {
+  const buckets = (await listBuckets(parts.context.kv, call)).filter(isReplica);
+  const group = await parts.readGroup(call);
+  for (const bucket of buckets)
+    if (group !== undefined && !isMember(group, bucket.sites.home)) await outliveHome(parts, bucket, group, call);
+}
+
+function isMember({ sites }: GroupView, site: string): boolean {
+  return sites.some(({ name }) => name === site);
 }
 
 async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {

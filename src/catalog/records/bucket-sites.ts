@@ -27,7 +27,7 @@ const roleFields = {
   home: required(3, textField),
   /** The other sites that have the bucket. The list is empty if the bucket is no longer replicated. */
   replicas: required(4, listField(textField)),
-  /** The epoch increases with every forced failover, and whenever the replication begins again. */
+  /** The epoch increases with every forced failover. */
   epoch: required(5, uintField),
   /** The home increases this count whenever it changes the roles. */
   changeCount: required(6, uintField),
@@ -42,10 +42,16 @@ const roleFields = {
   readsLatest: optional(12, flagField),
   /** Whether the standby takes over by itself when the arbiter shows that the home is down. */
   failsOverAutomatically: optional(13, flagField),
-  /** The home has everything up to this position in the log of the home before it. */
+  /**
+   * The home has everything up to this position in the log of the home before it. A replica keeps its own position only
+   * while this field stays the same, or if it is at exactly this position.
+   */
   inherited: optional(14, logPositionField),
-  /** The epoch began with a failover to a standby that was ready, so no acknowledged write was left behind. */
-  isLossless: optional(15, flagField),
+  /**
+   * The epoch began with a failover to a ready standby, which had the roles with this `changeCount`. If the old home
+   * has not changed them since, it has acknowledged no write that the new home lacks.
+   */
+  losslessAt: optional(15, uintField),
   /** The bucket is about to stop being multi-primary. The other writers forward writes, but still send their logs. */
   isDraining: optional(16, flagField),
 };
@@ -60,6 +66,8 @@ const ownFields = {
   ticket: optional(20, idField<string>()),
   /** A ticket that this site has given up, because it was restored from an old copy. */
   spentTicket: optional(23, idField<string>()),
+  /** This site was the home, and its successor has left it out. It serves nothing until an operator decides. */
+  isDropped: optional(24, flagField),
   /** Why this site, although it is the home, accepts no writes. See `requireHome`. */
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
   /** The time at which a move that has not ended is cancelled. */

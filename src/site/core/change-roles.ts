@@ -27,22 +27,14 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
     ...{ replicas, lineage, ticket, standby, isDraining: undefined },
     writers: writers?.length === before.writers?.length ? before.writers : writers,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
-    failsOverAutomatically: change.failsOverAutomatically ?? (standby && before.failsOverAutomatically),
+    failsOverAutomatically: (change.failsOverAutomatically ?? (standby && before.failsOverAutomatically)) || undefined,
   };
-  if (after.failsOverAutomatically === false) return counted(before, { ...after, failsOverAutomatically: undefined });
-  return counted(before, after);
-}
-
-/** A new epoch makes all replicas scan. Their positions are useless after a pause, and after they were writers. */
-function counted(before: BucketSites, after: BucketSites): BucketSites {
   if (haveSameRoles(before, after)) return after;
+  // The positions of replicas are useless after a pause, and after they were writers. No replica is at a new nonce.
   const hasPaused = before.replicas.length === 0 && before.changeCount > 0;
-  const endsWriters = before.writers !== undefined && after.writers === undefined;
-  return { ...(hasPaused || endsWriters ? inNewEpoch(after) : after), changeCount: before.changeCount + 1 };
-}
-
-function inNewEpoch(sites: BucketSites): BucketSites {
-  return { ...sites, epoch: sites.epoch + 1, epochSite: sites.selfNumber, inherited: undefined, isLossless: undefined };
+  const mustScan = hasPaused || (before.writers !== undefined && !isMultiPrimary);
+  const inherited = mustScan ? { sequence: 0, nonce: newId(), changes: 0, removals: 0, bytes: 0 } : before.inherited;
+  return { ...after, inherited, changeCount: before.changeCount + 1 };
 }
 
 /** If one standby replaces another, writes wait for the new one at once, so that they are never asynchronous. */
@@ -113,10 +105,11 @@ type Failover = {
 
 /** Returns the record of the site that forces a failover to itself. */
 export function forcedRoles(own: BucketSites, { inherited, survivors, ticket }: Failover): BucketSites {
-  const sites = inNewEpoch(withHome(own, own.self));
+  const epoch = { epoch: own.epoch + 1, epochSite: own.selfNumber, inherited: undefined, losslessAt: undefined };
+  const sites = { ...withHome(own, own.self), ...epoch };
   if (own.writers === undefined) {
     const standby = sites.standby && { ...sites.standby, state: 'behind' as const };
-    return { ...sites, inherited, standby, isLossless: isReadyStandby(own) || undefined };
+    return { ...sites, inherited, standby, losslessAt: isReadyStandby(own) ? own.changeCount : undefined };
   }
   const others = own.writers.filter(({ site }) => survivors.includes(site));
   const hold = others.length > 0 ? 'taking-over' : undefined;

@@ -56,9 +56,14 @@ export function whenRestored(own: BucketSites): Transition {
   return { sites: { ...sites, isIncomplete: true }, startsOver: true };
 }
 
+/** Returns only the roles of a record, without the fields that describe one site's copy. */
+export function onlyRoles(sites: Roles): Roles {
+  return rolesCodec.decode(rolesCodec.encode(sites));
+}
+
 /**
- * Returns what a site does when another site tells it these roles, or undefined if they are no news. The roles must
- * list the site. `link` is its link from the site that it has so far taken for the home.
+ * Returns what a site does when another site tells it roles that list it, or undefined if they are no news. `link` is
+ * its link from the site that it has so far taken for the home.
  */
 export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | undefined): Transition | undefined {
   const { self, selfNumber, ticket, spentTicket, isIncomplete } = own;
@@ -67,12 +72,30 @@ export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | un
   // Only the home changes the roles within an epoch, so it has forgotten a change if it does not know them.
   if (order === 0 && wasHome && own.hold !== 'restored' && !haveSameRoles(own, heard)) return whenRestored(own);
   if (order <= 0) return undefined;
-  const roles = { ...rolesCodec.decode(rolesCodec.encode(heard)), self, selfNumber };
-  const kept = { ...roles, ticket, spentTicket, isIncomplete };
-  if (heard.home === self) return !wasHome && isHandedOver(own, heard, link) ? { sites: kept } : whenRestored(kept);
-  if (!wasHome && (isWriter(own) ? isWriter(kept) : canContinue(own, heard, link))) return { sites: kept };
-  const rejoins = wasHome && heard.isLossless === true && heard.epoch === own.epoch + 1;
-  return { sites: { ...roles, spentTicket: ticket ?? spentTicket, isIncomplete: true }, startsOver: true, rejoins };
+  const continued = { ...onlyRoles(heard), self, selfNumber, ticket, spentTicket, isIncomplete };
+  // A site becomes the home through the decision of another one only in a planned move.
+  if (heard.home === self && !wasHome && isHandedOver(own, heard, link)) return { sites: continued };
+  if (heard.home === self) return whenRestored(continued);
+  // A writer continues while its ticket is listed, and any other replica while its position is valid.
+  if (!wasHome && (isWriter(own) ? isWriter(continued) : canContinue(own, heard, link))) return { sites: continued };
+  const wasReplacedByStandby = wasHome && heard.epoch === own.epoch + 1 && heard.losslessAt === own.changeCount;
+  return { ...startOver(own, heard), rejoins: wasReplacedByStandby };
+}
+
+/**
+ * Returns what a site does when it hears of roles that leave it out. A replica becomes an independent bucket. A home
+ * that was replaced must not, because its clients would go on writing to it.
+ */
+export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Transition | undefined {
+  if (compareRoles(heard, own) <= 0 || own.isDropped === true) return undefined;
+  if (own.home !== own.self || heard.home === own.self) return { sites: independent(own, lineage) };
+  const { sites } = startOver(own, { ...heard, replicas: [own.self] });
+  return { sites: { ...sites, isDropped: true }, startsOver: true };
+}
+
+function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles: Roles): Transition {
+  const sites = { ...onlyRoles(roles), self, selfNumber, spentTicket: ticket ?? spentTicket, isIncomplete: true };
+  return { sites, startsOver: true };
 }
 
 /** The old home hands over only to a site that has everything. If this site lacks something, it was restored. */
@@ -95,4 +118,13 @@ function canContinue(own: BucketSites, heard: Roles, link: LinkRecord | undefine
   if (haveSameHome(own, heard)) return true;
   if (heard.writers !== undefined || link?.applied === undefined) return false;
   return link.applied.nonce === heard.inherited?.nonce && link.appliedOfNext === 0 && link.scan === undefined;
+}
+
+/** Whether everything that a site had under the earlier record is certainly still part of the bucket's history. */
+export function hasKeptHistory(earlier: BucketSites, later: BucketSites): boolean {
+  if (earlier.lineage !== later.lineage) return false;
+  if (later.isIncomplete === true && earlier.isIncomplete !== true) return false;
+  if (isWriter(earlier))
+    return later.ticket === earlier.ticket || (later.writers === undefined && haveSameEpoch(earlier, later));
+  return haveSameEpoch(earlier, later) || (later.epoch === earlier.epoch + 1 && later.epochSite === later.selfNumber);
 }

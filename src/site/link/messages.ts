@@ -102,7 +102,8 @@ export const offerBucket = question(
 /**
  * Returns a position that covers everything that was committed before the call, the bucket's record there, and the
  * source's own position in the caller's log. With `beginsScan`, the source keeps its log after that position for the
- * caller. With `coversAllWriters`, the source first catches up with the other writers.
+ * caller. With `coversAllWriters`, the source first catches up with the other writers. Each site sends its floor for
+ * the other one; see `LinkReport.floor`.
  */
 export const readHead = question(
   'head',
@@ -112,7 +113,12 @@ export const readHead = question(
     floor: optional(4, uintField),
     coversAllWriters: optional(5, flagField),
   },
-  { ...seenFields, bucket: required(2, recordField(bucketCodec)), applied: optional(3, logPositionField) },
+  {
+    ...seenFields,
+    bucket: required(2, recordField(bucketCodec)),
+    applied: optional(3, logPositionField),
+    floor: optional(4, uintField),
+  },
 );
 
 /** Returns the batches after a position. If there are none, the source waits for up to `waitMs`. */

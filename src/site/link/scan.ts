@@ -32,6 +32,7 @@ import {
   versionsIn,
 } from '../../catalog/records/version.ts';
 import { isNewer } from '../core/merge.ts';
+import { checkFloor } from '../roles/detect-restore.ts';
 import { readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
 import type { LinkRun } from './link-run.ts';
@@ -51,6 +52,8 @@ export async function beginScan(run: LinkRun): Promise<void> {
   const { scan: earlier, applied } = run.link;
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
   const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied, floor });
+  // The new position will hide how old this site's copy is, so this is the last chance to notice a restore.
+  await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
     link: { applied: head.seen, appliedOfNext: 0, scan },
@@ -80,7 +83,8 @@ export async function continueScan(run: LinkRun): Promise<void> {
   }
   if (run.link.scan?.phase === 'tombstones') {
     await receive(run, (call) => pagesOfTombstones(run, call));
-    const { seen } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
+    const { seen, floor } = await run.ask(readHead, { beginsScan: false, seen: run.link.scan?.seen });
+    await checkFloor(run.parts, { bucket: run.bucket, site: run.parts.source, floor }, run.call);
     await enter(run, { phase: 'replay', seen });
   }
 }

@@ -42,6 +42,7 @@ import {
   reportProgress,
 } from './messages.ts';
 import { recordProgress, recordScanStart } from './record-progress.ts';
+import { readOwnReport } from './reports.ts';
 
 type Source = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
 
@@ -127,7 +128,8 @@ async function answerHead(request: ReturnType<typeof readHead.request.decode>, c
     const { record: bucket, value } = await findUnchanged(kv, call.bucket, options);
     if (!equalBytes(before.value, value)) continue;
     if (request.beginsScan && !(await recordScanStart(source, { bucket, peer, position: seen }, options))) continue;
-    return { seen, bucket, applied: link?.scan === undefined ? link?.applied : undefined };
+    const floor = (await readOwnReport(kv, bucket, peer.name, options))?.record.floor;
+    return { seen, bucket, floor, applied: link?.scan === undefined ? link?.applied : undefined };
   }
   throw new CopysetError('busy', `the settings of bucket ${request.name} keep changing`);
 }

@@ -13,7 +13,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
-import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { idField, textField, uintField } from '../../catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
@@ -83,7 +83,7 @@ export async function releaseStandby(
   try {
     for (;;) {
       const { claim, replace } = await readEntry(parts, bucket, options);
-      if (claim !== undefined && claim.epoch > bucket.sites.epoch)
+      if (claim !== undefined && claim.epoch > bucket.sites.epoch && force !== true)
         throw new CopysetError('conflict', `site ${claim.home} has taken over`);
       const changeCount = bucket.sites.changeCount + 1;
       if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return;
@@ -122,7 +122,8 @@ export class ArbiterWatch {
       const entry = await readEntry(this.#parts, this.#bucket, options);
       const isQuiet = this.#isQuiet(entry);
       const isStrange = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.claim);
-      this.problem = isStrange ? unknownToArbiter(name, sites) : undefined;
+      const successor = sites.home === sites.self && (entry.claim?.epoch ?? 0) > sites.epoch ? entry.claim : undefined;
+      this.problem = isStrange ? unknownToArbiter(name, sites) : successor && claimedByOther(name, successor.home);
       if (!this.#parts.isCoordinator()) return;
       if (sites.home === sites.self) await this.#beat(entry, options);
       else await this.#watch(entry, isQuiet, options);
@@ -162,7 +163,7 @@ export class ArbiterWatch {
     const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
     const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
     const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
-    const earlier = claim !== undefined && haveSameEpoch(claim, sites) ? claim.sequence : 0;
+    const earlier = claim !== undefined && compareRoles(claim, sites) === 0 ? claim.sequence : 0;
     await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
   }
 
@@ -176,23 +177,39 @@ export class ArbiterWatch {
     const { sites } = bucket;
     if (claim === undefined) return;
     const isClaimed = claim.home === sites.self && claim.epoch === sites.epoch + 1;
-    if (!isClaimed) {
-      if (!isQuiet || !this.#mayTakeOver(claim)) return;
-      const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
-      if (copy?.state === 'writing') return;
-      const next = { ...claim, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
-      if (!(await replace({ ...next, standby: undefined }))) return;
-    }
+    if (!isClaimed && !(isQuiet && this.#mayTakeOver(claim))) return;
+    // A claim may be left from before a crash, so the home is asked in that case, too.
+    const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
+    const giveBack = (entry: Pick<Entry, 'replace'>) =>
+      entry.replace({ ...sites, standby: undefined, sequence: claim.sequence });
+    if (copy?.state === 'writing') return isClaimed ? void (await giveBack({ replace })) : undefined;
+    const next = { ...claim, epoch: sites.epoch + 1, epochSite: sites.selfNumber, home: sites.self };
+    if (!isClaimed && !(await replace({ ...next, standby: undefined }))) return;
     try {
       await this.#raiseEpoch(claim.sequence, options);
     } catch (error) {
       // This site cannot take over after all, so the home must get its record back.
       const entry = await readEntry(parts, bucket, options);
-      if (toCopysetError(error).code === 'precondition_failed' && entry.claim?.home === sites.self)
-        await entry.replace({ ...sites, standby: undefined, sequence: claim.sequence });
+      if (isCopysetError(error, 'precondition_failed') && entry.claim?.home === sites.self) await giveBack(entry);
       throw error;
     }
   }
+}
+
+/** Whether the arbiter knows that the home has dismissed the standby, which a site that is cut off has not heard. */
+export async function isStandbyReleased(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { sites } = bucket;
+  if (sites.failsOverAutomatically !== true) return false;
+  const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
+  if (claim === undefined || !haveSameEpoch(claim, sites)) return false;
+  return claim.changeCount > sites.changeCount && claim.standby !== sites.standby?.site;
+}
+
+function claimedByOther(bucket: string, site: string): string {
+  return (
+    `The arbiter says that site ${site} has taken over bucket ${bucket}. Send clients there. If that site is down ` +
+    `for good, run \`copyset bucket replicate ${bucket} --standby none --force\` here.`
+  );
 }
 
 function unknownToArbiter(bucket: string, { home, self }: BucketSites): string {

@@ -32,7 +32,9 @@ type Floor = { readonly bucket: ReplicatedBucket; readonly site: string; readonl
 export async function checkFloor(parts: SiteParts, { bucket, site, floor }: Floor, options: CallOptions) {
   if (floor === undefined || !isWriter(bucket.sites)) return;
   const link = await readRecord(parts.context.kv, linkCodec, linkKey(bucket.id, site), options);
-  if ((link?.record.applied?.sequence ?? -1) >= floor) return;
+  const { applied, scan } = link?.record ?? {};
+  // A scan that began after the site had reached the floor has a position beyond it.
+  if ((applied?.sequence ?? -1) >= floor + (scan === undefined ? 0 : 1)) return;
   await noteRestored(parts, bucket, options);
   throw rolesChanged(bucket.name);
 }

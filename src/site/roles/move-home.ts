@@ -18,7 +18,6 @@ import { readRecord, unchanged } from '../../catalog/stored.ts';
 import { catchUpWith, confirmAt } from '../catch-up.ts';
 import { movedRoles } from '../core/change-roles.ts';
 import { requestHome } from '../link/messages.ts';
-import { rolesChanged } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { askAbout, findAgreed } from './agree.ts';
@@ -30,14 +29,11 @@ export const maxMoveMs = 4_000;
 /** Another replica gets this long to catch up, which saves it a scan. */
 const courtesyMs = 500;
 
-/** The new home's side. Rejects with `conflict` if the roles have changed meanwhile. */
+/** The new home's side. In a multi-primary bucket, a site that is no writer only makes a step towards being one. */
 export async function moveHere(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const home = { parts, bucket, site: bucket.sites.home };
   await catchUpWith(home, options);
-  if (bucket.sites.writers !== undefined && !isWriter(bucket.sites)) {
-    await becomeWriter(parts, bucket, options);
-    throw rolesChanged(bucket.name);
-  }
+  if (bucket.sites.writers !== undefined && !isWriter(bucket.sites)) return await becomeWriter(parts, bucket, options);
   await hearRoles(parts, bucket, (await askAbout(home, requestHome, {}, options)).roles, options);
 }
 

@@ -9,7 +9,7 @@ import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records
 import { logHeadKey } from '../../catalog/records/bucket-log.ts';
 import type { BucketSites, Roles } from '../../catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey, linkReportCodec, linkReportKey, noReport } from '../../catalog/records/link.ts';
-import { isReplicated, type ReplicatedBucket, readersOf, sourcesOf } from '../../catalog/replicated.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Kv, Put } from '../../kv/kv.ts';
 import {
@@ -18,11 +18,11 @@ import {
   haveSameEpoch,
   haveSameHome,
   haveSameRoles,
-  independent,
   playsSamePart,
   sitesOf,
   type Transition,
   ticketOf,
+  whenLeftOut,
   whenRestored,
 } from '../core/roles.ts';
 import type { BucketName } from '../link/messages.ts';
@@ -88,7 +88,7 @@ export async function hearRoles(parts: SiteParts, own: BucketRecord, heard: Role
     const { sites } = bucket;
     if (sites.lineage !== heard.lineage) return undefined;
     if (!sitesOf(heard).includes(sites.self) || heard.replicas.length === 0)
-      return compareRoles(heard, sites) > 0 ? { sites: independent(sites, newId(random)) } : undefined;
+      return whenLeftOut(sites, heard, newId(random));
     const key = linkKey(bucket.id, sites.home);
     const link = await readRecord(kv, linkCodec, key, options);
     const transition = adoptRoles(sites, heard, link?.record);
@@ -161,18 +161,26 @@ async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, be
 /** A record is kept only if its link or log exists before and after the transition, and has the same history. */
 function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, startsOver }: Transition): Uint8Array[] {
   const { self } = after;
-  const notKept = (partnersOf: (sites: BucketSites) => readonly string[], isSame = (_site: string) => true) => {
-    const [earlier, later] = [before === undefined ? [] : partnersOf(before), partnersOf(after)];
-    const isKept = (site: string) => earlier.includes(site) && later.includes(site) && isSame(site) && !startsOver;
-    return [...new Set([...earlier, ...later])].filter((site) => !isKept(site));
+  const [sources, readers] = before === undefined ? [[], []] : [sourcesOf(before), readersOf(before)];
+  const stays = (site: string, earlier: readonly string[], later: readonly string[]) =>
+    startsOver !== true && earlier.includes(site) && later.includes(site);
+  // A source that has a new ticket has begun a new log. The home keeps its log when it gets its first ticket.
+  const hasNewLog = (site: string) => {
+    const ticket = before && ticketOf(before, site);
+    return ticket !== undefined && ticket !== ticketOf(after, site);
   };
-  const hasSameLog = (site: string) => [undefined, ticketOf(after, site)].includes(before && ticketOf(before, site));
-  const hadLog = before !== undefined && before.replicas.length > 0 && (before.home === self || !!before.ticket);
+  const oldSources = [...new Set([...sources, ...sourcesOf(after)])].filter(
+    (site) => !stays(site, sources, sourcesOf(after)) || hasNewLog(site),
+  );
+  const oldReaders = [...new Set([...readers, ...readersOf(after)])].filter(
+    (site) => !stays(site, readers, readersOf(after)),
+  );
+  // Removals have no tombstones while a bucket is not replicated, so a log from before that must not be continued.
+  const keepsLog = startsOver !== true && before !== undefined && (readers.length > 0 || isWriter(before));
   return [
-    ...notKept(sourcesOf, hasSameLog).flatMap((from) => [linkKey(id, from), linkReportKey(id, { from, to: self })]),
-    ...notKept(readersOf).map((to) => linkReportKey(id, { from: self, to })),
-    // Removals have no tombstones while a bucket is not replicated, so an earlier log must not be continued.
-    ...(hadLog && startsOver !== true ? [] : [logHeadKey(id)]),
+    ...oldSources.flatMap((from) => [linkKey(id, from), linkReportKey(id, { from, to: self })]),
+    ...oldReaders.map((to) => linkReportKey(id, { from: self, to })),
+    ...(keepsLog ? [] : [logHeadKey(id)]),
   ];
 }
 

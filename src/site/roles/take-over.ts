@@ -13,6 +13,7 @@ import type { TakeOver } from '../../admin/replication-status.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { findBucket } from '../../catalog/buckets.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey } from '../../catalog/records/link.ts';
@@ -22,12 +23,12 @@ import { catchUpWith } from '../catch-up.ts';
 import { forcedRoles, isReadyStandby } from '../core/change-roles.ts';
 import { haveSameRoles, sitesOf } from '../core/roles.ts';
 import { type Copy, requestFailover } from '../link/messages.ts';
-import { rolesChanged } from '../link/problems.ts';
 import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
-import { askAbout, findAgreed, withCurrentRoles } from './agree.ts';
+import { askAbout, findAgreed, isSiteFailure, withCurrentRoles } from './agree.ts';
+import { isStandbyReleased } from './arbiter.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { moveHere } from './move-home.ts';
 import { changeSites, findUnchanged, hearRoles } from './store-roles.ts';
@@ -35,44 +36,57 @@ import { changeSites, findUnchanged, hearRoles } from './store-roles.ts';
 /** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
 type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<string, Copy> };
 
+/** The longest way has a failover to another site, two steps to become a writer, and a move. */
+const maxSteps = 4;
+
 /** See `Replication.previewTakeOver`. */
 export function previewTakeOver(parts: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
   const preview = async (bucket: BucketRecord) => describe(parts, await survey(parts, bucket, options), options);
   return withCurrentRoles(parts, name, preview, options);
 }
 
-/** See `Replication.takeOver`. */
+/** See `Replication.takeOver`. It looks at the sites again after each step, until this site is the home. */
 export async function takeOver(parts: SiteParts, name: string, { force, ...options }: ForcedOptions) {
-  let outcome: TakeOver | undefined;
-  const step = async (record: BucketRecord): Promise<TakeOver> => {
+  const plans: TakeOver[] = [];
+  const step = async (record: BucketRecord) => {
     const found = await survey(parts, record, options);
-    const { bucket } = found;
     const plan = await describe(parts, found, options);
-    if (plan.kind === 'forced' && force !== true) throw needsForce(bucket);
-    if (outcome?.kind !== 'forced' && (outcome === undefined || plan.kind !== 'none')) outcome = plan;
-    if (plan.kind === 'none') await finishTakeOver(parts, bucket, options);
-    else if (plan.kind === 'planned') await moveHere(parts, bucket, options);
-    else if (plan.via === undefined) await forceHere(parts, found, options);
-    else {
-      const { roles } = await askAbout({ parts, bucket, site: plan.via }, requestFailover, {}, options);
-      await hearRoles(parts, bucket, roles, options);
-      throw rolesChanged(name);
-    }
-    return outcome;
+    if (plan.kind === 'forced' && force !== true) throw needsForce(found.bucket);
+    plans.push(plan);
+    await carryOut(parts, found, plan, options);
+    return (await findBucket(parts.context.kv, name, options)).record.sites;
   };
-  const result = await withCurrentRoles(parts, name, step, options);
-  await withCurrentRoles(parts, name, async (bucket) => requireAccepting(bucket), options);
-  return result;
-}
-
-function requireAccepting({ name, sites }: BucketRecord): void {
-  if (sites?.home === sites?.self && sites?.hold !== 'restored') return;
+  for (let steps = 0; steps < maxSteps; steps++) {
+    const sites = await withCurrentRoles(parts, name, step, options);
+    if (sites?.home === sites?.self && sites?.hold !== 'restored')
+      return plans.find(({ kind }) => kind === 'forced') ?? (plans[0] as TakeOver);
+    // If another site has forced a failover at the same time, the operator must look at that first.
+    if (plans.at(-1)?.kind === 'forced' && plans.at(-1)?.via === undefined) break;
+  }
   const advice = 'Run `copyset status` to see which site is the home now';
   throw new CopysetError('conflict', `The sites of bucket ${name} changed during the failover. ${advice}`);
 }
 
+async function carryOut(parts: SiteParts, found: Survey, { kind, via }: TakeOver, options: CallOptions) {
+  const { bucket } = found;
+  if (kind === 'none') return await finishTakeOver(parts, bucket, options);
+  if (kind === 'planned') return await moveHere(parts, bucket, options).catch(explainFailedMove(bucket));
+  if (via === undefined) return void (await forceHere(parts, found, options));
+  const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
+  await hearRoles(parts, bucket, roles, options);
+}
+
+function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
+  return (cause: unknown) => {
+    if (!isSiteFailure(cause)) throw cause;
+    const problem = `Site ${home} could not hand over bucket ${name}: ${cause.message}`;
+    const advice = `A failover is forced only if the home is silent, so stop site ${home} if you cannot repair it`;
+    throw new CopysetError(cause.code, `${problem}. ${advice}`, { cause });
+  };
+}
+
 function needsForce({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
-  const state = home === self ? 'was restored from an old copy' : 'does not answer, or cannot hand over';
+  const state = home === self ? 'was restored from an old copy' : 'does not answer or accepts no writes';
   const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, add --force`;
   return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
 }
@@ -113,7 +127,8 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   return {
     ...ends,
     kind: 'forced',
-    isLossless: standby?.site === successor && standby.state === 'ready',
+    isLossless:
+      standby?.site === successor && standby.state === 'ready' && !(await isStandbyReleased(parts, bucket, options)),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     lastContactMs: report?.contactMs,

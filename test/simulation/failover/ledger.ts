@@ -213,7 +213,7 @@ export class Ledger {
     if (after.home !== site || before.replicas.length === 0 || after.hold === 'restored') return;
     // The other writers may have accepted writes after the home last caught up with them.
     if (before.writers !== undefined && after.writers === undefined) this.risks.hadLossyFailover = true;
-    else if (after.epoch > before.epoch) this.#onFailover(site, after.isLossless === true);
+    else if (after.epoch > before.epoch) this.#onFailover(site, after.losslessAt !== undefined);
     else if (before.home !== site) this.#note('completed move', '');
   }
 
