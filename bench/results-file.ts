@@ -16,6 +16,7 @@ export type ResultSection =
   | 'nodes'
   | 'repair'
   | 'sites'
+  | 'failover'
   | 'baseline'
   | 'start';
 

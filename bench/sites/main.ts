@@ -1,6 +1,6 @@
 /**
- * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`: `npm run bench:sites --
- * [--quick] [--only copyset,minio,rclone] [--mbits N] [--write]`.
+ * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, and then failover:
+ * `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,failover] [--mbits N] [--write]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -10,16 +10,18 @@ import { KiB, MiB } from '../../src/base/units.ts';
 import { SlowLink } from '../../test/support/slow-link.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { loadText, machine } from '../machine.ts';
-import { writeResult } from '../results-file.ts';
+import { type ResultSection, writeResult } from '../results-file.ts';
 import { formatFixed, formatWhole, median } from '../statistics.ts';
-import { replicators } from './replicators.ts';
+import { type FailoverTimes, measureFailover } from './failover.ts';
+import { type Place, replicators } from './replicators.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
+const parts = [...Object.keys(replicators), 'failover'];
 const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
-    only: { type: 'string', default: Object.keys(replicators).join() },
+    only: { type: 'string', default: parts.join() },
     mbits: { type: 'string', default: '200' },
   },
 });
@@ -73,29 +75,73 @@ const rows: readonly Row[] = [
   trafficRow('rename', 'renameBytes'),
 ];
 
-const results = new Map<string, Measured>();
-const notes: string[] = [];
-const loadBefore = loadText();
-for (const id of values.only.split(',')) {
-  const start = replicators[id];
-  if (start === undefined) throw new Error(`--only takes some of ${Object.keys(replicators).join()}, not ${id}`);
-  await using cleanUp = new AsyncDisposableStack();
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-sites-'));
-  cleanUp.defer(() => rm(folder, { recursive: true }));
-  const link = cleanUp.use(new SlowLink(quality));
-  console.error(`Measuring ${id}`);
-  const replicator = await start({ link, folder, cleanUp });
-  if ('missing' in replicator) notes.push(`Skipped ${id}: ${replicator.missing}`);
-  else results.set(replicator.name, await measure(replicator, link, sizes));
+const verdictOf = (isMet: boolean) => (isMet ? 'met' : '**not met**');
+
+async function compareReplicators(ids: readonly string[]): Promise<string[]> {
+  const results = new Map<string, Measured>();
+  const notes: string[] = [];
+  for (const [id, start] of Object.entries(replicators).filter(([each]) => ids.includes(each))) {
+    await using cleanUp = new AsyncDisposableStack();
+    const place = await placeFor(id, cleanUp);
+    const replicator = await start(place);
+    if ('missing' in replicator) notes.push(`Skipped ${id}: ${replicator.missing}`);
+    else results.set(replicator.name, await measure(replicator, place.link, sizes));
+  }
+  const ours = results.get('Copyset');
+  const cellsOf = ({ what, show, goal }: Row) => {
+    const verdict = ours === undefined || goal === undefined ? '' : verdictOf(goal.isMet(ours));
+    return [what, ...Array.from(results.values(), show), goal?.text ?? '', verdict];
+  };
+  return [markdownTable(['what', ...results.keys(), 'accepted', ''], rows.map(cellsOf)), ...notes];
 }
 
-const ours = results.get('Copyset');
-const cellsOf = ({ what, show, goal }: Row) => {
-  const verdict = ours === undefined || goal === undefined ? '' : goal.isMet(ours) ? 'met' : '**not met**';
-  return [what, ...Array.from(results.values(), show), goal?.text ?? '', verdict];
-};
-const table = markdownTable(['what', ...results.keys(), 'accepted', ''], rows.map(cellsOf));
-const about = `${values.mbits} Mbit/s, ${quality.delayMs} ms in each direction; ${machine()}`;
-const result = [table, ...notes, `${about}; load average before ${loadBefore}, after ${loadText()}`].join('\n\n');
-console.log(result);
-if (values.write) await writeResult('sites', result);
+async function timeFailover(): Promise<string[]> {
+  await using cleanUp = new AsyncDisposableStack();
+  const times = await measureFailover(await placeFor('failover', cleanUp));
+  return ['missing' in times ? `Skipped failover: ${times.missing}` : failoverTable(times)];
+}
+
+function failoverTable({ localPutMs, synchronousPutMs, movePausesMs, resumeMs }: FailoverTimes): string {
+  const roundTrips = (synchronousPutMs - localPutMs) / (2 * quality.delayMs);
+  const longestPauseMs = Math.max(...movePausesMs);
+  return markdownTable(
+    ['what', 'Copyset', 'accepted', ''],
+    [
+      ['writes resume after the home is killed', seconds(resumeMs), '<= 15 s', verdictOf(resumeMs <= 15_000)],
+      [
+        `pause of writes in a planned move: median (most) of ${movePausesMs.length}`,
+        `${seconds(median(movePausesMs))} (${seconds(longestPauseMs)})`,
+        '< 2 s',
+        verdictOf(longestPauseMs < 2000),
+      ],
+      [
+        `synchronous PUT of ${smallBytes / KiB} KiB: round trips more than a local one`,
+        `${formatFixed(roundTrips, 1)} (${formatWhole(synchronousPutMs)} ms against ${formatWhole(localPutMs)} ms)`,
+        '<= 3',
+        verdictOf(roundTrips <= 3),
+      ],
+    ],
+  );
+}
+
+async function placeFor(id: string, cleanUp: AsyncDisposableStack): Promise<Place> {
+  console.error(`Measuring ${id}`);
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-sites-'));
+  cleanUp.defer(() => rm(folder, { recursive: true }));
+  return { folder, cleanUp, link: cleanUp.use(new SlowLink(quality)) };
+}
+
+async function report(section: ResultSection, run: () => Promise<readonly string[]>): Promise<void> {
+  const loadBefore = loadText();
+  const paragraphs = await run();
+  const about = `${values.mbits} Mbit/s, ${quality.delayMs} ms in each direction; ${machine()}`;
+  const result = [...paragraphs, `${about}; load average before ${loadBefore}, after ${loadText()}`].join('\n\n');
+  console.log(result);
+  if (values.write) await writeResult(section, result);
+}
+
+const only = values.only.split(',');
+const unknown = only.find((id) => !parts.includes(id));
+if (unknown !== undefined) throw new Error(`--only takes some of ${parts.join()}, not ${unknown}`);
+if (only.some((id) => id in replicators)) await report('sites', () => compareReplicators(only));
+if (only.includes('failover')) await report('failover', timeFailover);

@@ -28,7 +28,7 @@ export const replicators: Readonly<Record<string, (place: Place) => Promise<Repl
   rclone: startRclone,
 };
 
-const oneCopy = ['--volumes', '1', '--replicas', '1'];
+export const oneCopy = ['--volumes', '1', '--replicas', '1'];
 
 async function startCopyset({ link, folder, cleanUp }: Place): Promise<Replicator> {
   const { home, replica } = cleanUp.use(await startLinkedSites(folder, link, oneCopy));

@@ -1,7 +1,7 @@
 /** A short version of kills.long.test.ts, without the model. `COPYSET_TRACE=1` prints each step. */
 import { expect, test } from 'vitest';
+import { whyNoSites } from '../support/machine-sites.ts';
 import { seedsToRun } from '../support/seeds.ts';
-import { whyNoSites } from './kills/sites.ts';
 import { surviveKills } from './kills/survive-kills.ts';
 
 const missing = whyNoSites();

@@ -9,8 +9,8 @@ import { isFullRun } from '../../tools/long-share.ts';
 import { pythonTool } from '../clients/python-tool.ts';
 import { installOnce } from '../clients/support/install.ts';
 import { type Missing, output } from '../clients/support/presence.ts';
+import { whyNoSites } from '../support/machine-sites.ts';
 import { seedsToRun } from '../support/seeds.ts';
-import { whyNoSites } from './kills/sites.ts';
 import { type Plan, surviveKills } from './kills/survive-kills.ts';
 
 const repository = 'sentence-transformers/all-MiniLM-L6-v2';

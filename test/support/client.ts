@@ -72,6 +72,11 @@ export class S3Client {
     await this.#expectOk({ method: 'PUT', target: `/${bucket}` });
   }
 
+  async enableVersioning(bucket: string): Promise<void> {
+    const body = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
+    await this.#expectOk({ method: 'PUT', target: `/${bucket}?versioning=`, body });
+  }
+
   /** Returns the ETag. */
   async put(bucket: string, key: string, body: Uint8Array): Promise<string> {
     return (await this.#expectOk({ method: 'PUT', target: `/${bucket}/${key}`, body })).etag;
@@ -124,6 +129,18 @@ export class S3Client {
       query = token === undefined ? '' : `continuation-token=${encodeURIComponent(token)}&list-type=2`;
     }
     return listed;
+  }
+
+  /** Returns the XML of each version and delete marker. */
+  async listVersions(bucket: string): Promise<string[]> {
+    const versions: string[] = [];
+    for (let query = 'versions='; ; ) {
+      const page = (await this.#expectOk({ method: 'GET', target: `/${bucket}?${query}` })).body.toString();
+      versions.push(...(page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []));
+      if (findText(page, 'IsTruncated') !== 'true') return versions;
+      const [key = '', id] = [findText(page, 'NextKeyMarker'), findText(page, 'NextVersionIdMarker')];
+      query = `key-marker=${encodeURIComponent(key)}&version-id-marker=${id}&versions=`;
+    }
   }
 
   /** Sends any request; rejects if the connection ends before the response is complete. */

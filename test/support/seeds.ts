@@ -15,6 +15,11 @@ export function traceTo(): ((line: string) => void) | undefined {
   return process.env.COPYSET_TRACE === undefined ? undefined : (line) => void process.stdout.write(`${line}\n`);
 }
 
+/** Prints a step of a test with real processes, with the time that their logs use. */
+export function trace(text: string): void {
+  traceTo()?.(`${new Date().toISOString()} ${text}`);
+}
+
 export function replayWith(seed: number, file: string): string {
   return `COPYSET_SEED=${seed} COPYSET_TRACE=1 npx vitest run ${file}`;
 }

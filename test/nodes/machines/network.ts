@@ -55,6 +55,7 @@ export class Network {
   readonly folder: string;
   readonly #number: number;
   readonly #machines: Machine[] = [];
+  readonly #withoutRoutes = new Set<Machine>();
   #hosts = 1;
 
   private constructor(folder: string, number: number) {
@@ -90,6 +91,14 @@ export class Network {
     await Promise.all([this.dropPackets(left, right), this.dropPackets(right, left)]);
   }
 
+  /** Like `cut`, but the machines have no route to each other, so new connections fail at once. */
+  async removeRoutes(left: readonly Machine[], right: readonly Machine[]): Promise<void> {
+    const remove = (from: readonly Machine[], to: readonly Machine[]) =>
+      from.flatMap((machine) => to.map(({ address }) => route(machine, 'replace', 'unreachable', address)));
+    for (const machine of [...left, ...right]) this.#withoutRoutes.add(machine);
+    await Promise.all([...remove(left, right), ...remove(right, left)]);
+  }
+
   /** Packets in the other direction still arrive, so a request can take effect although its answer is lost. */
   dropPackets(from: readonly Machine[], to: readonly Machine[]): Promise<void> {
     return addTo('silenced', from, to);
@@ -103,6 +112,8 @@ export class Network {
   async heal(): Promise<void> {
     const flush = 'flush set ip cuts silenced; flush set ip cuts blocked';
     await Promise.all(this.#machines.map((machine) => nft(machine, flush)));
+    await Promise.all([...this.#withoutRoutes].map((machine) => route(machine, 'flush', 'type', 'unreachable')));
+    this.#withoutRoutes.clear();
   }
 
   /** Ends all programs and deletes all files. */
@@ -129,4 +140,8 @@ async function addTo(set: string, senders: readonly Machine[], receivers: readon
 /** The command runs outside the machine's processes, so that it is not paused or killed with them. */
 async function nft(machine: Machine, rules: string): Promise<void> {
   await run(['nsenter', `--target=${machine.pid}`, '--net', 'nft', rules]);
+}
+
+async function route(machine: Machine, ...args: readonly string[]): Promise<void> {
+  await run(['nsenter', `--target=${machine.pid}`, '--net', 'ip', 'route', ...args]);
 }

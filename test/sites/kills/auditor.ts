@@ -12,7 +12,7 @@ import { setTimeout as wait } from 'node:timers/promises';
 import { pick, type Random } from '../../../src/base/random.ts';
 import type { S3Client } from '../../support/client.ts';
 import { bytesOf } from '../../support/load/content.ts';
-import type { Site } from './sites.ts';
+import type { Site } from '../../support/machine-sites.ts';
 import { bucket, type Change, type Writers } from './writers.ts';
 
 /** Everything that was acknowledged before `watermarkMs`, and the `completed` writes, are said to be in the replica. */

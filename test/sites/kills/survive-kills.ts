@@ -12,12 +12,11 @@ import { output } from '../../clients/support/presence.ts';
 import { run } from '../../nodes/machines/machine.ts';
 import { Network } from '../../nodes/machines/network.ts';
 import { patiently } from '../../nodes/machines/site.ts';
-import { findText, type S3Client } from '../../support/client.ts';
 import { command, joinGroup } from '../../support/linked-sites.ts';
 import { bytesOf } from '../../support/load/content.ts';
-import { traceTo } from '../../support/seeds.ts';
+import { machinesOf, type Site, type SiteNode, startSite, watchingLogs } from '../../support/machine-sites.ts';
+import { trace } from '../../support/seeds.ts';
 import { type AuditCounts, Auditor } from './auditor.ts';
-import { keepLogs, type Site, type SiteNode, siteNames, startSite } from './sites.ts';
 import { bucket, Writers } from './writers.ts';
 
 export type Plan = {
@@ -34,6 +33,9 @@ type Group = {
   readonly random: Random;
 };
 
+/** Each site is named after its catalog. One of them has three nodes. */
+const siteNames = ['sqlite', 'postgres', 'etcd'] as const;
+
 /** Returns the sums of both replicas' audits. Rejects if a guarantee was broken, and then keeps the logs. */
 export async function surviveKills({ seed, kills, model }: Plan): Promise<AuditCounts> {
   const random = seededRandom(seed);
@@ -41,21 +43,18 @@ export async function surviveKills({ seed, kills, model }: Plan): Promise<AuditC
   const settings = { home: siteNames[seed % 3], versioning: seed % 2 === 1, large: pick(random, ['postgres', 'etcd']) };
   trace(`the sites start with ${JSON.stringify(settings)}`);
   await using network = await Network.create();
-  const sites = await Promise.all(siteNames.map((name) => startSite(network, name, name === settings.large ? 3 : 1)));
+  const sites = await Promise.all(
+    siteNames.map((name) => startSite(network, { name, catalog: name, nodes: name === settings.large ? 3 : 1 })),
+  );
   const home = sites.find(({ name }) => name === settings.home) as Site;
   const group = { network, home, replicas: sites.filter((site) => site !== home), random };
-  try {
+  return await watchingLogs(sites, settings, async () => {
     await replicateBucket(group, settings.versioning);
     if (model !== undefined) await shareModel(group, model);
     const counts = await killUnderLoad(group, kills);
-    const lines = sites.flatMap(({ nodes }) => nodes).flatMap(({ log }) => log.split('\n'));
-    expect(lines.filter((line) => line.includes('"code":"bug"'))).toEqual([]);
     console.log(`Seed ${seed}, ${kills} kills: ${JSON.stringify({ ...settings, ...counts })}`);
     return counts;
-  } catch (error) {
-    console.error(`The settings were ${JSON.stringify(settings)}, and the logs are in ${await keepLogs(sites)}.`);
-    throw error;
-  }
+  });
 }
 
 async function replicateBucket(group: Group, isVersioned: boolean): Promise<void> {
@@ -64,10 +63,7 @@ async function replicateBucket(group: Group, isVersioned: boolean): Promise<void
   for (const replica of replicas) await joinGroup(home, replica);
   const { client } = pick(random, home.nodes);
   await client.createBucket(bucket);
-  if (isVersioned) {
-    const body = Buffer.from('<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>');
-    expect((await client.ask({ method: 'PUT', target: `/${bucket}?versioning=`, body })).status).toBe(200);
-  }
+  if (isVersioned) await client.enableVersioning(bucket);
   await command(home, 'bucket', 'replicate', bucket, '--sites', replicas.map(({ name }) => name).join());
   await untilReplicated(group);
 }
@@ -152,8 +148,7 @@ function killWhileCutOff(group: Group, victims: readonly SiteNode[], auditor: Au
 
 /** While the replicas cannot reach the home, they can answer only from their own copies. */
 async function whileCutOff({ network, home }: Group, replicas: readonly Site[], work: () => Promise<void>) {
-  const machinesOf = ({ nodes }: Site) => nodes.map(({ machine }) => machine);
-  await network.cut(machinesOf(home), replicas.flatMap(machinesOf));
+  await network.cut(machinesOf(home), machinesOf(...replicas));
   await work();
   await network.heal();
 }
@@ -171,32 +166,14 @@ async function untilReplicated({ home, replicas }: Group): Promise<void> {
 }
 
 async function expectEqualSites({ home, replicas, random }: Group, { history }: Writers): Promise<void> {
-  const versions = await listVersions(pick(random, home.nodes).client);
+  const versions = await pick(random, home.nodes).client.listVersions(bucket);
   for (const { name, nodes } of [home, ...replicas]) {
     const { client } = pick(random, nodes);
-    expect(await listVersions(client), `the versions in ${name}`).toEqual(versions);
+    expect(await client.listVersions(bucket), `the versions in ${name}`).toEqual(versions);
     for (const [key, changes] of history) {
       const [answer, content] = [await client.get(bucket, key), changes.at(-1)?.content];
       const isRight = content === undefined ? answer === undefined : answer?.body.equals(bytesOf(content));
       expect(isRight, `${key} in ${name}`).toBe(true);
     }
   }
-}
-
-/** Returns the XML of each version and delete marker. */
-async function listVersions(client: S3Client): Promise<string[]> {
-  const versions: string[] = [];
-  for (let query = 'versions='; ; ) {
-    const { status, body } = await client.ask({ method: 'GET', target: `/${bucket}?${query}` });
-    const page = body.toString();
-    expect(status, page).toBe(200);
-    versions.push(...(page.match(/<(Version|DeleteMarker)>.*?<\/\1>/gs) ?? []));
-    if (findText(page, 'IsTruncated') !== 'true') return versions;
-    const [key = '', id] = [findText(page, 'NextKeyMarker'), findText(page, 'NextVersionIdMarker')];
-    query = `key-marker=${encodeURIComponent(key)}&version-id-marker=${id}&versions=`;
-  }
-}
-
-function trace(text: string): void {
-  traceTo()?.(`${new Date().toISOString()} ${text}`);
 }

@@ -9,7 +9,7 @@ import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
 import { KiB, MiB } from '../../../src/base/units.ts';
 import { type S3Client, S3Refusal } from '../../support/client.ts';
 import { bytesOf, type Content } from '../../support/load/content.ts';
-import type { Site } from './sites.ts';
+import type { Site } from '../../support/machine-sites.ts';
 
 export const bucket = 'runs';
 
