@@ -8,7 +8,8 @@ import { command, joinGroup } from '../../support/linked-sites.ts';
 import { clientOf, type Site, type SiteNode } from '../../support/machine-sites.ts';
 import { type SteadyWrite, SteadyWrites } from '../../support/steady-writes.ts';
 
-const probeEveryMs = 400;
+/** All nodes together get one probe in this time, so that a larger group does not overload the machine. */
+const probeEveryMs = 200;
 
 export class Group {
   readonly network: Network;
@@ -37,8 +38,10 @@ export class Group {
     };
     await Promise.all(recordedBuckets.map(replicate));
     await this.untilProtected();
-    for (const node of sites.flatMap(({ nodes }) => nodes)) {
-      const options = { buckets: recordedBuckets, prefix: `probes/${node.machine.name}`, everyMs: probeEveryMs };
+    const allNodes = sites.flatMap(({ nodes }) => nodes);
+    const everyMs = probeEveryMs * allNodes.length;
+    for (const node of allNodes) {
+      const options = { buckets: recordedBuckets, prefix: `probes/${node.machine.name}`, everyMs };
       this.#probes.set(node, new SteadyWrites(node.client, options));
     }
   }
