@@ -62,6 +62,10 @@ export class Faults {
       this.#group.hasClockJumped = true;
       site.clockErrorMs += this.#random.integer(2 * maxClockErrorMs) - maxClockErrorMs;
     },
+    'change of the mode': () => {
+      this.#operator.isMultiPrimary = !this.#operator.isMultiPrimary;
+      return this.#disturbed(() => this.#operator.replicate());
+    },
     'planned move': () => this.#disturbed(() => this.#operator.takeOver(this.#anyReplica(), { force: false })),
     'two planned moves': () =>
       Promise.all(this.#anyPair().map((site) => this.#later(() => this.#operator.takeOver(site, { force: false })))),
@@ -85,10 +89,6 @@ export class Faults {
     },
     'restored site': () => this.#restore(this.#anySite(), { isCutOff: false }),
     'restored site that is cut off': () => this.#restore(this.#anySite(), { isCutOff: true }),
-    'change of the mode': () => {
-      this.#operator.isMultiPrimary = !this.#operator.isMultiPrimary;
-      return this.#disturbed(() => this.#operator.replicate());
-    },
     'removed site': async () => {
       const removed = this.#anyReplica();
       this.#group.ledger.risks.hadRemovedSite = true;

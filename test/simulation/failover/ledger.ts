@@ -211,8 +211,7 @@ export class Ledger {
       if (!isRestored) this.#fail(`site ${site} believes that it was restored`);
     }
     if (after.home !== site || before.replicas.length === 0 || after.hold === 'restored') return;
-    // The other writers may have accepted writes after the home last caught up with them.
-    if (before.writers !== undefined && after.writers === undefined) this.risks.hadLossyFailover = true;
+    if (before.writers !== undefined && after.writers === undefined) this.#note('end of multi-primary', '');
     else if (after.epoch > before.epoch) this.#onFailover(site, after.losslessAt !== undefined);
     else if (before.home !== site) this.#note('completed move', '');
   }

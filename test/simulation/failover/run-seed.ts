@@ -99,14 +99,15 @@ class Story {
     return () => Promise.all([stopFirst(), stopSecond()]);
   }
 
-  /** The operator adds missing sites again until that has worked. Everything else must heal by itself. */
+  /** The operator adds missing sites and repeats an interrupted change. Everything else must heal by itself. */
   async #settle(): Promise<void> {
     const group = this.#group;
     let triedMs = Number.NEGATIVE_INFINITY;
     await untilNone(group, async () => {
       const { nowMs } = group.world.time;
       const isMissing = siteNames.some((site) => group.rolesIn(site)?.replicas.length !== 2);
-      if (isMissing && nowMs > triedMs + 2_000) {
+      const isInterrupted = group.rolesIn(group.home)?.isDraining === true;
+      if ((isMissing || isInterrupted) && nowMs > triedMs + 2_000) {
         triedMs = nowMs;
         await this.#faults.addSites();
       }

@@ -10,6 +10,7 @@ export async function findUnsettled(group: Group): Promise<string | undefined> {
   const roles = group.rolesIn(home);
   if (roles?.replicas.length !== 2) return 'the home does not have two replicas';
   if (roles.writers !== undefined && roles.writers.length < 3) return 'not all sites are writers';
+  if (roles.isDraining === true) return 'the writers are still told to forward';
   if (roles.standby !== undefined && roles.standby.state !== 'ready') return 'the standby is not ready';
   for (const site of siteNames) {
     const own = group.rolesIn(site);
