@@ -23,11 +23,12 @@ import { catchUpWith } from '../catch-up.ts';
 import { forcedRoles, isReadyStandby } from '../core/change-roles.ts';
 import { haveSameRoles, sitesOf } from '../core/roles.ts';
 import { type Copy, requestFailover } from '../link/messages.ts';
+import { rolesChanged } from '../link/problems.ts';
 import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import type { ForcedOptions } from '../replication.ts';
-import { askAbout, findAgreed, isSiteFailure, withCurrentRoles } from './agree.ts';
+import { askAbout, findAgreed, isSiteFailure, type Partner, withCurrentRoles } from './agree.ts';
 import { isStandbyReleased } from './arbiter.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { moveHere } from './move-home.ts';
@@ -205,8 +206,29 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
 /** Step 3. It does nothing unless it is due. */
 export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
-  await Promise.all(sourcesOf(bucket.sites).map((site) => catchUpWith({ parts, bucket, site }, options)));
+  await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ parts, bucket, site }, options)));
   const plan = (sites: BucketSites) =>
     sites.hold === 'taking-over' ? { sites: { ...sites, hold: undefined } } : undefined;
   await changeSites(parts, bucket, plan, options);
+}
+
+/**
+ * Catches up with a surviving writer. If that site has started over since, because it was restored or has lost its own
+ * failover to this one, it can send nothing more. It then stops being a writer, and the call rejects with `conflict`.
+ */
+async function collectFrom(partner: Partner, options: CallOptions): Promise<void> {
+  const { parts, bucket, site } = partner;
+  try {
+    await catchUpWith(partner, options);
+  } catch (error) {
+    if (!isSiteFailure(error)) throw error;
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket] }, options)) ?? [];
+    if (copy === undefined || copy.state === 'writing' || !haveSameRoles(copy.roles, bucket.sites)) throw error;
+    const plan = (own: BucketSites) => {
+      const writers = own.writers?.filter((writer) => writer.site !== site);
+      return { sites: { ...own, writers, changeCount: own.changeCount + 1 } };
+    };
+    await changeSites(parts, bucket, plan, options);
+    throw rolesChanged(bucket.name);
+  }
 }

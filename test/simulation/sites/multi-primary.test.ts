@@ -119,3 +119,21 @@ test('a restored writer that gives a new write the id of a forgotten one does no
       'new',
     ]);
   }));
+
+test('two writers that force a failover at the same moment do not wait for each other forever', () =>
+  tellRoles({ roles }, async (sites) => {
+    sites.home.crash();
+    // Each site has heard from the other when its question to the old home times out.
+    sites.network.isolated.add('a');
+    sites.network.isBlackHole = true;
+    sites.network.slowRate = 0;
+    const failovers = ['b', 'c'].map((site) => sites.replication(site).takeOver(bucket, { force: true }));
+    await sites.clock.sleep(1_000);
+    sites.network.isolated.add('c');
+    await Promise.allSettled(failovers);
+    for (const site of 'bc') expect(await sites.status(site)).toMatchObject({ home: site, hold: 'taking-over' });
+    sites.network.isolated.delete('c');
+    await sites.settled('b', 'c');
+    expect(await sites.status('b')).toMatchObject({ epoch: 1, hold: undefined });
+    for (const site of 'bc') await sites.write(site, site);
+  }));
