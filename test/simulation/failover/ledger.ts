@@ -100,7 +100,6 @@ export class Ledger {
 
   onCommit(site: string, commit: Commit): void {
     const request = this.requests.get(commit);
-    if (request !== undefined) request.epoch = this.epochOf(site);
     const setAside = new Set<string>();
     for (const put of commit.put ?? []) {
       const id = this.holdingsOf(site).bucket?.id;
@@ -116,8 +115,11 @@ export class Ledger {
       present.delete(key);
       if (setAside.has(key)) this.#onSetAside(site, version);
       else removed.add(version);
-      if (request?.key === version.record.key) version.removers.push(request);
-      if (request !== undefined) this.#note('', `${site} removes ${version.name}`);
+      if (request?.key === version.record.key) {
+        request.epoch = this.epochOf(site);
+        version.removers.push(request);
+        this.#note('', `${site} removes ${version.name}`);
+      }
       if (!setAside.has(key) && version.removers.length === 0)
         this.#fail(`site ${site} drops ${version.name}, which no request has removed`);
     }
@@ -178,6 +180,7 @@ export class Ledger {
       if (other.record.key === record.key && otherKey < key) this.#fail(`${name} loses to ${other.name}`);
     const marks = { wasEverywhere: false, isSetAside: false, isDestroyed: false };
     const version = { name, record, writer, removers: [], tags: record.tags, ...marks };
+    writer.epoch = this.epochOf(writer.site);
     this.written.set(writer, version);
     this.#versions.set(key, version);
     present.set(key, version);

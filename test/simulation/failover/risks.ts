@@ -2,7 +2,7 @@
 export type Request = {
   readonly site: string;
   readonly key: string;
-  /** The epoch of the site when the request made its commit. */
+  /** The epoch of the site when the request wrote or removed a version. */
   epoch?: string;
   /** The system time of the site when the request succeeded. */
   acknowledgedMs?: number;
