@@ -82,6 +82,7 @@ export function nextSteps(buckets: readonly BucketOutcome[], { group, command, f
   const unchanged = open.length === changes.length ? 'Nothing has changed.' : 'Only the planned moves were made.';
   const paragraphs = [
     fromSite !== undefined && describeScope(fromSite, buckets.length),
+    needsForce && 'If the home is only overloaded, try again first.',
     needsForce && `${unchanged} To accept this, keep clients away from the old home, and run:\n\n  ${command} --force`,
     open.length > 0 && !needsForce && `${unchanged} To move the home, run:\n\n  ${command}`,
     forced.length > 0 && describeReturn(forced),
