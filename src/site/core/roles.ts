@@ -89,7 +89,9 @@ export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | un
 export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Transition | undefined {
   if (compareRoles(heard, own) <= 0 || own.isDropped === true) return undefined;
   if (own.home !== own.self || heard.home === own.self) return { sites: independent(own, lineage) };
-  const { sites } = startOver(own, { ...heard, replicas: [own.self] });
+  // No home has made these roles. They get the lowest rank, so that no other site takes them over.
+  const roles = { lineage: own.lineage, home: heard.home, replicas: [own.self], epoch: 0, changeCount: 0 };
+  const { sites } = startOver(own, roles);
   return { sites: { ...sites, isDropped: true }, startsOver: true };
 }
 

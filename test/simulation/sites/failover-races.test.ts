@@ -178,6 +178,8 @@ test('an old home that was left out after a failover acknowledges no synchronous
     sites.heal();
     expect(rolesIn(sites, 'a')?.standby?.state).toBe('ready');
     expect(await outcome(sites.write('a', 'commit', 'a', create))).not.toBe('ok');
+    expect(await sites.stoppedIn('a')).toContain('copyset bucket replicate runs --stop');
+    await sites.write('b', 'the new home is not disturbed');
   }));
 
 test('a standby that is removed from the group is released in the arbiter', () =>
