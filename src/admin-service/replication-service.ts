@@ -88,7 +88,7 @@ function describeRejoin(
   const moved =
     `moved ${counted(setAside, 'version')} to s3://${setAsideIn}, which site ${home} does not have. ` +
     `\`copyset ls -r --versions s3://${setAsideIn}\` lists them`;
-  const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted (see the log)`;
+  const restored = `brought back ${counted(undoneDeletes, 'version')} that only this site had deleted or replaced`;
   const changed = `replaced these settings with those of site ${home}: ${changedSettings.join(', ')}`;
   return [setAside > 0 && moved, undoneDeletes > 0 && restored, changedSettings.length > 0 && changed].filter(
     (line) => line !== false,

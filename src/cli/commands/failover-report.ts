@@ -30,7 +30,11 @@ export function describeBucket(outcome: BucketOutcome, nowMs: number): string {
 
 function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   const { from, to, via, isLossless, watermarkMs, lastContactMs, pendingChanges, pendingBytes } = takeOver;
-  if (isLossless) return [`No acknowledged write is lost, because site ${via ?? to} is the standby and was ready.`];
+  if (isLossless)
+    return [
+      `No acknowledged write is lost, because site ${via ?? to} is the standby and was ready.`,
+      `That is not true if somebody removed the standby in site ${from} while the two sites had no contact.`,
+    ];
   if (from === to)
     return ['The writes that this copy lacks are lost. The other sites set them aside when they rejoin.'];
   const at = (ms: number) => `${printTime(ms, nowMs)} (${printDuration(nowMs - ms)} ago)`;

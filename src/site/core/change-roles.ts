@@ -56,7 +56,7 @@ export function checkRoles(sites: BucketSites, { group, change, hasArbiter }: Se
       details: { hint: '`copyset site invite` adds a site' },
     });
   const problem =
-    (replicas.length === 0 && `Name at least one site besides ${self}, or use --stop`) ||
+    (replicas.length === 0 && `Name at least one site besides ${self} with --sites, or use --stop`) ||
     (replicas.length > maxReplicas && `A bucket can be in at most ${maxReplicas + 1} sites`) ||
     (standby !== undefined &&
       !replicas.includes(standby.site) &&

@@ -122,9 +122,12 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
   // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
   const isStuck = home === self && bucket.sites.hold === 'taking-over' && !sourcesOf(bucket.sites).every(isWriting);
+  const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
+  // A move would fail, because this site cannot catch up. The problem says what to do first.
+  if (isWriting(home) && report?.problem !== undefined)
+    throw new CopysetError('precondition_failed', report.problem.replace(/\.$/, ''));
   if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
   const successor = home === self ? self : chooseSuccessor(found);
-  const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
   return {
     ...ends,
     kind: 'forced',

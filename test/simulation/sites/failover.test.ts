@@ -72,6 +72,7 @@ describe('a forced failover', () => {
       sites.heal();
       expect(await sites.stoppedIn('a')).toContain('copyset bucket rejoin runs');
       await expect(sites.write('a', 'refused')).rejects.toMatchObject({ code: 'site.not_home' });
+      await expect(sites.replication('a').previewTakeOver(bucket)).rejects.toThrow('copyset bucket rejoin runs');
       await sites.replication('a').rejoin(bucket);
       expect(await sites.unreplicated('a')).toEqual(['-deleted', 'lost', 'overwritten']);
       expect(await sites.replication('a').takeOver(bucket)).toMatchObject({ kind: 'planned' });
