@@ -131,7 +131,8 @@ async function settled<T>(parts: GuardParts, request: Request, work: () => Promi
 
 /** The roles are read after the work, because the bucket may have got a standby while a long upload was running. */
 async function confirm(parts: GuardParts, { name, before }: Request, options: CallOptions): Promise<void> {
-  if (before === undefined && (await findReplicated(parts, name, options)) === undefined) return;
+  // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
+  if (before === undefined && (parts.exchange.isAlone || !(await findReplicated(parts, name, options)))) return;
   const wait = async (bucket: BucketRecord) => {
     const { sites } = bucket;
     if (sites === undefined) return;
