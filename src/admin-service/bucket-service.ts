@@ -7,7 +7,7 @@ import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn } from '../catalog/records/version.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
-import { isReplicated } from '../catalog/replicated.ts';
+import { isReplicated, sitesOf } from '../catalog/replicated.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { type PlacementRule, parseRule, printRule } from '../layout/layout.ts';
@@ -31,7 +31,7 @@ export function bucketService(
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
     const size = { ...(await sizeOf(storage, bucket, maxCounted, options)), quotaBytes };
     const { rule } = await storage.layouts.current(classOf(bucket), options);
-    const sites = isReplicated(bucket) ? [bucket.sites.home, ...bucket.sites.replicas] : undefined;
+    const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
     return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size, sites };
   };
   const read = async (name: string, options?: CallOptions) =>

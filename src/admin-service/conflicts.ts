@@ -1,4 +1,5 @@
 /** Lists and counts the conflicts of multi-primary buckets. */
+
 import type { ConflictCount, ConflictingVersion, ConflictService } from '../admin/conflict-service.ts';
 import type { StoreStatus } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -7,8 +8,9 @@ import { counted } from '../base/counted.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
-import { type ComparedVersion, scanForConflicts, siteNumberOf, type VersionConflict } from '../catalog/conflicts.ts';
+import { type ComparedVersion, scanForConflicts, type VersionConflict } from '../catalog/conflicts.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { siteNumberOf } from '../catalog/records/version.ts';
 import { isReplicated } from '../catalog/replicated.ts';
 import { realIdOf } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';

@@ -12,7 +12,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { afterTurn } from '../base/clock.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import { versionCodec, versionsIn } from './records/version.ts';
+import { siteNumberOf, versionCodec, versionsIn } from './records/version.ts';
 import { realIdOf } from './stamps.ts';
 import { scanRecords } from './stored.ts';
 
@@ -54,11 +54,6 @@ export async function* scanForConflicts(
     // Reads from SQLite never wait, so a long scan would keep requests from being served.
     if (++count % versionsPerTurn === 0) await new Promise<void>(afterTurn);
   }
-}
-
-/** Returns the number of the site that wrote the version, or 0 if its bucket was not replicated then. */
-export function siteNumberOf({ site }: Pick<ComparedVersion, 'site'>): number {
-  return site & 0xff;
 }
 
 /** Only the contents of this many of a key's newest versions are remembered. */

@@ -1,11 +1,13 @@
-/** Tells whether a bucket is replicated and which site is its home, and reads the reports of its links. */
+/** Tells whether a bucket is replicated and which site is its home, and reads the records of its links. */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { BucketId } from '../base/ids.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
-import type { BucketSites } from './records/bucket-sites.ts';
-import { type LinkReport, linkReportCodec, linkReportsFrom } from './records/link.ts';
-import { type Stored, scanRecords } from './stored.ts';
+import type { BucketSites, Roles } from './records/bucket-sites.ts';
+import { type LinkReport, linkCodec, linkKey, linkReportCodec, linkReportsFrom } from './records/link.ts';
+import { readRecord, type Stored, scanRecords } from './stored.ts';
 
 export type ReplicatedBucket = BucketRecord & { readonly sites: BucketSites };
 
@@ -27,9 +29,19 @@ export function isWriter({ writers, self, ticket }: BucketSites): boolean {
   return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
 }
 
+/** Whether the bucket is multi-primary, but this site is not yet, or no longer, one of its writers. */
+export function waitsToWrite(sites: BucketSites): boolean {
+  return sites.writers !== undefined && !isWriter(sites);
+}
+
 /** Whether this site makes ordinary writes itself, although it may not be the home. */
 export function acceptsWrites(sites: BucketSites): boolean {
   return isWriter(sites) && sites.isDraining !== true;
+}
+
+/** Returns all sites of a bucket, the home first. */
+export function sitesOf({ home, replicas }: Roles): string[] {
+  return [home, ...replicas];
 }
 
 /** Returns the sites whose logs this site reads. Writers read each other's logs, and other replicas read the home's. */
@@ -90,6 +102,11 @@ export function sharedSettings(bucket: BucketRecord) {
     settingsCount,
     unknownFields,
   };
+}
+
+/** Returns how far this site has read the log of `source`, or undefined if that link has never committed. */
+export async function readLink(kv: Kv, bucket: BucketId, source: string, options: CallOptions) {
+  return (await readRecord(kv, linkCodec, linkKey(bucket, source), options))?.record;
 }
 
 /** Returns the reports of the links that start in this site, by the name of the reading site. */

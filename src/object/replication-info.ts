@@ -1,8 +1,8 @@
 /** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import type { VersionRecord } from '../catalog/records/version.ts';
-import { acceptsWrites, isReplica, isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
+import { siteNumberOf, type VersionRecord } from '../catalog/records/version.ts';
+import { acceptsWrites, isReplica, isReplicated, isWriter, readLinkReports, sitesOf } from '../catalog/replicated.ts';
 import type { Scanned } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 
@@ -53,19 +53,19 @@ export async function findReplication(
   if (home !== self && !isWriter(sites)) return { status: 'REPLICA', durableIn: [home, self], siteCount };
   const reports = await readLinkReports(kv, bucket, options);
   const hasIt = (site: string) => site === self || (reports.get(site)?.record.revision ?? 0) >= revision;
-  const durableIn = [home, ...replicas].filter(hasIt);
-  // The low byte is the number of the site that wrote the version, or 0 if the bucket was not replicated then.
-  const isOwn = (record.site & 0xff) === sites.selfNumber || ((record.site & 0xff) === 0 && home === self);
+  const durableIn = sitesOf(sites).filter(hasIt);
+  const writtenBy = siteNumberOf(record);
+  const isOwn = writtenBy === sites.selfNumber || (writtenBy === 0 && home === self);
   if (isWriter(sites) && !isOwn) return { status: 'REPLICA', durableIn, siteCount };
   return { status: durableIn.length === siteCount ? 'COMPLETED' : 'PENDING', durableIn, siteCount };
 }
 
 export function bucketSitesInfo(bucket: BucketRecord): BucketSitesInfo {
   if (!isReplicated(bucket)) return {};
-  const { home, replicas, self, writers, standby } = bucket.sites;
+  const { self, writers, standby } = bucket.sites;
   return {
     replicaOf: replicaOf(bucket),
-    sites: [home, ...replicas],
+    sites: sitesOf(bucket.sites),
     ownSite: self,
     writers: writers?.map(({ site }) => site),
     hasStandby: standby !== undefined,

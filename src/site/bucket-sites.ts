@@ -17,6 +17,7 @@ import {
   type ReplicatedBucket,
   requireHome,
   sharedSettings,
+  sitesOf,
   sourcesOf,
 } from '../catalog/replicated.ts';
 import { asRead, readRecord, transact } from '../catalog/stored.ts';
@@ -24,11 +25,11 @@ import type { Kv } from '../kv/kv.ts';
 import { checkBucketName } from '../object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles } from './core/change-roles.ts';
-import { haveSameRoles, independent, onlyRoles, playsSamePart, sitesOf, ticketOf } from './core/roles.ts';
+import { haveSameRoles, independent, onlyRoles, playsSamePart, ticketOf } from './core/roles.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
 import { independentCopy } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
-import { ask, type GroupView, type Peer } from './peers.ts';
+import { ask, type GroupView, isMember, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
 import { isSiteFailure } from './roles/agree.ts';
 import { releaseStandby } from './roles/arbiter.ts';
@@ -107,13 +108,13 @@ async function collectWrites(
 
 /** Takes the sites that have left the group out of a bucket whose home this site is. */
 export async function removeSites(parts: SiteParts, name: BucketName, group: GroupView, options: CallOptions) {
-  const isMember = (site: string) => group.sites.some((each) => each.name === site);
+  const stays = (site: string) => isMember(group, site);
   const plan = async (bucket: BucketRecord) => {
-    if (!isHome(bucket) || bucket.sites.hold === 'restored' || bucket.sites.replicas.every(isMember)) return undefined;
+    if (!isHome(bucket) || bucket.sites.hold === 'restored' || bucket.sites.replicas.every(stays)) return undefined;
     const { standby, replicas } = bucket.sites;
-    const losesStandby = standby !== undefined && !isMember(standby.site);
+    const losesStandby = standby !== undefined && !stays(standby.site);
     if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: name.name });
-    const change = { sites: replicas.filter(isMember), ...(losesStandby && { standby: null }) };
+    const change = { sites: replicas.filter(stays), ...(losesStandby && { standby: null }) };
     const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
     await releaseStandby(parts, bucket, sites, { ...options, force: true });
     return { sites };
@@ -204,7 +205,7 @@ export async function detach(parts: SiteParts, name: BucketName, options: Forced
  */
 export async function outliveHome(parts: SiteParts, bucket: ReplicatedBucket, group: GroupView, options: CallOptions) {
   const { self, replicas } = bucket.sites;
-  for (const site of replicas.filter((each) => each !== self && group.sites.some(({ name }) => name === each))) {
+  for (const site of replicas.filter((each) => each !== self && isMember(group, each))) {
     const copies = await askForCopies(parts, { site, buckets: [bucket] }, options);
     if (copies === undefined) return;
     for (const { roles } of copies) await hearRoles(parts, bucket, roles, options);

@@ -11,10 +11,8 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline, settlesWithin } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
-import { linkCodec, linkKey } from '../catalog/records/link.ts';
 import type { LogPosition } from '../catalog/records/log-position.ts';
-import { isWriter, type ReplicatedBucket, sourcesOf } from '../catalog/replicated.ts';
-import { readRecord } from '../catalog/stored.ts';
+import { type ReplicatedBucket, readLink, sourcesOf, waitsToWrite } from '../catalog/replicated.ts';
 import { awaitPosition, readHead } from './link/messages.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
@@ -38,8 +36,8 @@ const pollMs = { first: 5, max: 100 };
 export async function catchUpWith(partner: Partner, options: CallOptions & { readonly coversAllWriters?: boolean }) {
   const { parts, bucket, site } = partner;
   const { coversAllWriters, signal } = options;
-  const link = await readRecord(parts.context.kv, linkCodec, linkKey(bucket.id, site), { signal });
-  const request = { beginsScan: false, seen: link?.record.applied, coversAllWriters };
+  const link = await readLink(parts.context.kv, bucket.id, site, { signal });
+  const request = { beginsScan: false, seen: link?.applied, coversAllWriters };
   const { seen, applied } = await askAbout(partner, readHead, request, { signal, reachMs });
   while ((await waitForLink(partner, seen.sequence, { signal })) === undefined);
   return applied;
@@ -69,7 +67,7 @@ export function serveConfirmations(parts: SiteParts): PeerMethod {
     const { name, id, sites } = bucket;
     const applied = await waitForLink({ parts, bucket, site: peer.name }, request.sequence, options);
     if (applied !== undefined) return { applied };
-    const link = (await readRecord(parts.context.kv, linkCodec, linkKey(id, peer.name), options))?.record;
+    const link = await readLink(parts.context.kv, id, peer.name, options);
     if (link?.applied !== undefined && link.scan === undefined) return {};
     throw new CopysetError('site.unreachable', `Site ${sites.self} is still scanning bucket ${name}`);
   });
@@ -81,7 +79,7 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
   const endMs = clock.monotonicMs() + roundMs;
   for (let pauseMs = pollMs.first; ; pauseMs = Math.min(pollMs.max, pauseMs * 1.5)) {
     using progress = parts.signals.next(bucket.id);
-    const link = (await readRecord(kv, linkCodec, linkKey(bucket.id, site), options))?.record;
+    const link = await readLink(kv, bucket.id, site, options);
     await findUnchanged(kv, bucket, options);
     if (link?.applied !== undefined && link.applied.sequence >= sequence && link.scan === undefined)
       return link.applied;
@@ -106,7 +104,7 @@ export class CatchUp {
 
   /** Catches up with every site that accepts writes. Rejects with `site.unreachable` if that fails or takes long. */
   async withSources(bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
-    const coversAllWriters = bucket.sites.writers !== undefined && !isWriter(bucket.sites);
+    const coversAllWriters = waitsToWrite(bucket.sites);
     await Promise.all(sourcesOf(bucket.sites).map((site) => this.#with(bucket, { site, coversAllWriters }, options)));
   }
 

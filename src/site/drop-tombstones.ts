@@ -17,7 +17,14 @@ import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
 import { type LinkReport, noReport } from '../catalog/records/link.ts';
 import { tombstoneCodec, tombstonesIn } from '../catalog/records/tombstone.ts';
 import type { VersionName } from '../catalog/records/version.ts';
-import { isWriter, type ReplicatedBucket, readersOf, readLinkReports, sourcesOf } from '../catalog/replicated.ts';
+import {
+  isWriter,
+  type ReplicatedBucket,
+  readersOf,
+  readLinkReports,
+  sourcesOf,
+  waitsToWrite,
+} from '../catalog/replicated.ts';
 import { readRecord, type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
 import type { Revision } from '../kv/kv.ts';
 import { catchUpWith } from './catch-up.ts';
@@ -40,7 +47,7 @@ export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket,
   const { sites } = bucket;
   // The replay of a scan may bring versions that only their tombstones keep out, and so may the writers to come.
   if (sites.isIncomplete === true || sites.hold !== undefined) return;
-  if (sites.writers !== undefined && !isWriter(sites)) return;
+  if (waitsToWrite(sites)) return;
   const reports = await readLinkReports(kv, bucket, options);
   const upTo = await receivedByAll(parts, bucket, reports, options);
   const maxRemovedMs = parts.wallMs() - parts.limits.keepTombstonesMs;

@@ -11,10 +11,10 @@ import {
   type ReplicatedBucket,
   readersOf,
   readLinkReports,
+  sitesOf,
   sourcesOf,
 } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
-import { sitesOf } from './core/roles.ts';
 import { homeWasRestored } from './link/problems.ts';
 import { pendingOf } from './link/record-progress.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';

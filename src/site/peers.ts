@@ -23,6 +23,10 @@ export type Peer = { readonly name: string; readonly number: number };
 /** The group as this site knows it. `sites` includes this site. */
 export type GroupView = { readonly self: Peer; readonly sites: readonly Peer[] };
 
+export function isMember({ sites }: GroupView, site: string): boolean {
+  return sites.some(({ name }) => name === site);
+}
+
 /** Bytes that follow the message, without a limit. They are read only as fast as the handler takes them. */
 export type Upload = { readonly upload?: AsyncIterable<Uint8Array> | undefined };
 

@@ -4,9 +4,8 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { type LinkRecord, linkCodec, linkKey } from '../catalog/records/link.ts';
-import { isReplica, isWriter, sharedSettings } from '../catalog/replicated.ts';
-import { readRecord } from '../catalog/stored.ts';
+import type { LinkRecord } from '../catalog/records/link.ts';
+import { isReplica, isWriter, readLink, sharedSettings } from '../catalog/replicated.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { readHead } from './link/messages.ts';
 import { setAsideBucketName } from './link/problems.ts';
@@ -46,7 +45,7 @@ async function waitForEnd({ kv, clock }: ObjectContext, name: string, options: C
   for (let healthyMs = clock.monotonicMs(); ; await clock.sleep(pollMs, options)) {
     const { record: bucket } = await findBucket(kv, name, options);
     if (!isReplica(bucket)) throw new CopysetError('precondition_failed', `Bucket ${name} is no longer a replica`);
-    const link = (await readRecord(kv, linkCodec, linkKey(bucket.id, bucket.sites.home), options))?.record;
+    const link = await readLink(kv, bucket.id, bucket.sites.home, options);
     if (link?.rejoin === undefined)
       throw new CopysetError('precondition_failed', `The home of bucket ${name} has changed. Run the rejoin again`);
     if (!link.rejoin.isRunning) return link;

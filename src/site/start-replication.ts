@@ -29,7 +29,7 @@ import { Links } from './links.ts';
 import { LogWriter } from './log/log-writer.ts';
 import { trimLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
-import { answering, type GroupView, type PeerMethod } from './peers.ts';
+import { answering, type GroupView, isMember, type PeerMethod } from './peers.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
@@ -196,10 +196,6 @@ async function findOrphans(parts: Parts, call: CallOptions): Promise<void> {
   const group = await parts.readGroup(call);
   for (const bucket of buckets)
     if (group !== undefined && !isMember(group, bucket.sites.home)) await outliveHome(parts, bucket, group, call);
-}
-
-function isMember({ sites }: GroupView, site: string): boolean {
-  return sites.some(({ name }) => name === site);
 }
 
 async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {

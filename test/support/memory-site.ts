@@ -170,3 +170,12 @@ export class MemorySite implements AsyncDisposable {
     };
   }
 }
+
+/** Starts a group of the sites a, b and c, whose home is a. `start` adds a site that has not joined. */
+export async function startGroup() {
+  const stack = new AsyncDisposableStack();
+  const start = async (name: string) => stack.use(await MemorySite.start(name));
+  const [a, b, c] = [await start('a'), await start('b'), await start('c')];
+  await a.admit(b, c);
+  return { a, b, c, start, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+}

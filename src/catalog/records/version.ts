@@ -32,6 +32,11 @@ export const versionNameFields = {
 export type VersionName = Pick<RecordOf<typeof versionNameFields>, 'key' | 'stamp' | 'site'>;
 export const versionNameCodec = defineRecord('name of a version', 1, versionNameFields);
 
+/** Returns the number of the site that wrote the version, or 0 if its bucket was not replicated then. */
+export function siteNumberOf({ site }: Pick<VersionName, 'site'>): number {
+  return site & 0xff;
+}
+
 const fields = {
   ...versionNameFields,
   /** The epoch of the bucket's home when the record was last changed. */

@@ -1,10 +1,12 @@
 /** Computes the roles that follow an operator's change, a planned move or a forced failover. */
+
 import { CopysetError } from '../../base/errors.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
+import { sitesOf } from '../../catalog/replicated.ts';
 import type { GroupView, Peer } from '../peers.ts';
 import type { RoleChange } from '../replication.ts';
-import { haveSameRoles, independent, sitesOf } from './roles.ts';
+import { haveSameRoles, independent } from './roles.ts';
 
 const maxReplicas = 7;
 

@@ -33,10 +33,6 @@ export function playsSamePart(left: BucketSites, right: BucketSites | undefined)
   return (left.hold === 'restored') === (right.hold === 'restored') && haveSameRoles(left, right);
 }
 
-export function sitesOf({ home, replicas }: Roles): string[] {
-  return [home, ...replicas];
-}
-
 export function ticketOf({ writers }: Roles, site: string): string | undefined {
   return writers?.find((writer) => writer.site === site)?.ticket;
 }

@@ -1,18 +1,10 @@
 import { expect, test } from 'vitest';
-import { MemorySite } from '../../../test/support/memory-site.ts';
+import { MemorySite, startGroup } from '../../../test/support/memory-site.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { changeAccessKey, removeAccessKey } from '../../catalog/access-keys.ts';
 import { groupKey } from '../../catalog/records/group.ts';
 import { ask } from '../peers.ts';
 import { copying } from './messages.ts';
-
-async function startGroup() {
-  const stack = new AsyncDisposableStack();
-  const start = async (name: string) => stack.use(await MemorySite.start(name));
-  const [a, b, c] = [await start('a'), await start('b'), await start('c')];
-  await a.admit(b, c);
-  return { a, b, c, start, [Symbol.asyncDispose]: () => stack.disposeAsync() };
-}
 
 const poll = <T>(read: () => Promise<T>) => expect.poll(read, { interval: 10 });
 const entryAt = async (site: MemorySite, name: string) =>

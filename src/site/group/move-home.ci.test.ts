@@ -1,14 +1,6 @@
 import { expect, test } from 'vitest';
-import { MemorySite } from '../../../test/support/memory-site.ts';
+import { type MemorySite, startGroup } from '../../../test/support/memory-site.ts';
 import { changeAccessKey, listAccessKeys, removeAccessKey } from '../../catalog/access-keys.ts';
-
-async function startGroup() {
-  const stack = new AsyncDisposableStack();
-  const start = async (name: string) => stack.use(await MemorySite.start(name));
-  const [a, b, c] = [await start('a'), await start('b'), await start('c')];
-  await a.admit(b, c);
-  return { a, b, c, start, [Symbol.asyncDispose]: () => stack.disposeAsync() };
-}
 
 const revoke = (home: MemorySite, id: string) => removeAccessKey(home.group.keyCatalog, id);
 const disable = (home: MemorySite, id: string) => changeAccessKey(home.group.keyCatalog, id, { isDisabled: true });

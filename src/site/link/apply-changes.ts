@@ -6,7 +6,13 @@ import { planUsage } from '../../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../catalog/records/bucket.ts';
 import type { BucketChange } from '../../catalog/records/bucket-log.ts';
 import { tombstoneKey, tombstonePut } from '../../catalog/records/tombstone.ts';
-import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import {
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../catalog/records/version.ts';
 import { type ReplicatedBucket, sharedSettings } from '../../catalog/replicated.ts';
 import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
@@ -58,7 +64,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
   // A new version of this site must not get the id of one that another site has removed.
   const ownStamps = changed
-    .filter(({ record, local }) => record === undefined && (local.name.site & 0xff) === run.bucket.sites.selfNumber)
+    .filter(({ record, local }) => record === undefined && siteNumberOf(local.name) === run.bucket.sites.selfNumber)
     .map(({ local }) => local.name.stamp);
   const reserved =
     ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;

@@ -9,10 +9,11 @@
  *
  * This file runs steps 1 and 2 as one job, which starts again after any failure, and step 3 as another.
  */
+
 import { LinkedAbort } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
-import { type LinkRecord, type LinkReport, linkCodec, linkKey, noReport } from '../../catalog/records/link.ts';
-import { readRecord } from '../../catalog/stored.ts';
+import { type LinkRecord, type LinkReport, noReport } from '../../catalog/records/link.ts';
+import { readLink } from '../../catalog/replicated.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import type { Log } from '../../observe/log.ts';
 import type { Peer } from '../peers.ts';
@@ -123,7 +124,7 @@ export class Link {
     const { context, bucket, source } = this.#options;
     const running = this.#run;
     const hadPosition = running?.run.link.applied !== undefined;
-    const link = (await readRecord(context.kv, linkCodec, linkKey(bucket.id, source), { signal }))?.record;
+    const link = await readLink(context.kv, bucket.id, source, { signal });
     if (link?.applied !== undefined) return link;
     if (hadPosition) running?.abort.abort(new CopysetError('conflict', 'the link must scan again'));
     if (link?.rejoin?.isRunning === true) this.#problem = undefined;

@@ -7,7 +7,6 @@ import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import type { RecordCodec } from '../../catalog/codec/record.ts';
 import { logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
-import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { tombstoneCodec, tombstoneKey, tombstonesIn } from '../../catalog/records/tombstone.ts';
 import {
@@ -18,7 +17,7 @@ import {
   versionKey,
   versionsIn,
 } from '../../catalog/records/version.ts';
-import { type ReplicatedBucket, readersOf } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, readersOf, readLink } from '../../catalog/replicated.ts';
 import { type KeyRange, maxAttempts, readRecord, scanRecords } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { CatchUp } from '../catch-up.ts';
@@ -123,7 +122,7 @@ async function answerHead(request: ReturnType<typeof readHead.request.decode>, c
   if (request.coversAllWriters === true) await source.catchUp.withSources(call.bucket, options);
   for (let tries = 0; tries < maxAttempts; tries++) {
     const before = await findUnchanged(kv, call.bucket, options);
-    const link = (await readRecord(kv, linkCodec, linkKey(request.id, peer.name), options))?.record;
+    const link = await readLink(kv, request.id, peer.name, options);
     const seen = await coverAnswer(call, request.seen);
     const { record: bucket, value } = await findUnchanged(kv, call.bucket, options);
     if (!equalBytes(before.value, value)) continue;

@@ -3,11 +3,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
-import { linkCodec, linkKey } from '../../catalog/records/link.ts';
-import { isReplicated, isWriter, type ReplicatedBucket } from '../../catalog/replicated.ts';
-import { readRecord } from '../../catalog/stored.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readLink, sitesOf } from '../../catalog/replicated.ts';
 import { reachMs } from '../catch-up.ts';
-import { sitesOf } from '../core/roles.ts';
 import { type Copy, readCopies } from '../link/messages.ts';
 import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
@@ -54,7 +51,7 @@ export function serveCopies(parts: SiteParts): PeerMethod {
 export async function describeCopy(parts: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
   const { kv } = parts.context;
   const { name, id, sites } = bucket;
-  const { applied, appliedOfNext = 0 } = (await readRecord(kv, linkCodec, linkKey(id, source), options))?.record ?? {};
+  const { applied, appliedOfNext = 0 } = (await readLink(kv, id, source, options)) ?? {};
   const floor = isWriter(sites) ? (await readOwnReport(kv, bucket, source, options))?.record.floor : undefined;
   return { name, id, roles: sites, state: stateOf(bucket), applied, appliedOfNext, floor } satisfies Copy;
 }

@@ -4,10 +4,8 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { LogHead } from '../../catalog/records/bucket-log.ts';
-import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
-import { isWriter, type ReplicatedBucket } from '../../catalog/replicated.ts';
-import { readRecord } from '../../catalog/stored.ts';
+import { isWriter, type ReplicatedBucket, readLink } from '../../catalog/replicated.ts';
 import { rolesChanged } from '../link/problems.ts';
 import { judgePosition } from '../log/read-log.ts';
 import type { SiteParts } from '../parts.ts';
@@ -31,8 +29,7 @@ type Floor = { readonly bucket: ReplicatedBucket; readonly site: string; readonl
 /** Works like `checkPosition`, for the floor that `site` has recorded. See `LinkReport.floor`. */
 export async function checkFloor(parts: SiteParts, { bucket, site, floor }: Floor, options: CallOptions) {
   if (floor === undefined || !isWriter(bucket.sites)) return;
-  const link = await readRecord(parts.context.kv, linkCodec, linkKey(bucket.id, site), options);
-  const { applied, scan } = link?.record ?? {};
+  const { applied, scan } = (await readLink(parts.context.kv, bucket.id, site, options)) ?? {};
   // A scan that began after the site had reached the floor has a position beyond it.
   if ((applied?.sequence ?? -1) >= floor + (scan === undefined ? 0 : 1)) return;
   await noteRestored(parts, bucket, options);

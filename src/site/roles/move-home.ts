@@ -13,7 +13,7 @@ import { newId } from '../../base/ids.ts';
 import { logHeadCodec, logHeadKey } from '../../catalog/records/bucket-log.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey } from '../../catalog/records/link.ts';
-import { isWriter, type ReplicatedBucket, requireHome } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, requireHome, waitsToWrite } from '../../catalog/replicated.ts';
 import { readRecord, unchanged } from '../../catalog/stored.ts';
 import { catchUpWith, confirmAt } from '../catch-up.ts';
 import { movedRoles } from '../core/change-roles.ts';
@@ -33,7 +33,7 @@ const courtesyMs = 500;
 export async function moveHere(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const home = { parts, bucket, site: bucket.sites.home };
   await catchUpWith(home, options);
-  if (bucket.sites.writers !== undefined && !isWriter(bucket.sites)) return await becomeWriter(parts, bucket, options);
+  if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
   await hearRoles(parts, bucket, (await askAbout(home, requestHome, {}, options)).roles, options);
 }
 

@@ -6,11 +6,11 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
-import { isReplicated, type ReplicatedBucket, readersOf } from '../../catalog/replicated.ts';
+import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../catalog/replicated.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import { acceptOffer } from '../bucket-sites.ts';
-import { haveSameRoles, sitesOf } from '../core/roles.ts';
+import { haveSameRoles } from '../core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../link/messages.ts';
 import { independentCopy } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';

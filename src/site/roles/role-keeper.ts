@@ -5,7 +5,7 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
-import { isWriter, type ReplicatedBucket, readLinkReports } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../catalog/replicated.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import { confirmAt } from '../catch-up.ts';
 import { isSilent } from '../link/reports.ts';
@@ -58,7 +58,7 @@ export class RoleKeeper {
 }
 
 function hasWork(sites: BucketSites): boolean {
-  if (sites.home !== sites.self) return sites.writers !== undefined && !isWriter(sites);
+  if (sites.home !== sites.self) return waitsToWrite(sites);
   if (sites.hold !== undefined) return sites.hold !== 'restored';
   return sites.standby !== undefined && sites.standby.state !== 'ready';
 }

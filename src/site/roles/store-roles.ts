@@ -2,14 +2,23 @@
  * Stores new roles. The same commit deletes every position, report and log that the new roles make invalid. Writes and
  * links expect the bucket's record, so that commit also fences all work that began under the old roles.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { logHeadKey } from '../../catalog/records/bucket-log.ts';
 import type { BucketSites, Roles } from '../../catalog/records/bucket-sites.ts';
 import { linkCodec, linkKey, linkReportCodec, linkReportKey, noReport } from '../../catalog/records/link.ts';
-import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../../catalog/replicated.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readersOf,
+  sitesOf,
+  sourcesOf,
+} from '../../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Kv, Put } from '../../kv/kv.ts';
 import {
@@ -19,7 +28,6 @@ import {
   haveSameHome,
   haveSameRoles,
   playsSamePart,
-  sitesOf,
   type Transition,
   ticketOf,
   whenLeftOut,
@@ -136,7 +144,7 @@ async function planTransition(
       put.push(...(await continueLog(parts, { ...record, sites: after }, before, options)));
     else if (link !== undefined && before.home !== before.self) put.push({ key: fromHome, value: link.value });
   }
-  const isPut = (key: Uint8Array) => put.some((each) => Buffer.compare(each.key, key) === 0);
+  const isPut = (key: Uint8Array) => put.some((each) => equalBytes(each.key, key));
   return { expect, put, delete: outdatedKeys(record, transition).filter((key) => !isPut(key)), isEssential: true };
 }
 
