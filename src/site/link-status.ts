@@ -44,10 +44,10 @@ export async function readStatus(
 }
 
 function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): string | undefined {
-  const { home, hold } = bucket.sites;
+  const { home, self, hold } = bucket.sites;
   if (hold === 'restored') return `${homeWasRestored(bucket.name, home).message}.`;
-  if (links.find(({ from, state }) => from === home && state === 'unreachable') === undefined) return undefined;
-  if (home === bucket.sites.self) return undefined;
+  const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
+  if (!isHomeSilent) return undefined;
   return (
     `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
     `If site ${home} is down, run \`copyset failover --from ${home} --dry-run\` here.`

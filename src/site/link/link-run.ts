@@ -107,12 +107,15 @@ export class LinkRun {
     const expect = [asRead(key, this.#link), unchanged(this.#bucket), ...(change.expect ?? [])];
     const put = [{ key, value: next.value }, ...bucketPuts, ...(change.put ?? [])];
     const result = await kv.commit({ ...change, expect, put }, this.call);
-    if (!result.committed && result.failed === 0) throw overtaken();
-    if (result.committed) this.#link = next;
-    if (result.committed) this.parts.signals.notify(this.bucket.id);
-    if (result.committed ? bucket !== undefined : result.failed === 1)
-      this.#bucket = await findUnchanged(kv, this.bucket, this.call);
-    return result.committed ? undefined : result.failed - 2;
+    if (!result.committed) {
+      if (result.failed === 0) throw overtaken();
+      if (result.failed === 1) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+      return result.failed - 2;
+    }
+    this.#link = next;
+    this.parts.signals.notify(this.bucket.id);
+    if (bucket !== undefined) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+    return undefined;
   }
 
   /** Throws `conflict` if another process has changed the link. */
