@@ -20,12 +20,13 @@ export type Failover = {
 export type Links = {
   readonly topology: 'star' | 'mesh';
   readonly count: number;
-  /** What the slowest link has. */
+  /** The bandwidth of the slowest link. */
   readonly rate: number;
-  /** What the busiest link needs on average, and to deliver a checkpoint within `checkpoint-within`. */
+  /** The bandwidth that the busiest link needs on average. */
   readonly averageRate: number;
+  /** The bandwidth that it needs to deliver a checkpoint within `checkpoint-within`. */
   readonly burstRate: number;
-  /** What the busiest site sends on average over all its links together. */
+  /** The average rate at which the busiest site sends, summed over its links. */
   readonly siteRate: number;
   /** Undefined if the link is too slow for the average rate, because it then falls further and further behind. */
   readonly times:

@@ -137,7 +137,7 @@ describe('conflicts', () => {
   const site = fc.constantFrom(0, 1, 2);
   const step = fc.tuple(fc.constantFrom('put', 'put', 'receive', 'receive', 'delete', 'by id', 'switch'), site, site);
 
-  test('every reported pair is concurrent, and every write that nobody has overwritten is reported', () =>
+  test('every reported pair is concurrent, and every write is reported unless a client has overwritten it', () =>
     fc.assert(
       fc.asyncProperty(fc.boolean(), fc.array(step, { maxLength: 25, size: 'max' }), async (isCalm, steps) => {
         // The clocks stand still, so that stamps are often equal.

@@ -59,7 +59,7 @@ export async function* scanForConflicts(
 /** Only the contents of this many of a key's newest versions are remembered. */
 const maxContents = 10_000;
 
-/** What the scan remembers about the versions of one key that it has passed. It reads them from newest to oldest. */
+/** The scan reads a key's versions from newest to oldest. This class summarizes those that it has already read. */
 class NewerVersions {
   readonly current: ComparedVersion;
   /** The versions whose parents the scan has not passed yet, newest first. Each site has at most one of them. */
@@ -94,7 +94,7 @@ class NewerVersions {
 /** The result is negative if the child has no parent, or its parent is older than the other version. */
 function compareParent({ parentStamp, parentSite = 0 }: ComparedVersion, other: ComparedVersion): number {
   if (parentStamp === undefined) return -1;
-  // Of two versions with the same stamp, the one with the lower site is the newer one.
+  // If two versions have the same stamp, the one with the lower site number is newer.
   return parentStamp - other.stamp || other.site - parentSite;
 }
 

@@ -4,13 +4,12 @@
  * docs/decisions/sites.md and failover.md explain the design.
  *
  * Guarantees
- * - A replica that is no writer has a state that the home once had: changes arrive in the order of their commits. While
- *   a scan makes that untrue, the bucket is marked as incomplete. Nothing flows from such a replica to other sites.
+ * - A replica that is not a writer has a state that the home once had, because changes arrive in commit order. During
+ *   a scan, it is marked as incomplete instead. It sends no changes, so its loss costs the other sites nothing.
  * - Writers that have received the same changes are equal, and no version that was removed returns.
  * - Only the home decides conditions, tags, ACLs and settings. A home that was replaced cannot change another site.
  * - With a standby that is ready, a write through `guard` succeeds only when the standby has it.
  * - A version appears in a replica only when its blocks are verified and durable there.
- * - Nothing flows from a replica to the home, so whatever happens to a replica, the other sites lose nothing.
  * - A watermark never claims more than the replica has committed.
  * - A link that cannot continue stops and says why. It never skips a change.
  */

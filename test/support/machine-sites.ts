@@ -68,13 +68,13 @@ export class SiteNode {
     await expect.poll(readiness, { ...patiently, interval: 100, message: `${name} must start` }).toBe('ok\n');
   }
 
-  /** What the node reports about its replicated buckets. The list is empty if it does not answer. */
+  /** Asks the node about its replicated buckets. The list is empty if it does not answer. */
   async replication(): Promise<readonly BucketReplicationStatus[]> {
     const asking = connectAdmin(this.dir).status({}, { signal: AbortSignal.timeout(10_000) });
     return (await asking.catch(() => undefined))?.replication ?? [];
   }
 
-  /** What the node reports about the link to the replica. Returns undefined if it does not answer. */
+  /** Asks the node about the link to the replica. Returns undefined if it does not answer. */
   async link(bucket: string, replica: Site): Promise<LinkStatus | undefined> {
     const replication = await this.replication();
     return replication.find((each) => each.bucket === bucket)?.links.find(({ to }) => to === replica.name);

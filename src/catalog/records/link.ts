@@ -86,7 +86,7 @@ const reportFields = {
 export type LinkReport = RecordOf<typeof reportFields>;
 export const linkReportCodec = defineRecord('link report', 1, reportFields);
 
-/** What is assumed about a link before its first report. */
+/** These values stand in for the report of a link that has not reported yet. */
 export const noReport = { revision: 0, periodMs: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
 
 export function linkReportKey(bucket: BucketId, { from, to }: { readonly from: string; readonly to: string }) {

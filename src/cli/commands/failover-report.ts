@@ -33,7 +33,7 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   if (isLossless)
     return [
       `No acknowledged write is lost, because site ${via ?? to} is the standby and was ready.`,
-      `That is not true if somebody removed the standby in site ${from} while the two sites had no contact.`,
+      `Writes may still be lost if an operator in site ${from} removed the standby while it was unreachable.`,
     ];
   if (from === to)
     return ['The writes that this copy lacks are lost. The other sites set them aside when they rejoin.'];
@@ -54,7 +54,7 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
 function describeOthers({ via, to, silentSites }: TakeOver): string[] {
   return [
     ...(via === undefined ? [] : [`Site ${via} has the best copy, so it takes over first and hands over to ${to}.`]),
-    ...silentSites.map((site) => `Site ${site} does not answer either. What only it has received is missing, too.`),
+    ...silentSites.map((site) => `Site ${site} does not answer either. Writes that reached only it are missing, too.`),
   ];
 }
 

@@ -53,7 +53,7 @@ const copyFields = {
   floor: optional(6, uintField),
 };
 
-/** What a site says about its copy of a bucket. */
+/** A site's description of its own copy of a bucket. */
 export type Copy = RecordOf<typeof copyFields>;
 
 /**

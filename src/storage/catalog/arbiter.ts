@@ -23,7 +23,10 @@ export type ArbiterOptions = {
 };
 
 const defaultCheckMs = 5_000;
-/** Nobody reads the history. But trimming it compacts all of etcd, whose other users may need their recent changes. */
+/**
+ * Copyset never reads the arbiter's history. It keeps some anyway, because trimming compacts all of etcd, and other
+ * programs may need their recent changes.
+ */
 const defaultKeepHistoryMs = 30 * 60_000;
 const maxClosingMs = 1_000;
 

@@ -31,7 +31,7 @@ export type Version = {
   isDestroyed: boolean;
 };
 
-/** What the ledger knows about one site. A restore of the site restores this, too. */
+/** The ledger's record of one site. Restoring the site also restores this record. */
 export type Holdings = {
   bucket: BucketRecord | undefined;
   /** The versions, by their keys in the catalog. */

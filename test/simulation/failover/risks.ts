@@ -9,7 +9,7 @@ export type Request = {
 };
 
 /**
- * What has happened since all sites were last equal, as far as it excuses a loss. Without an entry here, no write may
+ * Records the faults since all sites were last equal that can explain a loss. Without an entry here, no write may
  * be set aside, no delete may be undone and no link may stop.
  */
 export class Risks {
