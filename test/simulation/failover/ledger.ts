@@ -167,7 +167,9 @@ export class Ledger {
       present.set(key, known);
       if (!removed.delete(known)) return;
       this.#note('undone delete', `${site} gets back ${known.name}`);
-      const isExcused = known.removers.some((remover) => this.risks.excuses(remover, this.epochOf(site)));
+      // A site that was restored from a copy from before its rejoin must undo the same delete again.
+      const wasUndone = known.wasEverywhere && known.removers.length === 0 && this.risks.restored.has(site);
+      const isExcused = wasUndone || known.removers.some((each) => this.risks.excuses(each, this.epochOf(site)));
       if (!isExcused || bucket?.sites?.isIncomplete !== true)
         this.#fail(`site ${site} has the removed version ${known.name} again`);
     }
