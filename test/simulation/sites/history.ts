@@ -25,9 +25,10 @@ export type ReplicaMemory = {
   readonly reached: number;
   readonly present: ReadonlySet<string>;
   readonly removed: ReadonlySet<string>;
+  readonly epoch: number;
 };
 
-export const blankMemory: ReplicaMemory = { reached: -1, present: new Set(), removed: new Set() };
+export const blankMemory: ReplicaMemory = { reached: -1, present: new Set(), removed: new Set(), epoch: 0 };
 const watchedPrefixes = [keyPrefixes.object, keyPrefixes.bucket, keyPrefixes.link].map((prefix) =>
   prefix.charCodeAt(0),
 );
@@ -40,6 +41,7 @@ export class History {
   readonly #numbers = new Map<string, number>();
   /** The number of the first state that had each version with its tags. */
   readonly #firstStates = new Map<string, number>();
+  #versionsOfHome: ReadonlySet<string> = new Set();
   readonly memories = new Map<string, ReplicaMemory>();
   readonly #bucket: string;
   readonly #clock: Clock;
@@ -59,6 +61,7 @@ export class History {
   #recordState(state: BucketState): void {
     const number = this.#times.push(this.#clock.wallMs()) - 1;
     this.#numbers.set(state.text, number);
+    this.#versionsOfHome = new Set(state.versions.map(idOf));
     for (const line of state.versions.map(describe))
       if (!this.#firstStates.has(line)) this.#firstStates.set(line, number);
   }
@@ -106,14 +109,18 @@ export class History {
     const link = find(site.disks.file.state.entries, mapKey(linkKey(bucket.id, bucket.sites.home)));
     const isRejoining = link !== undefined && linkCodec.decode(link.value).rejoin?.isRunning === true;
     const present = new Set(versions.map(idOf));
-    const removed = isRejoining ? new Set<string>() : before.removed.union(before.present.difference(present));
+    const { epoch } = bucket.sites;
+    // A new epoch means that the operator has gone back to the restored home, and so wants its versions back.
+    const wanted = epoch === before.epoch ? new Set<string>() : this.#versionsOfHome;
+    const gone = before.removed.union(before.present.difference(present));
+    const removed = isRejoining ? new Set<string>() : gone.difference(wanted);
     const fail = (what: string) =>
       this.violations.push(`at ${this.#clock.monotonicMs()} ms, site ${site.name} ${what}`);
     for (const id of removed.intersection(present)) fail(`has the removed version ${id} again`);
     const isComplete = bucket.sites.isIncomplete !== true;
     const number = isComplete ? this.#numbers.get(text) : before.reached;
     if (number === undefined) fail(`has a state that the home never had:\n${text}`);
-    this.memories.set(site.name, { reached: Math.max(before.reached, number ?? -1), present, removed });
+    this.memories.set(site.name, { reached: Math.max(before.reached, number ?? -1), present, removed, epoch });
   }
 }
 
