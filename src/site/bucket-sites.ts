@@ -27,7 +27,7 @@ import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles } from './core/change-roles.ts';
 import { haveSameRoles, independent, onlyRoles, playsSamePart, ticketOf } from './core/roles.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
-import { independentCopy } from './link/problems.ts';
+import { independentCopy, replicatedElsewhere, stopsRestoredHome } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { ask, type GroupView, isMember, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
@@ -151,7 +151,8 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     const stored = await readRecord(kv, bucketCodec, key, options);
     const own = stored?.record ?? { ...bucketDefaults, name, id, createdAtMs };
     const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
-    if (!isKnown && (own.id !== id || isReplicated(own)))
+    if (!isKnown && isReplicated(own)) throw replicatedElsewhere(own);
+    if (own.id !== id)
       throw new CopysetError(
         'already_exists',
         `Site ${self.name} has another bucket named ${name}. Delete it there first`,
@@ -186,12 +187,15 @@ export async function refuseUnfinishedScan(kv: Kv, bucket: BucketRecord, options
 
 /**
  * Makes this site's copy an independent bucket. The home keeps its lineage, so its replicas follow when they hear of
- * the change. The decision of any other site concerns only its own copy.
+ * the change. The decision of any other site concerns only its own copy. So does that of a home that was restored,
+ * which needs `force`.
  */
 export async function detach(parts: SiteParts, name: BucketName, options: ForcedOptions): Promise<void> {
   const plan = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return undefined;
-    const leads = isHome(bucket) && bucket.sites.hold !== 'restored';
+    const isRestored = bucket.sites.hold === 'restored';
+    if (isRestored && options.force !== true) throw stopsRestoredHome(bucket.name);
+    const leads = isHome(bucket) && !isRestored;
     const sites = independent(bucket.sites, (leads && bucket.sites.lineage) || newId(parts.context.random));
     if (leads) await releaseStandby(parts, bucket, sites, options);
     return { sites };

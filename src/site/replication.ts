@@ -82,7 +82,8 @@ export type Replication = {
   takeOver(bucket: string, options?: ForcedOptions): Promise<TakeOver>;
   /**
    * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket, even
-   * if the home is unreachable. No object is deleted. If a replica is scanning, the call needs `force`.
+   * if the home is unreachable. No object is deleted. The call needs `force` in a replica that is scanning, and in a
+   * home that was restored from an old copy.
    */
   stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
   /**

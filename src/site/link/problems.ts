@@ -1,5 +1,6 @@
 /** The reasons for which a link stops. Operators read these messages in both sites, so each names its sites. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
 
@@ -48,6 +49,25 @@ export function independentCopy(bucket: string, site: string): CopysetError {
     `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,
     `${bucket}\` in the home with a list of sites that leaves ${site} out. If it is a former replica that should`,
     'become one again, add --force instead: its own writes then stop being visible, and a rejoin sets them aside',
+  );
+  return new CopysetError('precondition_failed', message);
+}
+
+/** The site that refuses an offer may have the only current copy, so the message must not advise deleting it. */
+export function replicatedElsewhere({ name, sites: { self, home } }: ReplicatedBucket): CopysetError {
+  const { message } = stop(
+    `Site ${self} has a copy of bucket ${name} from an earlier replication with the home ${home}, and that copy may be`,
+    `newer than this one. \`copyset status\` in site ${self} says how to keep it. To give it up instead, first run`,
+    `\`copyset bucket replicate ${name} --stop\` there`,
+  );
+  return new CopysetError('already_exists', message);
+}
+
+export function stopsRestoredHome(bucket: string): CopysetError {
+  const { message } = stop(
+    `This site was restored from an old copy, so the other sites have newer changes of bucket ${bucket}. First run`,
+    `\`copyset failover ${bucket} --force\` in the site whose copy should win. To make the old copy an independent`,
+    'bucket that accepts writes, add --force instead',
   );
   return new CopysetError('precondition_failed', message);
 }
