@@ -6,7 +6,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { newId } from '../base/ids.ts';
-import { findBucket, isEmpty } from '../catalog/buckets.ts';
+import { isEmpty } from '../catalog/buckets.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
@@ -27,11 +27,11 @@ import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles } from './core/change-roles.ts';
 import { haveSameRoles, independent, onlyRoles, playsSamePart, ticketOf } from './core/roles.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
-import { independentCopy, replicatedElsewhere, stopsRestoredHome } from './link/problems.ts';
+import { independentCopy, replicatedElsewhere, rolesChanged, stopsRestoredHome } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { ask, type GroupView, isMember, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
-import { isSiteFailure } from './roles/agree.ts';
+import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
 import { releaseStandby } from './roles/arbiter.ts';
 import { askForCopies } from './roles/copies.ts';
 import { changeSites, hearRoles, storeSites } from './roles/store-roles.ts';
@@ -39,11 +39,17 @@ import { changeSites, hearRoles, storeSites } from './roles/store-roles.ts';
 type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
 
 /** See `Replication.replicate`. If it is interrupted, the same call finishes the work. */
-export async function setRoles(
+export function setRoles(parts: SiteParts, request: Request, options: ForcedOptions): Promise<void> {
+  const attempt = (record: BucketRecord) => trySetRoles(parts, record, request, options);
+  return withCurrentRoles(parts, request.name, attempt, { signal: options.signal });
+}
+
+async function trySetRoles(
   parts: SiteParts,
-  { group, name, change }: Request,
+  record: BucketRecord,
+  { group, change }: Request,
   { force, ...options }: ForcedOptions,
-) {
+): Promise<void> {
   const { context, peers } = parts;
   const plan = (bucket: BucketRecord) => {
     checkHome(bucket);
@@ -51,7 +57,6 @@ export async function setRoles(
     checkRoles(sites, { group, change, hasArbiter: parts.arbiter !== undefined });
     return sites;
   };
-  const { record } = await findBucket(context.kv, name, options);
   const planned = plan(record);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
   // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable, unless it
@@ -66,10 +71,13 @@ export async function setRoles(
       ),
     );
   await offerToAll({ ...record, sites: planned }, true);
-  if (force !== true) await collectWrites(parts, record, planned, options);
+  const drained = force === true ? undefined : await collectWrites(parts, record, planned, options);
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
+    // A site may have become a writer since the bucket was read, and its writes have not been collected.
+    const isCollected = drained !== undefined && playsSamePart(drained, bucket.sites);
+    if (force !== true && !isCollected && leavingWriters(bucket, sites).length > 0) throw rolesChanged(bucket.name);
     if (isReplicated(bucket)) await releaseStandby(parts, bucket, sites, { ...options, force });
     return { sites };
   };
@@ -83,16 +91,22 @@ function checkHome(bucket: BucketRecord): void {
   requireHome(bucket);
 }
 
-/** Makes the other writers stop, and catches up with those that lose their role. If that fails, all write again. */
+function leavingWriters(bucket: BucketRecord, next: BucketSites): string[] {
+  return isReplicated(bucket) ? sourcesOf(bucket.sites).filter((site) => ticketOf(next, site) === undefined) : [];
+}
+
+/**
+ * Makes the other writers stop, and catches up with those that lose their role. If that fails, all write again.
+ * Resolves with the roles under which they have stopped, or with undefined if no writer loses its role.
+ */
 async function collectWrites(
   parts: SiteParts,
   found: BucketRecord,
   next: BucketSites,
   options: CallOptions,
-): Promise<void> {
-  if (!isReplicated(found)) return;
-  const leaving = sourcesOf(found.sites).filter((site) => ticketOf(next, site) === undefined);
-  if (leaving.length === 0) return;
+): Promise<BucketSites | undefined> {
+  const leaving = leavingWriters(found, next);
+  if (!isReplicated(found) || leaving.length === 0) return undefined;
   const drain = (isDraining: true | undefined) => (sites: BucketSites) => ({
     sites: { ...sites, isDraining, changeCount: sites.changeCount + 1 },
   });
@@ -104,6 +118,7 @@ async function collectWrites(
       const advice = 'Try again later, or add --force to go on without them';
       throw new CopysetError('precondition_failed', `Site ${site} may have writes that this site lacks. ${advice}`);
     });
+  return bucket.sites;
 }
 
 /** Takes the sites that have left the group out of a bucket whose home this site is. */

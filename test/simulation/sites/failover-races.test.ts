@@ -51,6 +51,26 @@ test('leaving out a writer that has unreplicated writes needs force', () =>
     expect(await outcome(sites.replication('a').replicate(bucket, { sites: ['a', 'b'] }))).not.toBe('ok');
   }));
 
+test('the end of multi-primary collects the writes of a site that becomes a writer during the command', () =>
+  tellRoles({}, async (sites) => {
+    const { network } = sites;
+    sites.site('b').crash();
+    sites.site('c').crash();
+    await sites.replication('a').replicate(bucket, { isMultiPrimary: true });
+    // The command waits for site b. Meanwhile site c becomes a writer, and the home cannot read its log.
+    network.isBlackHole = true;
+    network.blockedCalls.add('a>b');
+    const ending = outcome(sites.replication('a').replicate(bucket, { isMultiPrimary: false }));
+    await sites.site('c').start();
+    await sites.until('site c writes', () => rolesIn(sites, 'c')?.ticket !== undefined);
+    network.blockedCalls.add('a>c');
+    await sites.write('c', 'acknowledged');
+    expect(await ending).toContain('Site c may have writes that this site lacks');
+    network.blockedCalls.clear();
+    await sites.settled('a', 'c');
+    expect(sites.keys('a')).toEqual(['acknowledged']);
+  }));
+
 test('a long upload that began before the standby was ready is not acknowledged after a failover', () =>
   tellRoles({}, async (sites) => {
     const store = sites.store('a');
