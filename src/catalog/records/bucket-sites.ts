@@ -56,6 +56,9 @@ const roleFields = {
   isDraining: optional(16, flagField),
 };
 
+/** The fields by which roles are compared. */
+const rankFields = { epoch: roleFields.epoch, changeCount: roleFields.changeCount, epochSite: roleFields.epochSite };
+
 const ownFields = {
   /** The name and the number of this site. */
   self: required(1, textField),
@@ -66,8 +69,11 @@ const ownFields = {
   ticket: optional(20, idField<string>()),
   /** A ticket that this site has given up, because it was restored from an old copy. */
   spentTicket: optional(23, idField<string>()),
-  /** This site was the home, and its successor has left it out. It serves nothing until an operator decides. */
-  isDropped: optional(24, flagField),
+  /**
+   * This site was the home, and its successor has left it out in the roles of this rank. It serves nothing until an
+   * operator decides.
+   */
+  droppedAt: optional(25, recordField(defineRecord('rank of roles', 1, rankFields))),
   /** Why this site, although it is the home, accepts no writes. See `requireHome`. */
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
   /** The time at which a move that has not ended is cancelled. */

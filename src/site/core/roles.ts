@@ -63,7 +63,7 @@ export function onlyRoles(sites: Roles): Roles {
  */
 export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | undefined): Transition | undefined {
   const { self, selfNumber, ticket, spentTicket, isIncomplete } = own;
-  const order = compareRoles(heard, own);
+  const order = compareRoles(heard, own.droppedAt ?? own);
   const wasHome = own.home === self;
   // Only the home changes the roles within an epoch, so it has forgotten a change if it does not know them.
   if (order === 0 && wasHome && own.hold !== 'restored' && !haveSameRoles(own, heard)) return whenRestored(own);
@@ -83,12 +83,15 @@ export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | un
  * that was replaced must not, because its clients would go on writing to it.
  */
 export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Transition | undefined {
-  if (compareRoles(heard, own) <= 0 || own.isDropped === true) return undefined;
-  if (own.home !== own.self || heard.home === own.self) return { sites: independent(own, lineage) };
-  // No home has made these roles. They get the lowest rank, so that no other site takes them over.
+  if (compareRoles(heard, own.droppedAt ?? own) <= 0) return undefined;
+  const wasHome = own.home === own.self || own.droppedAt !== undefined;
+  if (!wasHome || heard.home === own.self) return { sites: independent(own, lineage) };
+  // No home has made these roles. They get the lowest rank, so that no other site takes them over. This site itself
+  // remembers the real rank, because a site that has missed the change may still tell it earlier roles.
+  const { epoch, epochSite, changeCount } = heard;
   const roles = { lineage: own.lineage, home: heard.home, replicas: [own.self], epoch: 0, changeCount: 0 };
   const { sites } = startOver(own, roles);
-  return { sites: { ...sites, isDropped: true }, startsOver: true };
+  return { sites: { ...sites, droppedAt: { epoch, epochSite, changeCount } }, startsOver: true };
 }
 
 function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles: Roles): Transition {

@@ -202,6 +202,33 @@ test('an old home that was left out after a failover acknowledges no synchronous
     await sites.write('b', 'the new home is not disturbed');
   }));
 
+test.each([
+  { what: 'the old home', hasHeardOfFailover: false },
+  { what: 'the new home', hasHeardOfFailover: true },
+])('an old home that was left out ignores the earlier roles of $what', ({ hasHeardOfFailover }) =>
+  tellRoles({}, async (sites) => {
+    sites.home.crash();
+    if (!hasHeardOfFailover) sites.cutOff('c');
+    await sites.replication('b').takeOver(bucket, force);
+    if (hasHeardOfFailover) await sites.settled('b', 'c');
+    sites.cutOff('c');
+    await sites.replication('b').replicate(bucket, { sites: ['b', 'c'] });
+    await sites.home.start();
+    await sites.stoppedIn('a');
+    sites.network.blockedCalls.add('b>c').add('c>b').add('a>b').add('b>a');
+    sites.heal();
+    await sites.clock.sleep(10_000);
+    expect((await sites.status('a')).hold).toBeUndefined();
+    sites.network.blockedCalls.clear();
+    await sites.settled('b', 'c');
+    await sites.clock.sleep(10_000);
+    expect(await outcome(sites.write('a', 'key'))).toContain('site.not_home');
+    await sites.replication('b').replicate(bucket, { sites: ['a', 'b', 'c'] });
+    await sites.write('b', 'key');
+    await sites.settled('a', 'b', 'c');
+  }),
+);
+
 test('a standby that is removed from the group is released in the arbiter', () =>
   tellRoles({ roles: automatic }, async (sites) => {
     await sites.clock.sleep(2_000);
