@@ -159,16 +159,20 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
       .map((merit, at) => merit - (merits(right)[at] ?? 0))
       .find((difference) => difference !== 0) ?? 0) > 0;
   const best = replicas.reduce((sofar, site) => (isBetter(site, sofar) ? site : sofar), self);
-  if (merits(best)[0] === 0) throw incomplete(bucket.name, home);
+  if (merits(best)[0] === 0) throw incomplete(bucket, copies.get(home)?.state === 'restored');
   return best;
 }
 
-function incomplete(bucket: string, home: string): CopysetError {
-  return new CopysetError(
-    'precondition_failed',
-    `No site that answers has a complete copy of bucket ${bucket}, because each is in the middle of a scan. Bring ` +
-      `site ${home} back, or keep what this site has with \`copyset bucket replicate ${bucket} --stop --force\``,
-  );
+/** `isRestored` says that the home was restored. Its copy may be complete, which other sites cannot see. */
+function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
+  const keep = `keep what this site has with \`copyset bucket replicate ${name} --stop --force\``;
+  const problem = isRestored
+    ? `This site's copy of bucket ${name} is in the middle of a scan, which cannot end because site ${home} was ` +
+      `restored from an old copy. Run \`copyset failover ${name} --force\` in ` +
+      `${home === self ? 'another site' : `site ${home}`}. If that site has no complete copy either, ${keep}`
+    : `No site that answers has a complete copy of bucket ${name}, because each is in the middle of a scan. Bring ` +
+      `site ${home} back, or ${keep}`;
+  return new CopysetError('precondition_failed', problem);
 }
 
 /** Runs steps 2 and 3, and resolves with the new roles. */
@@ -193,7 +197,7 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
   const { kv, random } = parts.context;
   const { survivors, minSequence } = conditions;
   const plan = async (own: BucketSites) => {
-    if (own.isIncomplete === true) throw incomplete(bucket.name, own.home);
+    if (own.isIncomplete === true) throw incomplete(bucket, own.hold === 'restored');
     const key = linkKey(bucket.id, own.home);
     const link = await readRecord(kv, linkCodec, key, options);
     const { applied, appliedOfNext } = link?.record ?? {};

@@ -55,3 +55,39 @@ test('a restored home becomes independent only by force, and nobody is told to d
     await sites.replication('b').rejoin(bucket);
     expect(await sites.unreplicated('b')).toEqual(['newer']);
   }));
+
+test('a restored home without a complete copy points to the sites that have one', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
+    sites.cutOff('a');
+    await sites.write('a', 'unreplicated');
+    await sites.replication('b').takeOver(bucket, { force: true });
+    sites.heal();
+    await sites.stoppedIn('a');
+    const restore = await sites.backUp('a');
+    await sites.replication('a').rejoin(bucket);
+    await sites.settled('a', 'b');
+    await sites.replication('a').takeOver(bucket);
+    await sites.settled('a', 'b');
+    await restore();
+    await sites.until('site a has noticed', async () => (await sites.status('a')).hold === 'restored');
+    const advice = '`copyset failover runs --force` in another site';
+    await expect(sites.replication('a').takeOver(bucket, { force: true })).rejects.toThrow(advice);
+    await sites.replication('b').takeOver(bucket, { force: true });
+  }));
+
+test('a replica without a complete copy points to the restored home', () =>
+  tellRoles({ replicas: ['b'] }, async (sites) => {
+    const restore = await sites.backUp('a');
+    await sites.replication().replicate(bucket, { isMultiPrimary: true });
+    await sites.settled('a', 'b');
+    sites.network.isolated.add('b');
+    await sites.write('b', 'unreplicated');
+    await sites.replication().replicate(bucket, { isMultiPrimary: false }, { force: true });
+    sites.heal();
+    await sites.stoppedIn('b');
+    await restore();
+    await sites.until('site a has noticed', async () => (await sites.status('a')).hold === 'restored');
+    const advice = '`copyset failover runs --force` in site a';
+    await expect(sites.replication('b').takeOver(bucket, { force: true })).rejects.toThrow(advice);
+    await sites.replication('a').takeOver(bucket, { force: true });
+  }));
