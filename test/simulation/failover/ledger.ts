@@ -208,6 +208,7 @@ export class Ledger {
     if (after === undefined || isDeepStrictEqual(before, after)) return;
     this.#note('', `${site} stores ${JSON.stringify(after, shorten)}`);
     if (before === undefined) return;
+    if (before.replicas.length > 0 && after.replicas.length === 0) this.#onIndependent(site);
     const isRestored = this.risks.restored.has(site);
     const isListed = after.writers?.some(({ ticket }) => ticket === before.ticket);
     const givesUpTicket = isListed === true && after.ticket === undefined && before.home !== site;
@@ -219,6 +220,15 @@ export class Ledger {
     if (before.writers !== undefined && after.writers === undefined) this.#note('end of multi-primary', '');
     else if (after.epoch > before.epoch) this.#onFailover(site, after.losslessAt !== undefined);
     else if (before.home !== site) this.#note('completed move', '');
+  }
+
+  /** If a home adds a site although it was restored or replaced, the roles that win leave that site out. */
+  #onIndependent(site: string): void {
+    const leavesOut = ({ bucket }: Holdings) => {
+      const { home, replicas = [] } = bucket?.sites ?? {};
+      return replicas.length > 0 && home !== site && !replicas.includes(site);
+    };
+    if (!this.risks.isEmpty && [...this.#sites.values()].some(leavesOut)) this.risks.hadRemovedSite = true;
   }
 
   /** A standby that was restored cannot know what it has forgotten. */

@@ -14,6 +14,8 @@ export class Operator {
   isMultiPrimary: boolean;
   readonly #group: Group;
   readonly #settings: Settings;
+  /** The lineage of a replication that the operator is ending in all sites, because none has a complete copy. */
+  #abandoned: string | undefined;
 
   constructor(group: Group, settings: Settings) {
     this.#group = group;
@@ -66,8 +68,12 @@ export class Operator {
   async attend(site: string): Promise<void> {
     const group = this.#group;
     const status = await group.status(site);
+    const lineage = group.rolesIn(site)?.lineage;
+    if (status !== undefined && lineage !== undefined && lineage === this.#abandoned) return await this.#stop(site);
     if (status?.hold === 'restored') {
-      await this.takeOver(pick(group.world.random, status.sites), { force: true });
+      const isIncomplete = (each: string) => group.rolesIn(each)?.isIncomplete === true;
+      const isDone = await this.takeOver(pick(group.world.random, status.sites), { force: true });
+      if (!isDone && status.sites.every(isIncomplete)) this.#abandoned = lineage;
       return;
     }
     const stopped = status?.links.find(({ to, state }) => to === site && state === 'stopped');
@@ -79,6 +85,13 @@ export class Operator {
     if (!mayMissTombstones && risks.isEmpty) group.fail(`a link has stopped without a cause: ${stopped.problem}`);
     if (stopped.problem?.includes('copyset bucket rejoin') !== true) return;
     if (await this.#run(site, 'rejoin', (node, call) => node.rejoin(bucket, call))) group.tally.operated('rejoin');
+  }
+
+  /** Follows the advice of a failover that finds no complete copy. `replicate` later connects the sites again. */
+  async #stop(site: string): Promise<void> {
+    this.#group.ledger.risks.hadRemovedSite = true;
+    const stop = (node: Replication, call: CallOptions) => node.stopReplicating(bucket, { ...call, force: true });
+    if (await this.#run(site, 'replicate --stop --force', stop)) this.#group.tally.operated('stop');
   }
 
   /** Resolves with whether the command has succeeded. The operator interrupts one that takes too long. */
