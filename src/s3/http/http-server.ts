@@ -158,14 +158,19 @@ export type ListenOptions = {
 export type Address = { readonly host: string; readonly port: number };
 
 /**
- * Checks that the address is free by briefly listening on it without SO_REUSEPORT. With that option, another process
- * that listens there would go unnoticed and would receive some of our connections.
+ * Finds the address on which several sockets will listen with SO_REUSEPORT. Dispose of the result when they do.
+ *
+ * A given port is checked by briefly listening on it without that option. Otherwise another process that listens there
+ * would go unnoticed and would receive some of our connections. For port 0, the port that the kernel selects is kept
+ * open, so that the kernel does not give it to another socket meanwhile. No client knows that port yet.
  */
-export async function freeAddress(listen: ListenOptions): Promise<Address> {
-  const server = createServer();
-  const address = await listenOn(server, { ...listen, isShared: false });
-  await new Promise((resolve) => server.close(resolve));
-  return address;
+export async function reserveAddress(listen: ListenOptions): Promise<AsyncDisposable & { readonly address: Address }> {
+  const server = createServer().on('connection', (socket) => socket.destroy());
+  const isKept = listen.port === 0;
+  const address = await listenOn(server, { ...listen, isShared: isKept });
+  const close = () => new Promise<void>((resolve) => server.close(() => resolve()));
+  if (!isKept) await close();
+  return { address, [Symbol.asyncDispose]: close };
 }
 
 /** Starts listening, and resolves with the address and port that were actually bound. */

@@ -1,7 +1,9 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { newFileVolume } from '../../../test/support/file-volumes.ts';
@@ -125,6 +127,20 @@ describe('S3 threads', () => {
       message: expect.stringContaining(`cannot listen on 127.0.0.1:${listen.port}`) as unknown,
     });
     other.close();
+  });
+
+  test('keep the free port that was chosen for them while they start', async () => {
+    const chosen = Promise.withResolvers<AddressInfo>();
+    const channel = 'tracing:net.server.listen:asyncEnd';
+    const onListen = (event: unknown) => chosen.resolve((event as { server: Server }).server.address() as AddressInfo);
+    subscribe(channel, onListen);
+    const starting = start(2);
+    const { port } = await chosen.promise;
+    unsubscribe(channel, onListen);
+    await setImmediate();
+    const other = createServer();
+    await expect(listenOn(other, { ...anyPort, port }).finally(() => other.close())).rejects.toThrow('already in use');
+    expect((await starting).address.port).toBe(port);
   });
 
   test('report why they cannot listen, and none is left running', async () => {

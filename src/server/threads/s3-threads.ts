@@ -11,9 +11,9 @@ import type { Log } from '../../observe/log.ts';
 import {
   type Address,
   type Certificate,
-  freeAddress,
   type HttpServer,
   type HttpServerStatus,
+  reserveAddress,
 } from '../../s3/http/http-server.ts';
 import type { S3Log } from '../../s3/http/request-record.ts';
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../s3/limits.ts';
@@ -51,7 +51,8 @@ const waitingEveryMs = 50;
 const reportTimeoutMs = 2_000;
 
 export async function startS3Threads(options: S3ThreadsOptions): Promise<S3Threads> {
-  const server = new S3Threads(options, await freeAddress(options.listen));
+  await using reserved = await reserveAddress(options.listen);
+  const server = new S3Threads(options, reserved.address);
   try {
     await server.open();
   } catch (error) {
