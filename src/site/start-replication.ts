@@ -4,6 +4,7 @@ import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
+import type { LinkReport } from '../catalog/records/link.ts';
 import {
   isHome,
   isReplica,
@@ -13,7 +14,7 @@ import {
   readLinkReports,
   sourcesOf,
 } from '../catalog/replicated.ts';
-import { readRecord, unchanged } from '../catalog/stored.ts';
+import { readRecord, type Stored, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
 import { acceptOffer, detach, outliveHome, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
@@ -202,7 +203,6 @@ async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
   const { context, log, writer, limits, wallMs } = parts;
   const { kv } = context;
   const generation = (await writer.catchUp(call))?.generation;
-  const group = await parts.readGroup(call);
   const rules = { kv, log, nowMs: wallMs(), maxLogChanges: limits.maxLogChanges, isSpaceNeeded: parts.isSpaceNeeded() };
   for (const bucket of (await listBuckets(kv, call)).filter(hasLog)) {
     // The log is opened even if no replica has asked for it, because it counts the pending changes.
@@ -210,15 +210,21 @@ async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
     const isOpen = stored !== undefined && stored.record.generation === generation;
     const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
     const reports = await readLinkReports(kv, bucket, call);
-    for (const report of reports.values()) {
-      // A site that was rebuilt has a new number, and has nothing of what its predecessor reported.
-      const { site, siteNumber } = report.record;
-      const isReplaced = group?.sites.some(
-        ({ name, number }) => name === site && siteNumber > 0 && number > siteNumber,
-      );
-      if (isReplaced === true) await kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
-    }
+    await forgetReplacedSites(parts, [...reports.values()], call);
     await trimLog(rules, { bucket, head, reports }, call);
   }
   await deleteLeftovers(kv, call);
+}
+
+/**
+ * A site that was rebuilt has another number, and has nothing of what its predecessor reported. The group is read after
+ * the reports, so that the first report of the new site is not mistaken for an old one.
+ */
+async function forgetReplacedSites(parts: Parts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
+  const sites = (await parts.readGroup(call))?.sites ?? [];
+  for (const report of reports) {
+    const { site, siteNumber } = report.record;
+    if (siteNumber > 0 && sites.some(({ name, number }) => name === site && number !== siteNumber))
+      await parts.context.kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
+  }
 }

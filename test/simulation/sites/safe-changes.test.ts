@@ -166,6 +166,21 @@ test('a restored home accepts no writes; if its copy wins, a rejoin keeps the wr
     expect(new Uint8Array(kept)).toEqual(contentOf('forgotten'));
   }));
 
+test('a replica that is rebuilt loses its watermark before its first contact, also if it gets a lower number', () =>
+  tell({}, async (sites) => {
+    const replica = sites.site('b');
+    const rebuild = (number: number) => {
+      replica.crash();
+      [replica.number, replica.disks] = [number, emptyDisks()];
+    };
+    rebuild(200);
+    await replica.start();
+    await withReplica(sites, 'key');
+    expect((await sites.link('a')).watermarkMs).toBeDefined();
+    rebuild(150);
+    await sites.until('the watermark is gone', async () => (await sites.link('a')).watermarkMs === undefined);
+  }));
+
 test('a home that is rebuilt empty deletes nothing in its replica', () =>
   tell({}, async (sites) => {
     await withReplica(sites, 'key');
