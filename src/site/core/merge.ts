@@ -28,6 +28,11 @@ export function isNewer(left: VersionRecord, right: VersionRecord): boolean {
   return (left.changeCount ?? 0) > (right.changeCount ?? 0);
 }
 
+/** A site that was restored can give a new write the id of one that it has forgotten, if its stamps are ahead. */
+export function isSameWrite(left: VersionRecord, right: VersionRecord): boolean {
+  return left.modifiedAtMs === right.modifiedAtMs && left.etag === right.etag;
+}
+
 /** Returns a text that identifies the version within its bucket. */
 export function idOf({ key, stamp, site }: VersionName): string {
   return `${stamp} ${site} ${key}`;

@@ -12,13 +12,20 @@ import { planUsage } from '../../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
-import { type VersionName, type VersionRecord, versionCodec, versionKey } from '../../catalog/records/version.ts';
+import {
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../catalog/records/version.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
-import { versionIdOf } from '../../catalog/stamps.ts';
+import { reserveRemoved, versionIdOf } from '../../catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import { deleteMarker } from '../../catalog/versions.ts';
 import type { Commit } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
+import { isSameWrite } from '../core/merge.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
@@ -44,9 +51,9 @@ export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedB
   return transact(kv, attempt, options);
 }
 
-/** Moves the version in one commit. It keeps its id and its blocks. */
+/** Moves the version in one commit. It keeps its blocks, and its id unless that is taken. */
 export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
-  const { kv } = run.parts.context;
+  const { kv, stamps } = run.parts.context;
   await run.transact(async () => {
     await run.waitWhilePaused();
     const target = await openSetAsideBucket(run);
@@ -54,14 +61,32 @@ export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
     if (stored === undefined) return {};
     const from = await planUsage(kv, run.bucket, { removed: [stored.record] }, run.call);
     const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
-    const value = versionCodec.encode({ ...stored.record, isNull: false });
+    const moved = await withFreeId(run, target.record, { ...stored.record, isNull: false });
+    // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
+    const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;
+    if (isOwn) stamps.next(name.stamp);
+    const reserved = isOwn ? await reserveRemoved(kv, name.stamp, run.call) : { expect: [], put: [] };
     return {
-      expect: [unchanged(stored), unchanged(target), ...from.expect, ...to.expect],
-      put: [{ key: versionKey(target.record.id, name), value }, ...from.put, ...to.put],
+      expect: [unchanged(stored), unchanged(target), ...from.expect, ...to.expect, ...reserved.expect],
+      put: [
+        { key: versionKey(target.record.id, moved), value: versionCodec.encode(moved) },
+        ...from.put,
+        ...to.put,
+        ...reserved.put,
+      ],
       delete: [stored.key],
       link: counted(run, 'setAside'),
     };
   });
+}
+
+/** A site that was restored can use an id twice. The second write must not replace the first one that was set aside. */
+async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord): Promise<VersionRecord> {
+  for (let { stamp } = version; ; stamp++) {
+    const key = versionKey(target.id, { ...version, stamp });
+    const other = await readRecord(run.parts.context.kv, versionCodec, key, run.call);
+    if (other === undefined || isSameWrite(other.record, version)) return { ...version, stamp };
+  }
 }
 
 /** Drops a tombstone, or tags and an ACL, that the home does not know. The home's record can then be received. */

@@ -31,7 +31,7 @@ import {
   versionKey,
   versionsIn,
 } from '../../catalog/records/version.ts';
-import { isNewer } from '../core/merge.ts';
+import { isNewer, isSameWrite } from '../core/merge.ts';
 import { checkFloor } from '../roles/detect-restore.ts';
 import { readLocal, withSettings } from './apply-changes.ts';
 import { unreadableVersion, unstage } from './fetch-content.ts';
@@ -212,11 +212,6 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
   if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a change of "${version.key}"`);
   await discardLocalState(run, local, version);
   return true;
-}
-
-/** A site that was restored can give a new write the id of one that it has forgotten, if its stamps are ahead. */
-function isSameWrite(left: VersionRecord, right: VersionRecord): boolean {
-  return left.modifiedAtMs === right.modifiedAtMs && left.etag === right.etag;
 }
 
 function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {

@@ -120,6 +120,37 @@ test('a restored writer that gives a new write the id of a forgotten one does no
     ]);
   }));
 
+test.each([
+  { afterwards: 'goes on running', isRestored: false },
+  { afterwards: 'loses its stamps', isRestored: true },
+])('a second rejoin keeps what the first has set aside, if the site $afterwards', ({ isRestored }) =>
+  tellRoles({ roles }, async (sites) => {
+    sites.site('b').clockErrorMs = 600_000;
+    await sites.write('b', 'key');
+    const restart = async () => {
+      sites.home.crash();
+      await sites.home.start();
+    };
+    const ids = [];
+    for (const text of ['first', 'second']) {
+      await sites.settled('a', 'b', 'c');
+      await sites.replication('a').takeOver(bucket);
+      await sites.settled('a', 'b', 'c');
+      sites.cutOff('a');
+      if (isRestored) await restart();
+      await sites.write('a', 'key', text);
+      ids.push(sites.history.stateOf(sites.home).versions[0]?.stamp);
+      await sites.replication('b').takeOver(bucket, { force: true });
+      await restart();
+      sites.heal();
+      await sites.stoppedIn('a');
+      await sites.replication('a').rejoin(bucket);
+    }
+    expect(new Set(ids).size).toBe(isRestored ? 1 : 2);
+    expect(await sites.unreplicated('a')).toEqual(['key', 'key']);
+  }),
+);
+
 test('two writers that force a failover at the same moment do not wait for each other forever', () =>
   tellRoles({ roles }, async (sites) => {
     sites.home.crash();
