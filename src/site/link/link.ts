@@ -41,6 +41,8 @@ export class Link {
   /** The number of runs that have failed since the last progress. */
   #failures = 0;
   #problem: string | undefined;
+  /** The token that the link's record had when the last run failed. */
+  #lastToken: string | undefined;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -71,6 +73,7 @@ export class Link {
     };
     try {
       const run = await LinkRun.begin({ ...this.#options, onProgress }, { signal: abort.signal });
+      this.#forgetProblemIfChanged(run.link);
       this.#run = { run, abort };
       await replicate(run, (event) => {
         log.info(event === 'began' ? 'A scan of the bucket began.' : 'The scan of the bucket ended.');
@@ -78,11 +81,17 @@ export class Link {
       });
     } catch (error) {
       if (isCopysetError(error, 'conflict')) return;
+      this.#lastToken = this.#run?.run.link.token ?? this.#lastToken;
       if (!isCopysetError(error, 'site.unreachable') && !signal.aborted) this.#noteFailure(toCopysetError(error));
       throw error;
     } finally {
       this.#run = undefined;
     }
+  }
+
+  /** A process that has lost the link to another one must not go on reporting a problem that the other has solved. */
+  #forgetProblemIfChanged({ token }: LinkRecord): void {
+    if (token !== this.#lastToken) this.#problem = undefined;
   }
 
   /** A single failure is no problem for an operator, unless the error itself says that the link cannot continue. */
@@ -125,6 +134,7 @@ export class Link {
     const running = this.#run;
     const hadPosition = running?.run.link.applied !== undefined;
     const link = await readLink(context.kv, bucket.id, source, { signal });
+    if (link !== undefined && running === undefined && this.#run === undefined) this.#forgetProblemIfChanged(link);
     if (link?.applied !== undefined) return link;
     if (hadPosition) running?.abort.abort(new CopysetError('conflict', 'the link must scan again'));
     if (link?.rejoin?.isRunning === true) this.#problem = undefined;

@@ -258,3 +258,20 @@ test('readsLatest is refused while a replica cannot learn of it', () =>
     sites.cutOff('c');
     await expect(sites.replication('a').replicate(bucket, { readsLatest: true })).rejects.toThrow('site c');
   }));
+
+test('a node that has lost the link to another one stops reporting the problem that a rejoin has solved', () =>
+  tellRoles({ nodes: 2 }, async (sites) => {
+    sites.cutOff('a');
+    await sites.write('a', 'unreplicated');
+    await sites.replication('b').takeOver(bucket, { force: true });
+    sites.heal();
+    await sites.stoppedIn('a');
+    await sites.clock.sleep(3_000);
+    await sites.replication('a').rejoin(bucket);
+    await sites.settled('a', 'b', 'c');
+    for (let checks = 0; checks < 200; checks++) {
+      await sites.write('b', 'key');
+      expect((await sites.status('a')).links.map(({ problem }) => problem)).toEqual([undefined]);
+      await sites.clock.sleep(10);
+    }
+  }));
