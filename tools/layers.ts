@@ -192,8 +192,30 @@ export const modules = {
       'It knows how far each replica has come.',
     ],
   },
+  backup: {
+    imports: [
+      'config',
+      'observe',
+      'encryption',
+      'disk',
+      'kv',
+      'catalog',
+      's3-client',
+      'webhdfs',
+      'replica',
+      'admin',
+      'jobs',
+      'access',
+      'object',
+    ],
+    purpose: [
+      'Writes encrypted, incremental snapshots of a store to a directory, an S3 service or HDFS.',
+      'It also verifies, prunes and restores them.',
+    ],
+  },
   'admin-service': {
     imports: [
+      'backup',
       'site',
       'cluster',
       'config',
@@ -282,7 +304,7 @@ export const modules = {
 } as const satisfies Record<string, Module>;
 
 /** These modules select drivers. Others may import only the types of a driver. */
-export const driverUsers: readonly string[] = ['storage', 'server', 'doctor', 'replicated-cache'];
+export const driverUsers: readonly string[] = ['storage', 'backup', 'server', 'doctor', 'replicated-cache'];
 
 /** Only `driverUsers` and tests may import the code in these folders. */
 export const driverFolders: readonly string[] = [
@@ -323,6 +345,7 @@ export const ioFolders: readonly string[] = [
   'storage',
   'cluster',
   'site/wire',
+  'backup',
   'server',
   'doctor',
   'replicated-cache',

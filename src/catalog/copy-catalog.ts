@@ -50,7 +50,7 @@ function compareKeys(left: Entry | undefined, right: Entry | undefined): number 
  * Leases belong to one database. So do the revisions in the records of replication; without those records, the
  * replicas of this site's buckets scan once.
  */
-function isCopied({ key }: Entry): boolean {
+export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
   const prefix = String.fromCharCode(key[0] ?? 0);
   return prefix !== keyPrefixes.lease && prefix !== keyPrefixes.linkReport && !equalBytes(key, logCursorKey);
 }

@@ -135,6 +135,10 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const { stamps } = request;
   const bucket = request.bucket.record;
   requireSiteFor(bucket, request.condition);
+  if (bucket.restoringFrom !== undefined)
+    throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
+      details: { hint: 'wait for the restore; if it was interrupted, run `copyset backup restore` again' },
+    });
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));

@@ -35,6 +35,7 @@ export const keyPrefixes = {
   logHead: 'j',
   link: 'l',
   linkReport: 'k',
+  repository: 'r',
 } as const;
 
 export type RecordKind = keyof typeof keyPrefixes;

@@ -52,6 +52,8 @@ const fields = {
   isRootOnly: optional(20, flagField),
   /** How often the settings that all sites share have changed while the bucket was replicated. */
   settingsCount: optional(21, uintField),
+  /** The id of the backup from which the bucket is being restored. Clients cannot add versions meanwhile. */
+  restoringFrom: optional(22, textField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -1,0 +1,296 @@
+/**
+ * Backs up a store at one revision of its catalog, while clients keep writing. Copying the data can take days, and
+ * garbage collection must not wait that long. So a backup has two rounds:
+ *
+ * 1. It copies the catalog's records to a scratch file. A *base* scans all records, and then applies the changes that
+ *    were made meanwhile. An *increment* reads only the changes since the last snapshot. Then it copies the blocks that
+ *    the repository lacks. Some may have been collected by now; that does not matter yet.
+ * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
+ *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
+ *
+ * Finally it writes the records as segments, and then the snapshot's document.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+import { eachBounded } from '../base/async/promises.ts';
+import { successor } from '../base/bytes.ts';
+import { isCopysetError, throwIfBug } from '../base/errors.ts';
+import { MiB } from '../base/units.ts';
+import { listBuckets } from '../catalog/buckets.ts';
+import { keyPrefixes, rangeOf } from '../catalog/codec/keys.ts';
+import { isCopied } from '../catalog/copy-catalog.ts';
+import { openCursor, removeCursor } from '../catalog/cursors.ts';
+import { allVersions, contentDecoder, versionCodec } from '../catalog/records/version.ts';
+import { type KeyRange, scanRecords } from '../catalog/stored.ts';
+import type { Kv, Put, Revision } from '../kv/kv.ts';
+import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
+import type { PackWriter } from './repository/packs.ts';
+import type { Repository, WorkOptions } from './repository.ts';
+import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
+import { type Source, type Turn, takeTurn } from './turn.ts';
+
+export type CreateOptions = WorkOptions & {
+  readonly scope: Snapshot['scope'];
+  /** Lets this store continue a repository that another store has written. */
+  readonly adopts?: boolean | undefined;
+};
+
+/** A restore applies all increments since the base, so a new base is made at these limits. */
+const maxIncrements = 200;
+const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
+const recordsPerPage = 1_000;
+const segmentBytes = MiB;
+const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
+const cursorName = 'backup';
+const storeKinds = ['bucket', 'accessKey', 'object'] as const;
+const sizeDecoder = versionCodec.only('bytes');
+
+/** A state of the catalog. It has everything that was committed before `atMs`. */
+type Moment = { readonly revision: Revision; readonly incarnation: string; readonly atMs: number };
+
+/**
+ * Resolves with the snapshot, and with the versions whose data the store cannot read; everything else is backed up.
+ * Rejects as `takeTurn` does, and with the target's error if that fails. Earlier snapshots are never harmed.
+ */
+export async function createSnapshot(
+  repository: Repository,
+  source: Source,
+  options: CreateOptions,
+): Promise<{ readonly snapshot: Snapshot; readonly unreadable: readonly Damage[] }> {
+  const call = { signal: options.signal };
+  const turn = await takeTurn(repository, source, options);
+  using run = new Run(repository, source, options);
+  try {
+    await run.begin(turn);
+    await run.copyBlocks();
+    const endWrite = source.writes.begin();
+    try {
+      run.records.round += 1;
+      await run.advance();
+      await run.copyBlocks();
+    } finally {
+      endWrite();
+    }
+  } finally {
+    await run.writer.settled();
+  }
+  const { snapshot, moment, unreadable } = await run.describe(turn);
+  const name = `snapshots/${snapshot.id}`;
+  await turn.commit();
+  await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
+  await turn.commit({ ...moment, snapshot: snapshot.id }).catch(async (error: unknown) => {
+    // The other job may have pruned packs that this snapshot needs.
+    if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
+    throw error;
+  });
+  repository.packs.hasLostPacks = false;
+  return { snapshot, unreadable };
+}
+
+class Run {
+  readonly records: Records;
+  readonly writer: PackWriter;
+  readonly #repository: Repository;
+  readonly #source: Source;
+  readonly #options: CreateOptions;
+  readonly #call: CallOptions;
+  readonly #progress = { done: 0, total: 0 };
+  /** The snapshot to which the records are an increment. */
+  #parent: Snapshot | undefined;
+  #moment: Moment = { revision: 0, incarnation: '', atMs: 0 };
+
+  constructor(repository: Repository, source: Source, options: CreateOptions) {
+    this.#repository = repository;
+    this.#source = source;
+    this.#options = options;
+    this.#call = { signal: options.signal };
+    this.records = new Records(repository);
+    this.writer = repository.packs.writer(this.#call);
+  }
+
+  async begin({ snapshots, last }: Turn): Promise<void> {
+    const parent = snapshots.find(({ id }) => id === last.snapshot);
+    const { revision = 0, incarnation = '' } = last;
+    if (parent === undefined || !(await this.#canBuildOn(parent))) return await this.#scan();
+    [this.#parent, this.#moment] = [parent, { revision, incarnation, atMs: parent.atMs }];
+    await this.advance();
+  }
+
+  /** An increment trusts that the repository has everything that its parent needs. */
+  async #canBuildOn({ scope, unreadable, increments, baseAtMs, segments }: Snapshot): Promise<boolean> {
+    const { packs, clock, documents } = this.#repository;
+    if (scope !== this.#options.scope || unreadable > 0 || packs.hasLostPacks) return false;
+    if (increments >= maxIncrements || clock.wallMs() - baseAtMs > maxBaseAgeMs) return false;
+    const stored = await documents.list('catalog', this.#call);
+    return segments.every((id) => stored.has(`catalog/${id}`));
+  }
+
+  /** Brings the records to the present, and makes them a base if the change log does not reach back. */
+  async advance(): Promise<void> {
+    try {
+      if (await this.#applyChanges()) return;
+    } catch (error) {
+      if (!isCopysetError(error, 'kv.compacted')) throw error;
+    }
+    await this.#scan();
+  }
+
+  async #scan(): Promise<void> {
+    const { kv } = this.#source;
+    const ranges = this.#options.scope === 'store' ? storeKinds.map((kind) => rangeOf(kind)) : [everything];
+    const reader = `${cursorName} ${this.#repository.target.url}`;
+    try {
+      do {
+        this.records.clear();
+        this.#parent = undefined;
+        const { incarnation } = await kv.status(this.#call);
+        this.#moment = { revision: await openCursor(kv, reader, this.#call), incarnation, atMs: 0 };
+        for (const range of ranges) for await (const page of pagesOf(kv, range, this.#call)) this.#apply(page);
+      } while (!(await this.#applyChanges()));
+    } finally {
+      await removeCursor(kv, reader).catch(throwIfBug);
+    }
+  }
+
+  /** Resolves with false if the catalog may have lost revisions. */
+  async #applyChanges(): Promise<boolean> {
+    const { kv } = this.#source;
+    const atMs = Math.floor(this.#repository.clock.wallMs());
+    const { revision: end, incarnation } = await kv.status(this.#call);
+    let { revision } = this.#moment;
+    if (incarnation !== this.#moment.incarnation || end < revision) return false;
+    while (revision < end) {
+      const changes = await kv.changes(revision, recordsPerPage, this.#call);
+      this.#apply(changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key }))]));
+      revision = changes.at(-1)?.revision ?? end;
+    }
+    this.#moment = { revision, incarnation, atMs };
+    return (await kv.status(this.#call)).incarnation === incarnation;
+  }
+
+  #apply(records: readonly ChangedRecord[]): void {
+    this.records.apply(records.filter(({ key }) => isInScope(key, this.#options.scope)));
+  }
+
+  /** Copies the blocks of this round's versions. A version that cannot be read moves to the next round. */
+  async copyBlocks(): Promise<void> {
+    if (this.#options.scope !== 'store') return;
+    const { packs } = this.#repository;
+    const inRound = { ...this.#call, round: this.records.round };
+    for await (const { value } of this.records.existing(allVersions, inRound))
+      this.#progress.total += sizeDecoder.decode(value).bytes;
+    const copy = async ({ version, classId, block }: Needed) => {
+      const { name, bytes } = block;
+      if (block.isManifest && block.content === undefined) this.records.postpone(version.key);
+      else if (!this.writer.isWriting(name) && !packs.has(name)) {
+        const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
+        if (content === undefined) this.records.postpone(version.key);
+        else await this.writer.add(name, content);
+      }
+      this.#progress.done += bytes;
+      this.#options.onProgress?.({ ...this.#progress });
+    };
+    const bounds = { ...copyBounds, bytesOf: ({ block }: Needed) => block.bytes };
+    await eachBounded(this.#neededBy(this.records.existing(allVersions, inRound)), bounds, copy, this.#call);
+    await this.writer.flush();
+  }
+
+  async *#neededBy(versions: AsyncIterable<Put>): AsyncGenerator<Needed> {
+    for await (const version of versions) {
+      const content = contentDecoder.decode(version.value);
+      const { classId } = content;
+      for await (const block of blocksOf(content, (name) => this.#read({ name, classId })))
+        yield { version, classId, block };
+    }
+  }
+
+  /** A backup reads each block once, so it bypasses the cache tiers. */
+  #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
+    return this.#source.blocks.read(block, { ...this.#call, skipsTiers: true }).catch((error: unknown) => {
+      if (!isCopysetError(error, 'block.unavailable')) throw error;
+      return undefined;
+    });
+  }
+
+  /** Writes the segments, and returns the snapshot that names them. */
+  async describe({ snapshots }: Turn) {
+    const { storeId, account, kv } = this.#source;
+    const { scope } = this.#options;
+    const parent = this.#parent;
+    const damage = new DamageList();
+    const names = new Map((await listBuckets(kv, this.#call)).map(({ id, name }) => [id, name]));
+    for await (const version of this.records.existing(allVersions, { ...this.#call, round: this.records.round + 1 }))
+      damage.add(version, names, 'the store cannot read its data');
+    const { segments, bytes } = await this.#writeSegments();
+    const { revision, incarnation } = this.#moment;
+    // The newest snapshot must sort last, even if the clock was set back.
+    const atMs = Math.max(this.#moment.atMs, (snapshots.at(-1)?.atMs ?? 0) + 1);
+    const snapshot: Snapshot = {
+      ...{ id: this.#repository.newId(), atMs, storeId, scope, account },
+      ...(await this.#measure()),
+      segments: [...(parent?.segments ?? []), ...segments],
+      baseAtMs: parent?.baseAtMs ?? atMs,
+      increments: parent === undefined ? 0 : parent.increments + 1,
+      addedBytes: this.writer.writtenBytes + bytes,
+      unreadable: damage.count,
+    };
+    return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
+  }
+
+  async #writeSegments(): Promise<{ segments: string[]; bytes: number }> {
+    const repository = this.#repository;
+    const written = { segments: [] as string[], bytes: 0 };
+    let [records, bytes] = [[] as ChangedRecord[], 0];
+    const write = async () => {
+      const id = repository.newId();
+      written.bytes += await repository.documents.write(`catalog/${id}`, segmentCodec.encode({ records }), this.#call);
+      written.segments.push(id);
+      [records, bytes] = [[], 0];
+    };
+    for await (const record of this.records.changes(everything, this.#call)) {
+      if (record.value === undefined && this.#parent === undefined) continue;
+      records.push(record);
+      bytes += record.key.byteLength + (record.value?.byteLength ?? 0);
+      if (bytes >= segmentBytes) await write();
+    }
+    if (records.length > 0) await write();
+    return written;
+  }
+
+  /** An increment does not know the sizes of the versions that were deleted, so it reads the catalog. */
+  async #measure(): Promise<Pick<Snapshot, 'versions' | 'bytes'>> {
+    const size = { versions: 0, bytes: 0 };
+    if (this.#options.scope !== 'store') return size;
+    const versions =
+      this.#parent === undefined
+        ? this.records.existing(allVersions, this.#call)
+        : scanRecords(this.#source.kv, { decode: () => ({}) }, allVersions, this.#call);
+    for await (const { value } of versions) {
+      size.versions += 1;
+      size.bytes += sizeDecoder.decode(value).bytes;
+    }
+    return size;
+  }
+
+  [Symbol.dispose](): void {
+    this.records[Symbol.dispose]();
+  }
+}
+
+type Needed = { readonly version: Put; readonly classId: number; readonly block: NeededBlock };
+
+/** Cursors and the records of repositories contain revisions, which mean nothing in another catalog. */
+function isInScope(key: Uint8Array, scope: Snapshot['scope']): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  if (scope === 'store') return storeKinds.some((kind) => keyPrefixes[kind] === prefix);
+  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
+}
+
+async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): AsyncGenerator<readonly Put[]> {
+  for (let start = from; ; ) {
+    const { entries, more } = await kv.range({ from: start, to, limit: recordsPerPage }, options);
+    yield entries;
+    const last = entries.at(-1);
+    if (!more || last === undefined) return;
+    start = successor(last.key);
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * Deletes the snapshots that the retention does not keep, and the data that only they needed.
+ *
+ * 1. It finds the blocks that the kept snapshots need. If it cannot read one of them, it deletes nothing.
+ * 2. It deletes the other snapshots, and then their segments.
+ * 3. It deletes the packs that have no needed block. That frees space in a full target without writing much.
+ * 4. It copies the needed blocks out of packs that are mostly garbage, and deletes those.
+ *
+ * A pack is first listed as *retired*, and deleted only if the job still has its turn afterwards. A backup that begins
+ * later sees the list and stores those blocks again, so even a delete that arrives very late does no harm.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+import { type BlockName, decodeBlockName, encodeBlockName } from '../base/block-name.ts';
+import { CopysetError } from '../base/errors.ts';
+import { allVersions, contentDecoder } from '../catalog/records/version.ts';
+import { blocksOf, Records } from './records.ts';
+import type { Pack } from './repository/block-index.ts';
+import { openScratch } from './repository/local-database.ts';
+import type { Repository, WorkOptions } from './repository.ts';
+import { chooseKept, type Retention } from './retention.ts';
+import type { Snapshot } from './snapshot.ts';
+import { type Source, type Turn, takeTurn } from './turn.ts';
+
+export type PruneOptions = WorkOptions & {
+  readonly keep: Retention;
+  readonly nowMs: number;
+  readonly dryRun?: boolean | undefined;
+};
+
+/** A pack is rewritten if less than this share of its blocks' bytes is needed. */
+const minNeededShare = 0.5;
+/** Step 4 deletes after this many packs, which limits the additional space that it needs. */
+const packsPerStep = 32;
+
+/** `freedBytes` counts the garbage in the deleted packs. Rejects with `format.damaged` in step 1. */
+export async function prune(repository: Repository, source: Source, options: PruneOptions) {
+  const { keep, nowMs, dryRun, signal } = options;
+  const { packs, index, target } = repository;
+  const turn = await takeTurn(repository, source, { signal });
+  if (turn.damaged.length > 0)
+    throw new CopysetError('format.damaged', `Nothing was pruned, because ${turn.damaged[0]} cannot be read`, {
+      details: { hint: `to give up that backup, delete both of its files in ${target.url}` },
+    });
+  const kept = chooseKept(turn.snapshots, keep, nowMs);
+  const removed = turn.snapshots.filter((snapshot) => !kept.has(snapshot));
+  using needed = new NeededBlocks(repository);
+  await needed.mark(
+    turn.snapshots.filter((snapshot) => kept.has(snapshot)),
+    { signal },
+  );
+  const dataBytes = ({ bytes, start }: Pack) => bytes - 2 * start;
+  const isSparse = (pack: Pack) =>
+    packs.retired.has(pack.id) || needed.bytesIn(pack) < minNeededShare * dataBytes(pack);
+  const victims = index.packs.filter(isSparse);
+  const freedBytes = victims.reduce((sum, pack) => sum + pack.bytes - needed.bytesIn(pack), 0);
+  if (dryRun === true) return { removed, freedBytes };
+  await deleteDocuments(repository, turn, { kept: [...kept], removed }, { signal });
+  const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
+  await deletePacks(
+    repository,
+    turn,
+    victims.filter((pack) => needed.bytesIn(pack) === 0),
+    { signal },
+  );
+  for (let at = 0; at < sparse.length; at += packsPerStep) {
+    const emptied = await copyNeeded(repository, needed, sparse.slice(at, at + packsPerStep), { signal });
+    await deletePacks(repository, turn, emptied, { signal });
+    options.onProgress?.({ done: Math.min(sparse.length, at + packsPerStep), total: sparse.length });
+  }
+  if (victims.length > 0) await index.compact(() => repository.pause({ signal }));
+  return { removed, freedBytes };
+}
+
+/** Step 2. The segments are listed before the turn is checked, so none of them belongs to a later job. */
+async function deleteDocuments(
+  { documents }: Repository,
+  turn: Turn,
+  { kept, removed }: { readonly kept: readonly Snapshot[]; readonly removed: readonly Snapshot[] },
+  options: CallOptions,
+): Promise<void> {
+  const segments = await documents.list('catalog', options);
+  const listed = new Map([...segments, ...(await documents.list('snapshots', options))]);
+  const needed = new Set(
+    kept.flatMap(({ id, segments }) => [`snapshots/${id}`, ...segments.map((each) => `catalog/${each}`)]),
+  );
+  await turn.commit();
+  for (const { id } of removed) await documents.delete(`snapshots/${id}`, options);
+  for (const name of segments.keys()) if (!needed.has(name)) await documents.delete(name, options);
+  // A crash can leave a document with one copy.
+  for (const name of needed) if (listed.get(name) === 1) await documents.repair(name, options);
+}
+
+async function deletePacks(repository: Repository, turn: Turn, doomed: readonly Pack[], options: CallOptions) {
+  const { packs, index, target } = repository;
+  if (doomed.length === 0) return;
+  const ids = new Set(doomed.map(({ id }) => id));
+  await packs.setRetired(packs.retired.union(ids), options);
+  await turn.commit();
+  for (const id of ids) {
+    await target.delete(`packs/${id}`, options);
+    index.forget(id);
+  }
+  await packs.setRetired(packs.retired.intersection(new Set(index.packs.map(({ id }) => id))), options);
+}
+
+/** Resolves with the packs that are no longer needed. A pack with a needed block that cannot be read is kept. */
+async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: readonly Pack[], options: CallOptions) {
+  const [reader, writer] = [repository.packs.reader(options), repository.packs.writer(options)];
+  const emptied: Pack[] = [];
+  try {
+    for (const pack of sparse) {
+      let isComplete = true;
+      for (const name of needed.namesIn(pack)) {
+        const block = await reader.read(name);
+        if (block === undefined) isComplete = false;
+        else await writer.add(name, block);
+      }
+      if (isComplete) emptied.push(pack);
+    }
+    await writer.flush();
+  } finally {
+    await writer.settled();
+  }
+  return emptied;
+}
+
+/** The blocks that the kept snapshots need. A block that is in several packs is assigned to one of them. */
+class NeededBlocks {
+  readonly #repository: Repository;
+  readonly #database;
+  readonly #add;
+  readonly #bytes = new Map<string, number>();
+
+  constructor(repository: Repository) {
+    this.#repository = repository;
+    const schema = 'CREATE TABLE needed (pack TEXT, at INT, name BLOB, PRIMARY KEY (pack, at)) WITHOUT ROWID';
+    this.#database = openScratch(repository.workDir, schema);
+    this.#add = this.#database.prepare('INSERT OR IGNORE INTO needed VALUES (?, ?, ?)');
+  }
+
+  /** Step 1. If a snapshot continues the one before it, only the versions in its own segments are looked at. */
+  async mark(snapshots: readonly Snapshot[], options: CallOptions): Promise<void> {
+    using records = new Records(this.#repository);
+    const reader = this.#repository.packs.reader(options);
+    // A version whose manifest is known to be lost cannot be restored, so its other blocks are not needed.
+    const readManifest = async (name: BlockName) => {
+      const content = await reader.read(name);
+      if (content !== undefined || !this.#repository.packs.has(name)) return content;
+      throw new CopysetError('format.damaged', 'Nothing was pruned, because a backup is damaged', {
+        details: { hint: 'run `copyset backup verify`, and then make a new backup' },
+      });
+    };
+    let loaded: readonly string[] = [];
+    for (const { segments } of snapshots.filter(({ scope }) => scope === 'store')) {
+      const continues = loaded.every((id, at) => segments[at] === id);
+      if (!continues) records.clear();
+      records.round += 1;
+      await records.load(segments.slice(continues ? loaded.length : 0), options);
+      loaded = segments;
+      for await (const { value } of records.existing(allVersions, { ...options, round: records.round }))
+        for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest)) this.#need(name);
+    }
+  }
+
+  /** The newest copy is chosen, because a block is often stored again when its first copy is damaged. */
+  #need(name: BlockName): void {
+    const { index, packs } = this.#repository;
+    const locations = index.find(name);
+    const chosen = locations.findLast(({ pack }) => !packs.retired.has(pack.id)) ?? locations.at(-1);
+    if (chosen === undefined || this.#add.run(chosen.pack.id, chosen.at, encodeBlockName(name)).changes === 0) return;
+    this.#bytes.set(chosen.pack.id, this.bytesIn(chosen.pack) + chosen.bytes);
+  }
+
+  bytesIn({ id }: Pack): number {
+    return this.#bytes.get(id) ?? 0;
+  }
+
+  namesIn({ id }: Pack): BlockName[] {
+    const rows = this.#database.prepare('SELECT name FROM needed WHERE pack = ? ORDER BY at').all(id);
+    return rows.map(({ name }) => decodeBlockName(name as Uint8Array));
+  }
+
+  [Symbol.dispose](): void {
+    this.#database.close();
+  }
+}

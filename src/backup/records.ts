@@ -1,0 +1,158 @@
+/** Holds catalog records in a scratch file, while a snapshot is made or read. */
+import type { DatabaseSync } from 'node:sqlite';
+import type { CallOptions } from '../base/async/abort.ts';
+import type { BlockName } from '../base/block-name.ts';
+import { successor } from '../base/bytes.ts';
+import { CopysetError } from '../base/errors.ts';
+import type { BucketId } from '../base/ids.ts';
+import { type RecordKind, rangeOf } from '../catalog/codec/keys.ts';
+import { bucketCodec, bucketRange } from '../catalog/records/bucket.ts';
+import { bucketOfVersion, type Content, versionCodec } from '../catalog/records/version.ts';
+import { versionIdOf } from '../catalog/stamps.ts';
+import type { KeyRange } from '../catalog/stored.ts';
+import type { Put } from '../kv/kv.ts';
+import { decodeNode } from '../object/content/manifest.ts';
+import { inTransaction, openScratch } from './repository/local-database.ts';
+import type { Repository } from './repository.ts';
+import { type ChangedRecord, type Damage, type Snapshot, segmentCodec } from './snapshot.ts';
+
+const recordsPerPage = 500;
+export const everything: KeyRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
+
+export class Records {
+  /** Each record remembers in which round it last changed. The owner starts a round by raising this number. */
+  round = 0;
+  readonly #repository: Repository;
+  readonly #database: DatabaseSync;
+
+  constructor(repository: Repository) {
+    this.#repository = repository;
+    const schema = 'CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB, round INT) WITHOUT ROWID';
+    this.#database = openScratch(repository.workDir, schema);
+  }
+
+  apply(records: readonly ChangedRecord[]): void {
+    const put = this.#database.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)');
+    inTransaction(this.#database, () => {
+      for (const { key, value } of records) put.run(key, value ?? null, this.round);
+    });
+  }
+
+  /** Moves the record to the next round. */
+  postpone(key: Uint8Array): void {
+    this.#database.prepare('UPDATE records SET round = ? WHERE key = ?').run(this.round + 1, key);
+  }
+
+  clear(): void {
+    this.#database.exec('DELETE FROM records');
+  }
+
+  /** Yields the records of the range in key order, including deleted ones. With `round`, only those of that round. */
+  async *changes(range: KeyRange, options: CallOptions & { readonly round?: number }): AsyncGenerator<ChangedRecord> {
+    const page = this.#database.prepare('SELECT * FROM records WHERE key >= ? AND key < ? ORDER BY key LIMIT ?');
+    for (let { from } = range; ; await this.#repository.pause(options)) {
+      const rows = page.all(from, range.to, recordsPerPage) as {
+        key: Uint8Array;
+        value: Uint8Array | null;
+        round: number;
+      }[];
+      for (const { key, value, round } of rows)
+        if (round === (options.round ?? round)) yield { key, value: value ?? undefined };
+      const last = rows[recordsPerPage - 1];
+      if (last === undefined) return;
+      from = successor(last.key);
+    }
+  }
+
+  /** Works like `changes`, without the deleted records. */
+  async *existing(range: KeyRange, options: CallOptions & { readonly round?: number }): AsyncGenerator<Put> {
+    for await (const { key, value } of this.changes(range, options)) if (value !== undefined) yield { key, value };
+  }
+
+  /** Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. */
+  async load(segments: readonly string[], options: CallOptions & { readonly checksAll?: boolean }): Promise<string[]> {
+    const { documents, target } = this.#repository;
+    const damagedFiles: string[] = [];
+    for (const id of segments) {
+      const { content, damaged } = await documents.read(`catalog/${id}`, options);
+      damagedFiles.push(...damaged);
+      if (content === undefined)
+        throw new CopysetError(
+          'format.damaged',
+          `Both copies of catalog/${id} in ${target.url} are damaged or missing`,
+          {
+            details: { hint: 'backups that do not need this file are intact; `copyset backup verify` checks them' },
+          },
+        );
+      this.apply(segmentCodec.decode(content).records);
+    }
+    return damagedFiles;
+  }
+
+  async bucketNames(options: CallOptions): Promise<Map<BucketId, string>> {
+    const buckets = await Array.fromAsync(this.existing(bucketRange, options), ({ value }) =>
+      bucketCodec.decode(value),
+    );
+    return new Map(buckets.map(({ id, name }) => [id, name]));
+  }
+
+  [Symbol.dispose](): void {
+    this.#database.close();
+  }
+}
+
+/** Yields the snapshot's records in key order, or only those of some kinds. */
+export async function* readRecords(
+  repository: Repository,
+  snapshot: Snapshot,
+  kinds?: readonly RecordKind[],
+  options: CallOptions = {},
+): AsyncGenerator<Put> {
+  using records = new Records(repository);
+  await records.load(snapshot.segments, options);
+  for (const range of kinds?.map((kind) => rangeOf(kind)) ?? [everything]) yield* records.existing(range, options);
+}
+
+/** A block of a version. A block of its manifest comes with its content, which is undefined if it cannot be read. */
+export type NeededBlock =
+  | { readonly name: BlockName; readonly bytes: number; readonly isManifest?: undefined }
+  | {
+      readonly name: BlockName;
+      readonly bytes: 0;
+      readonly isManifest: true;
+      readonly content: Uint8Array | undefined;
+    };
+
+export type ReadBlock = (name: BlockName) => Promise<Uint8Array | undefined>;
+
+/** Yields all blocks that the content needs, as far as its manifest can be read. */
+export function blocksOf(
+  { blocks, manifest }: Content,
+  read: ReadBlock,
+): Iterable<NeededBlock> | AsyncIterable<NeededBlock> {
+  return manifest === undefined ? blocks : blocksBelow(manifest.name, read);
+}
+
+async function* blocksBelow(name: BlockName, read: ReadBlock): AsyncGenerator<NeededBlock> {
+  const content = await read(name);
+  yield { name, bytes: 0, isManifest: true, content };
+  if (content === undefined) return;
+  const { level, entries } = decodeNode(content);
+  if (level === 1) yield* entries;
+  else for (const entry of entries) yield* blocksBelow(entry.name, read);
+}
+
+/** Reports name at most this many versions. They count all. */
+const maxNamedVersions = 10_000;
+
+export class DamageList {
+  readonly named: Damage[] = [];
+  count = 0;
+
+  add({ key, value }: Put, bucketNames: ReadonlyMap<BucketId, string>, problem: string): void {
+    if (++this.count > maxNamedVersions) return;
+    const version = versionCodec.decode(value);
+    const bucket = bucketNames.get(bucketOfVersion(key)) ?? bucketOfVersion(key);
+    this.named.push({ bucket, key: version.key, versionId: versionIdOf(version), problem });
+  }
+}

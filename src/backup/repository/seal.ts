@@ -1,0 +1,63 @@
+/**
+ * Encrypts the files of a repository with AES-256-GCM. Each file has its own key, which is derived from the secret and
+ * the file's random name. A name is never used for other content, so a counter is a safe nonce.
+ */
+import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { CopysetError } from '../../base/errors.ts';
+import { deriveKey } from '../../encryption/cipher.ts';
+
+export const tagBytes = 16;
+/** The secret is not stretched, so it must be random and long. */
+const minSecretLength = 32;
+
+export class Keys {
+  /** Identifies the secret, so that a wrong one can be told from damage. */
+  readonly id: Uint8Array;
+  readonly #secret: string;
+
+  constructor(secret: string) {
+    if (secret.length < minSecretLength)
+      throw new CopysetError('request.invalid', `A backup key needs at least ${minSecretLength} random characters`);
+    this.id = deriveKey(secret, 'id of a backup key').subarray(0, 8);
+    this.#secret = secret;
+  }
+
+  of(file: string): FileKey {
+    return new FileKey(deriveKey(this.#secret, `backup file ${file}`));
+  }
+}
+
+export class FileKey {
+  readonly #key: Uint8Array;
+
+  constructor(key: Uint8Array) {
+    this.#key = key;
+  }
+
+  /** Returns the ciphertext and the tag. `counter` must be unique in the file. `label` is authenticated, too. */
+  seal(text: Uint8Array, counter: number, label: Uint8Array): [Uint8Array, Uint8Array] {
+    const cipher = createCipheriv('aes-256-gcm', this.#key, nonceOf(counter)).setAAD(label);
+    const encrypted = cipher.update(text);
+    cipher.final();
+    return [encrypted, cipher.getAuthTag()];
+  }
+
+  /** Returns undefined unless the bytes are exactly what `seal` has returned. */
+  open(sealed: Uint8Array, counter: number, label: Uint8Array): Uint8Array | undefined {
+    if (sealed.byteLength < tagBytes) return undefined;
+    const decipher = createDecipheriv('aes-256-gcm', this.#key, nonceOf(counter), { authTagLength: tagBytes });
+    const text = decipher.setAAD(label).setAuthTag(sealed.subarray(-tagBytes)).update(sealed.subarray(0, -tagBytes));
+    try {
+      decipher.final();
+    } catch {
+      return undefined; // `final` throws if the tag does not match
+    }
+    return new Uint8Array(text.buffer, text.byteOffset, text.byteLength);
+  }
+}
+
+function nonceOf(counter: number): Uint8Array {
+  const nonce = Buffer.alloc(12);
+  nonce.writeUIntBE(counter, 6, 6);
+  return nonce;
+}

@@ -1,0 +1,57 @@
+/** A snapshot is one backup. Its document names the segments that hold the catalog's records. */
+import { bytesField, enumField, listField, recordField, textField, uintField } from '../catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../catalog/codec/record.ts';
+
+const accountFields = {
+  accountId: required(1, textField),
+  rootKeyId: required(2, textField),
+  rootSecret: required(3, textField),
+  /** The key with which the secrets of the access keys are encrypted. */
+  dataKey: required(4, bytesField),
+};
+
+export type Account = RecordOf<typeof accountFields>;
+
+const fields = {
+  id: required(1, textField),
+  /** The snapshot has every write that was acknowledged before this time. */
+  atMs: required(2, uintField),
+  storeId: required(3, textField),
+  /** `store`: buckets, versions and access keys, with their blocks. `catalog`: all records, without blocks. */
+  scope: required(4, enumField(['store', 'catalog'])),
+  /** Applying these segments in order gives the records. They begin with those of a *base*, which has all records. */
+  segments: required(5, listField(textField)),
+  /** The time of that base, and the number of snapshots since. */
+  baseAtMs: required(6, uintField),
+  increments: required(7, uintField),
+  /** The next two fields give the size of a store. An increment counts them a moment after `atMs`. */
+  versions: required(8, uintField),
+  bytes: required(9, uintField),
+  /** The bytes that this snapshot has written to the target. */
+  addedBytes: required(10, uintField),
+  /** The number of versions whose data the store could not read. */
+  unreadable: required(11, uintField),
+  account: optional(12, recordField(defineRecord('account', 1, accountFields))),
+};
+
+export type Snapshot = RecordOf<typeof fields>;
+export const snapshotCodec = defineRecord('snapshot', 1, fields);
+
+/** A record that has no value was deleted. */
+const recordFields = { key: required(1, bytesField), value: optional(2, bytesField) };
+export type ChangedRecord = RecordOf<typeof recordFields>;
+
+export const segmentCodec = defineRecord('segment', 1, {
+  records: required(1, listField(recordField(defineRecord('changed record', 1, recordFields)))),
+});
+
+/** A version that cannot be backed up or restored. */
+export type Damage = {
+  readonly bucket: string;
+  readonly key: string;
+  readonly versionId: string;
+  readonly problem: string;
+};
+
+/** `done` and `total` count the bytes of versions. The total can grow. */
+export type Progress = { readonly done: number; readonly total: number };
