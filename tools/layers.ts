@@ -67,11 +67,11 @@ export const modules = {
   },
   's3-client': {
     imports: ['sigv4'],
-    purpose: ['A client for any S3 endpoint.', 'Volumes in S3 and the commands use it.'],
+    purpose: ['A client for any S3 endpoint.', 'Volumes in S3, backups and the commands use it.'],
   },
   webhdfs: {
     imports: [],
-    purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, `import` and `export` use it.'],
+    purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, backups, `import` and `export` use it.'],
   },
   volume: {
     imports: ['observe', 'disk', 'rpc', 's3-client', 'webhdfs'],

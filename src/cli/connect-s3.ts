@@ -54,7 +54,7 @@ export async function connectForeignS3(
   credentials: string | undefined,
   use: ConnectionUse,
 ): Promise<Connection> {
-  const { readCredentials } = await import('../storage/volumes/s3-location.ts');
+  const { readCredentials } = await import('../s3-client/location.ts');
   const keys = credentials === undefined ? {} : { credentials: await readCredentials(credentials) };
   return open({ endpoint, ...keys }, use);
 }

@@ -1,15 +1,11 @@
 /** A target in a local or mounted directory. */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { hex, totalBytes } from '../../base/bytes.ts';
+import { hex } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import type { Disk } from '../../disk/disk.ts';
 import type { Target } from '../target.ts';
-
-/** Files are written here and then renamed. */
-const unfinished = 'unfinished';
-/** Many small pieces are joined, because one system call accepts only a limited number. */
-const maxPieces = 256;
+import { folderOf, joined, unfinished } from './files.ts';
 
 /** The directory must exist, so that a disk which is not mounted is never mistaken for an empty target. */
 export function directoryTarget(disk: Disk): Target {
@@ -26,7 +22,7 @@ export function directoryTarget(disk: Disk): Target {
       await requireRoot(options);
       cleaned ??= removeUnfinished(disk).catch(throwIfBug);
       await cleaned;
-      await writeFile(disk, name, pieces.length > maxPieces ? [...chunked(pieces)] : pieces, options);
+      await writeFile(disk, name, joined(pieces), options);
     },
     async get(name, range, options) {
       const file = await disk.open(name, 'read', options).catch(undefinedIfMissing);
@@ -55,13 +51,6 @@ export function directoryTarget(disk: Disk): Target {
   };
 }
 
-function* chunked(pieces: readonly Uint8Array[]): Generator<Uint8Array> {
-  for (let at = 0; at < pieces.length; at += maxPieces) {
-    const some = pieces.slice(at, at + maxPieces);
-    yield Buffer.concat(some, totalBytes(some));
-  }
-}
-
 async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[], options: CallOptions) {
   const folder = folderOf(name);
   for (const directory of [unfinished, folder]) await disk.makeDirectory(directory, options);
@@ -85,10 +74,6 @@ async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[]
 /** Removes what a crash has left. If another process is writing at this moment, its `put` fails and harms nothing. */
 async function removeUnfinished(disk: Disk): Promise<void> {
   for (const name of await disk.list(unfinished)) await disk.remove(`${unfinished}/${name}`);
-}
-
-function folderOf(name: string): string {
-  return name.slice(0, name.indexOf('/'));
 }
 
 function undefinedIfMissing(error: unknown): undefined {

@@ -91,6 +91,9 @@ async function* list(
   for (let token: string | undefined, isFirst = true; isFirst || token !== undefined; isFirst = false) {
     throwIfAborted(options.signal);
     const root = await sender.document({ method: 'GET', bucket, query: queryOf(query, token) }, options);
+    // The page of some web server must not pass for an empty bucket.
+    if (root.name !== 'ListBucketResult' && findText(root, 'IsTruncated') === undefined)
+      throw new CopysetError('unsupported', `the response to a listing of ${bucket} is not from an S3 endpoint`);
     const text = textReader(root);
     yield {
       objects: childrenOf(root, 'Contents').map((node) => parseListedObject(node, text)),

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { hdfsTargetTests } from '../../../test/support/backup-targets.ts';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { directReadTests } from '../../../test/support/direct-reads.ts';
@@ -58,6 +59,8 @@ describe.skipIf(missing !== undefined)(
       const volume = await open(await create());
       return { volume, setCapacity: (bytes) => volume.setCapacity(bytes), dispose: () => volume.close() };
     });
+
+    hdfsTargetTests(() => hdfs.nameNodes);
 
     describe('read by another node', () => {
       directReadTests(

@@ -1,5 +1,6 @@
 /** An S3 volume in a real Ceph cluster with one monitor, one OSD and a gateway. */
 import { expect, test } from 'vitest';
+import { s3TargetTests } from '../../../test/support/backup-targets.ts';
 import { describeCephVolumes } from '../../../test/support/ceph-volumes.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -18,6 +19,8 @@ describeCephVolumes(({ ceph, openNew }) => {
       dispose: () => volume.close(),
     };
   });
+
+  s3TargetTests(() => ({ ...ceph(), bucket: 'copyset' }));
 
   test('supports conditional writes, although Ceph wants ETags without quotes', async () => {
     const { volume } = await openNew();

@@ -6,6 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { s3TargetTests } from '../../../test/support/backup-targets.ts';
 import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -64,6 +65,8 @@ describe.skipIf(!isThere)(title, () => {
       dispose: () => volume.close(),
     };
   });
+
+  s3TargetTests(() => ({ endpoint, bucket: 'bucket', accessKeyId: 'anybody', secretAccessKey: 'anything' }));
 
   test('supports all operations of a volume', async () => {
     const client = newClient();
