@@ -192,6 +192,17 @@ tests:
           - { labels: '{alertname="CopysetSiteUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetManyPendingChanges"}', value: 1 }
 
+  - name: two nodes report the same old catalog
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_old{job="copyset", instance="a"}', values: "0 1x5" }
+      - { series: 'copyset_catalog_old{job="copyset", instance="b"}', values: "0 1x5" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CopysetOldCatalog"}', value: 1 }
+
   - name: two sites report the same conflicts
     interval: 1m
     input_series:

@@ -162,6 +162,13 @@ groups:
           summary: "The clocks of {{ $labels.job }} and site {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetclockskew
 
+      - alert: CopysetOldCatalog
+        expr: max by (job) (copyset_catalog_old) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The catalog is older than the volumes. No blocks are deleted until you decide.
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetoldcatalog
+
       - alert: CopysetConflicts
         expr: max by (bucket) (copyset_conflicts) > 0
         for: 10m

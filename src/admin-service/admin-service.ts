@@ -1,4 +1,5 @@
 /** Implements the admin API (src/admin/contract.ts). */
+
 import type { AdminService, CacheTierStatus, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
 import type { SiteStatus } from '../admin/site-status.ts';
 import { withVolumeNames } from '../admin/volume-names.ts';
@@ -27,6 +28,7 @@ import { earlyWarnings } from './early-warnings.ts';
 import { groupHealth } from './group-health.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
+import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, storeProblems } from './problems.ts';
 import { replicationService } from './replication-service.ts';
 import { judgeSafety } from './safety.ts';
@@ -49,9 +51,12 @@ export function createAdminService(parts: ServiceParts): AdminService {
   parts.site?.answerReports(() => ownReport(parts));
   return {
     status: (_, options = {}) =>
-      storeStatus(parts, losses, options).then((status) => withConflicts(status, conflicts, options)),
+      withOldCatalog(parts, () => storeStatus(parts, losses, options), options).then((status) =>
+        withConflicts(status, conflicts, options),
+      ),
     ...volumeService(parts),
     ...nodeService(parts),
+    ...oldCatalogService(parts),
     healVolume: ({ volume }, options) =>
       follow(
         { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },

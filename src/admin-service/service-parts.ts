@@ -7,6 +7,7 @@ import type { CacheTier } from '../cache/cache-tier.ts';
 import type { Site } from '../cluster/site.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
+import type { CatalogHistory } from '../maintenance/catalog-history.ts';
 import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
 import type { Sites } from '../site/start-sites.ts';
@@ -21,6 +22,7 @@ export type ServiceParts = {
   readonly dataKey: Uint8Array | undefined;
   readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
   readonly jobs: Jobs;
+  readonly history: CatalogHistory;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
   readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyReason(): string | undefined };

@@ -8,6 +8,7 @@
  * - Jobs resume after a restart of the server, because the remaining work is derived from stored data.
  * - Errors are CopysetErrors. The client receives their code, message and details.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
@@ -15,6 +16,7 @@ import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
+import type { OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { SiteStatus } from './site-status.ts';
@@ -150,6 +152,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly openUploads: OpenUploads;
   readonly volumes: readonly VolumeStatus[];
   readonly catalog: CatalogStatus;
+  /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
+  readonly oldCatalog?: OldCatalog | undefined;
   /** Older Copyset servers omit this field. */
   readonly cacheTiers?: readonly CacheTierStatus[];
   /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
@@ -284,6 +288,7 @@ export type AdminService = CatalogService &
   BucketService &
   ConflictService &
   NodeService &
+  OldCatalogService &
   GroupService &
   ReplicationService &
   AccessKeyService & {

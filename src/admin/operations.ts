@@ -79,6 +79,7 @@ export const operations = {
   takeOverGroup: { reply: 'value', input: { force: 'boolean?', dryRun: 'boolean?' } },
   leaveGroup: { reply: 'value', input: {} },
   limitSite: { reply: 'value', input: { name: 'string', bytesPerSecond: 'number?' } },
+  acceptOldCatalog: { reply: 'value', input: {} },
   verifyCatalog: { reply: 'stream', input: {} },
   rebuildCatalog: { reply: 'stream', input: {} },
 } as const satisfies Record<OperationName, Operation>;

@@ -56,6 +56,7 @@ function farEnd(): FarEnd {
       await hungUp;
     },
     cachedObject: refuse,
+    acceptOldCatalog: async () => ({ wasOld: false }),
     listConflicts: async function* () {},
     lostObjects: async function* () {},
     objectLocations: async function* () {

@@ -52,6 +52,7 @@ const service: AdminService = {
     each([progress({ kind: 'scrub', state: 'done', findings: [{ where: '/disks/a', problem: 'damaged' }] })]),
   followJob: () => each(draining),
   cachedObject: async () => [],
+  acceptOldCatalog: async () => ({ wasOld: false }),
   listConflicts: () => each([]),
   lostObjects: () => each([]),
   objectLocations: () => each([copies('present', 'missing')]),

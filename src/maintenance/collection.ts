@@ -77,6 +77,7 @@ export class Collection {
    */
   async round(signal: AbortSignal): Promise<void> {
     this.#isSpaceNeeded = await this.#isAnyVolumeNearlyFull({ signal });
+    if (this.#options.storage.history?.isOld === true) return;
     if (!this.#isRunning && this.#isDue()) void this.#collect(signal);
   }
 

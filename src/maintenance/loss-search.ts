@@ -3,8 +3,8 @@
  *
  * Repair works from the volumes' lists of blocks, so it never sees a block whose volumes are all gone. Only the catalog
  * knows that block. Reading the whole catalog is expensive, so the search runs only while a loss is possible: when at
- * least as many volumes, on as many nodes, are unavailable as some bucket has copies, or when repair has found a block
- * that it cannot read.
+ * least as many volumes, on as many nodes, are unavailable as some bucket has copies, when repair has found a block
+ * that it cannot read, or when the catalog is an old copy.
  */
 import type { LostData, LostObject } from '../admin/object-data.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -70,6 +70,7 @@ function volumesAway({ registry }: Storage): VolumeId[] {
  * copies, because some of its objects may still have fewer.
  */
 async function bucketsAtRisk(storage: Storage, options: CallOptions): Promise<readonly BucketRecord[]> {
+  if (storage.history?.isOld === true) return listBuckets(storage.repair.kv, options);
   const away = volumesAway(storage);
   if (away.length === 0 && countUnreadable(storage) === 0) return [];
   const { kv } = storage.repair;
@@ -152,7 +153,7 @@ export class LossSearch {
   }
 
   #cause(): string {
-    return `${volumesAway(this.#storage).join()} ${countUnreadable(this.#storage)}`;
+    return `${volumesAway(this.#storage).join()} ${countUnreadable(this.#storage)} ${this.#storage.history?.isOld}`;
   }
 
   async #search(job: JobControl): Promise<void> {

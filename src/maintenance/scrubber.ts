@@ -61,7 +61,7 @@ export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & 
 const lostPerBatch = 1_000;
 
 /** Queues the blocks that no volume has. They appear in no volume's list, so only the catalog can reveal them. */
-async function enqueueLost(storage: Storage, options: CallOptions): Promise<void> {
+export async function enqueueLost(storage: Storage, options: CallOptions): Promise<void> {
   const { kv, clock } = storage.repair;
   const batch: RepairEntry[] = [];
   for await (const entry of findLost(storage, options)) {

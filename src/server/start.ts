@@ -23,6 +23,7 @@ import { isUrl } from '../config/volume-location.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import { type JobControl, Jobs } from '../jobs/jobs.ts';
 import { type BackgroundJobs, startBackgroundJobs } from '../maintenance/background-jobs.ts';
+import { CatalogHistory } from '../maintenance/catalog-history.ts';
 import { DiskErrors } from '../maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../maintenance/early-warnings.ts';
@@ -79,6 +80,7 @@ type Opened = OpenStore & {
   readonly monitoring: Monitoring;
   readonly notices: Notices;
   readonly diskErrors: DiskErrors;
+  readonly history: CatalogHistory;
   readonly jobs: Jobs;
   readonly shares: MemoryShares;
   readonly memory: ReadBufferPool;
@@ -120,6 +122,7 @@ async function startInto(
   const writeQuorum = defaultQuorum(store.copies);
   const service = createAdminService({
     ...storageParts(opened, started),
+    history: opened.history,
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,
@@ -245,7 +248,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const memory = new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes });
   const diskErrors = new DiskErrors(clock, options.warnAfterMs);
   const measure = volumeMeter(monitoring.metrics, systemClock);
-  const meter: typeof measure = (volume) => diskErrors.watch(measure(volume));
+  const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log });
+  const meter: typeof measure = (volume) => history.watch(diskErrors.watch(measure(volume)));
   const shared = { clock, random: systemRandom, log, memory, run, meter };
   const notices = new Notices();
   const onDamage = notices.badCopy.bind(notices);
@@ -257,7 +261,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
     : openNode(stack, { ...options, own, url, version, incomingBytes, onWaiting }, call));
-  return { clock, monitoring, notices, diskErrors, jobs, shares, memory, ...opened };
+  return { clock, monitoring, notices, diskErrors, history, jobs, shares, memory, ...opened };
 }
 
 async function startStorage(
@@ -276,8 +280,11 @@ async function startStorage(
   }
   const md5Threads = new Md5Threads();
   stack.defer(() => md5Threads.close());
+  const kv = await opened.history.start(catalog, options);
+  stack.defer(() => opened.history.stop());
   const storage = assembleStorage({
-    kv: meteredKv(catalog.kv, metrics, systemClock),
+    kv: meteredKv(kv, metrics, systemClock),
+    history: opened.history,
     clock: opened.clock,
     stamps: await continueStamps(catalog.kv, systemClock, { nodeNumber: site?.number }),
     raiseBarrier: site?.raiseBarrier,

@@ -14,7 +14,7 @@ import type { MemoryCache } from '../cache/memory-cache.ts';
 import { enqueueRepairs } from '../catalog/repair-queue.ts';
 import type { Stamps } from '../catalog/stamps.ts';
 import type { Kv } from '../kv/kv.ts';
-import { Collector } from '../object/collect/collector.ts';
+import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
 import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
 import { ManifestNodes } from '../object/content/manifest.ts';
 import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
@@ -59,6 +59,7 @@ export type StorageOptions = {
   readonly keepDeletedMs?: number | undefined;
   /** Only in a site of nodes: raises a barrier for the writes of all nodes. */
   readonly raiseBarrier?: RaiseBarrier | undefined;
+  readonly history?: HistoryGuard | undefined;
   /** Called when a corrupt copy was found. */
   readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
   /** Called when a call to a volume has failed, so that the volume's health can be checked. */
@@ -71,6 +72,7 @@ export type Storage = {
   readonly context: ObjectContext;
   readonly repair: ScrubContext;
   readonly collector: Collector;
+  readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
   /**
    * The blocks for which the last repair found no intact copy, on this node and on the others. Each entry is a class
    * id, a space and a block name.
@@ -101,7 +103,7 @@ const hedge = { minMs: 20, maxMs: 500 };
 const stragglerMs = 250;
 
 export function assembleStorage(options: StorageOptions): Storage {
-  const { kv, clock, random, onFailure, raiseBarrier, limits = defaultObjectLimits } = options;
+  const { kv, clock, random, onFailure, raiseBarrier, history, limits = defaultObjectLimits } = options;
   const hasNodes = raiseBarrier !== undefined;
   const registry = new VolumeRegistry({ hasNodes });
   const layouts = new Layouts(kv);
@@ -142,7 +144,8 @@ export function assembleStorage(options: StorageOptions): Storage {
     layouts,
     context,
     repair,
-    collector: new Collector({ ...repair, blocks, writes, raiseBarrier }),
+    collector: new Collector({ ...repair, blocks, writes, raiseBarrier, history }),
+    history,
     unreadable: { own: new Set(), elsewhere: new Set() },
     repaired: { blocks: 0, bytes: 0 },
   };

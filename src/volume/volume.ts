@@ -33,6 +33,7 @@ import type { BlockAddress } from '../base/block-address.ts';
 import type { VolumeId } from '../base/ids.ts';
 import type { DeleteToken } from './delete-fence.ts';
 import type { EngineLocation } from './direct-reader.ts';
+import type { MarkFile } from './mark-file.ts';
 import type { PageCache } from './page-cache.ts';
 import type { SealedBlock, StoredRange } from './stored-form.ts';
 
@@ -82,6 +83,8 @@ export type Volume = {
   readonly position?: number | undefined;
   /** Gives access to blocks in the page cache. Only the file driver provides this. */
   readonly pageCache?: PageCache | undefined;
+  /** The file with the last mark of the catalog. Only a volume that a server has opened itself has this. */
+  readonly markFile?: MarkFile | undefined;
   put(block: SealedBlock, options?: PutOptions): Promise<'stored' | 'present'>;
   /**
    * Returns the stored block or a range of it, unverified. A range is clipped to the end of the block. Rejects with

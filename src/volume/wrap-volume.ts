@@ -12,6 +12,7 @@ export function wrapVolume(volume: Volume, changes: Partial<Omit<Volume, 'blocks
       return volume.position;
     },
     pageCache: volume.pageCache,
+    markFile: volume.markFile,
     put: (block, options) => volume.put(block, options),
     read: (address, range, options) => volume.read(address, range, options),
     locate: volume.locate?.bind(volume),

@@ -32,6 +32,7 @@ export const keyPrefixes = {
   dataKey: 'Y',
   // The prefix X is reserved, because earlier releases used it.
   staged: 'Z',
+  history: 'h',
   logHead: 'j',
   link: 'l',
   linkReport: 'k',

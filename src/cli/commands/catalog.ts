@@ -7,6 +7,7 @@ import { catalogUrl, readValue } from '../../config/value.ts';
 import type { JournalLoss } from '../../storage/catalog/accepted-loss.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
 import { followProgress } from '../progress.ts';
+import { catalogAcceptOld } from './old-catalog.ts';
 
 const catalogVerify = defineCommand({
   name: 'catalog verify',
@@ -121,4 +122,10 @@ async function loadOffline(directory: string) {
   return import('../../storage/catalog/offline-catalog.ts');
 }
 
-export const catalogCommands: readonly Command[] = [catalogVerify, catalogRebuild, catalogMigrate, catalogAcceptLoss];
+export const catalogCommands: readonly Command[] = [
+  catalogVerify,
+  catalogRebuild,
+  catalogMigrate,
+  catalogAcceptLoss,
+  catalogAcceptOld,
+];

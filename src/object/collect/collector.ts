@@ -32,6 +32,20 @@ import type { BlockInventory } from '../../replica/inventory.ts';
 import type { RaiseBarrier, RunningWrites, WriteBarrier } from '../running-writes.ts';
 import { type BucketUsage, Marks, markReferences } from './mark.ts';
 
+/** Keeps a catalog that was restored from an old copy from deleting the blocks of newer objects. */
+export type HistoryGuard = {
+  /** Whether the catalog was old at the last check. */
+  readonly isOld: boolean;
+  /** Rejects if the catalog is old. The returned function rejects if it has been old at any time since. */
+  guardPass(options: CallOptions): Promise<(options: CallOptions) => Promise<void>>;
+};
+
+type PurgeRule = {
+  readonly upTo: Revision;
+  readonly deletedBeforeMs: number;
+  readonly confirmCatalog: ((options: CallOptions) => Promise<void>) | undefined;
+};
+
 type CollectorOptions = {
   readonly kv: Kv;
   readonly blocks: BlockStore;
@@ -39,6 +53,7 @@ type CollectorOptions = {
   readonly writes: RunningWrites;
   /** By default, the barrier covers only the writes of this process. */
   readonly raiseBarrier?: RaiseBarrier | undefined;
+  readonly history?: HistoryGuard | undefined;
   readonly clock: Clock;
   /** How long deleted data stays readable for downloads that have begun, unless the space is needed. */
   readonly graceMs: number;
@@ -97,6 +112,7 @@ export class Collector {
   async collect({ signal, isSpaceNeeded = () => false }: CollectOptions = {}): Promise<CollectionReport> {
     const call = { signal };
     const { kv, blocks, inventory, clock } = this.#options;
+    const confirmCatalog = await this.#options.history?.guardPass(call);
     const barrier = this.#barrier ?? (await this.#newBarrier(call));
     const hasOldRepairs = (await this.#oldRepairs(barrier.revision, call).next()).done !== true;
     const hasTrash = (await readTrash(kv, { from: allTrash.from, limit: 1 }, call)).length > 0;
@@ -110,7 +126,7 @@ export class Collector {
     this.#usage = await markReferences(kv, blocks, marks, call);
     const markedMs = clock.monotonicMs();
     const deletedBeforeMs = isSpaceNeeded() ? Number.POSITIVE_INFINITY : beganMs - this.#options.graceMs;
-    const emptied = await this.#emptyTrash(marks, { upTo: barrier.revision, deletedBeforeMs }, call);
+    const emptied = await this.#emptyTrash(marks, { upTo: barrier.revision, deletedBeforeMs, confirmCatalog }, call);
     const trashed = await this.#fillTrash(marks, { beganMs, markedMs }, call);
     if (hasOldRepairs) await this.#dropStaleRepairs(marks, barrier.revision, call);
     this.#barrier = await this.#newBarrier(call);
@@ -133,7 +149,7 @@ export class Collector {
 
   async #emptyTrash(
     marks: Marks,
-    { upTo, deletedBeforeMs }: { readonly upTo: Revision; readonly deletedBeforeMs: number },
+    { upTo, deletedBeforeMs, confirmCatalog }: PurgeRule,
     call: CallOptions,
   ): Promise<{ purged: number; rescued: number }> {
     const { kv, blocks, clock } = this.#options;
@@ -148,6 +164,7 @@ export class Collector {
       const page = await readTrash(kv, { from, limit: trashPage }, call);
       const last = page.at(-1);
       if (last === undefined) return { purged, rescued };
+      await confirmCatalog?.(call);
       from = successor(last.key);
       const [referenced, garbage] = partition(page, ({ block }) => marks.has(block));
       rescued += await restoreBlocks(kv, referenced, call);

@@ -2,6 +2,7 @@
  * Exports the information of `copyset status` as metrics. The status is read for each scrape. If that fails, the scrape
  * omits these metrics.
  */
+
 import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
 import type { DiskErrorStatus } from '../../admin/early-warnings.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
@@ -9,6 +10,7 @@ import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineConflicts } from './conflict-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
+import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
 
 const statusTimeoutMs = 5_000;
@@ -31,6 +33,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineNodes(gauge);
   defineWarnings(gauge);
   defineConflicts(gauge);
+  defineRecovery(gauge);
   defineLinks(gauge, clock);
   defineRoles(gauge);
   return {

@@ -10,14 +10,19 @@ import type { Random } from '../../base/random.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { DirectReader } from '../../volume/direct-reader.ts';
+import { fileMark } from '../../volume/file/file-mark.ts';
 import { createFileVolume, openFileVolume, readVolumeIdentity } from '../../volume/file/open-file-volume.ts';
 import { hdfsDirectReader } from '../../volume/hdfs/hdfs-direct-reader.ts';
+import { hdfsMark } from '../../volume/hdfs/hdfs-mark.ts';
 import { createHdfsVolume, openHdfsVolume, readHdfsIdentity } from '../../volume/hdfs/open-hdfs-volume.ts';
 import type { HdfsPlace } from '../../volume/hdfs/place.ts';
 import type { VolumeIdentity } from '../../volume/identity.ts';
+import type { MarkFile } from '../../volume/mark-file.ts';
 import { createS3Volume, openS3Volume, readS3Identity } from '../../volume/s3/open-s3-volume.ts';
 import { s3DirectReader } from '../../volume/s3/s3-direct-reader.ts';
+import { s3Mark } from '../../volume/s3/s3-mark.ts';
 import type { Volume } from '../../volume/volume.ts';
+import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
 import type { Located, Place } from './engine-location.ts';
 import { openHdfsPlace } from './hdfs-location.ts';
@@ -64,6 +69,7 @@ function inEngine<P extends Place>(engine: {
   create(volume: NewVolume & { readonly place: P }): Promise<unknown>;
   identify(place: P): Promise<VolumeIdentity>;
   open(volume: EngineVolume<P>): Promise<Volume>;
+  mark(place: P): MarkFile;
   reader(place: P, memory: ReadBufferPool | undefined): DirectReader;
 }): VolumeDriver {
   const withPlace = async <T>(url: string, work: (place: P) => Promise<T>): Promise<T> => {
@@ -85,7 +91,8 @@ function inEngine<P extends Place>(engine: {
       const located = await engine.locate(url);
       try {
         const limits = leaseTtlMs === undefined ? {} : { leaseTtlMs };
-        return await engine.open({ ...volume, ...located, limits });
+        const opened = await engine.open({ ...volume, ...located, limits });
+        return wrapVolume(opened, { markFile: engine.mark(located.place) });
       } catch (error) {
         located.place.client.close();
         throw error;
@@ -101,6 +108,7 @@ export function hdfsDriver(locate: (url: string) => Promise<Located<HdfsPlace>>)
     create: createHdfsVolume,
     identify: readHdfsIdentity,
     open: openHdfsVolume,
+    mark: hdfsMark,
     reader: hdfsDirectReader,
   });
 }
@@ -114,7 +122,11 @@ const drivers: VolumeDrivers = {
       await makeDirectory(path);
       await createFileVolume({ disk: openOsDisk(path), ...volume });
     },
-    open: (path, volume) => openFileVolume({ disk: openOsDisk(path), gather: gatherWhileBusy(systemClock), ...volume }),
+    open: async (path, volume) => {
+      const disk = openOsDisk(path);
+      const opened = await openFileVolume({ disk, gather: gatherWhileBusy(systemClock), ...volume });
+      return wrapVolume(opened, { markFile: fileMark(disk) });
+    },
     identify: (path) => readVolumeIdentity(openOsDisk(path)),
   },
   s3: inEngine({
@@ -123,6 +135,7 @@ const drivers: VolumeDrivers = {
     create: createS3Volume,
     identify: readS3Identity,
     open: openS3Volume,
+    mark: s3Mark,
     reader: s3DirectReader,
   }),
   hdfs: hdfsDriver(openHdfsPlace),

@@ -1,0 +1,50 @@
+/** Reports and accepts a catalog that was restored from an old copy. See maintenance/catalog-history.ts. */
+import type { StoreStatus } from '../admin/contract.ts';
+import type { OldCatalogService } from '../admin/old-catalog.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { CopysetError, throwIfBug } from '../base/errors.ts';
+import { readNewestMark } from '../catalog/history.ts';
+import { enqueueLost } from '../maintenance/scrubber.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+export function oldCatalogService({ storage, history, wakeRepair }: ServiceParts): OldCatalogService {
+  return {
+    acceptOldCatalog: async (_, options = {}) => {
+      if ((await history.check(options)).length === 0) return { wasOld: false };
+      // The repair queue keeps the lost objects in `status` once the catalog no longer counts as old.
+      await enqueueLost(storage, options);
+      await history.accept(options);
+      wakeRepair();
+      if (history.isOld) throw new CopysetError('conflict', 'A volume with later changes has appeared. Try again.');
+      return { wasOld: true };
+    },
+  };
+}
+
+/** Returns the status that `readStatus` reads, with an old catalog as its first problem. */
+export async function withOldCatalog(
+  { storage, history }: ServiceParts,
+  readStatus: () => Promise<StoreStatus>,
+  options: CallOptions,
+): Promise<StoreStatus> {
+  // The check comes first, because the search for lost objects depends on it. It fails if the catalog is read-only.
+  await history.check(options).catch(throwIfBug);
+  const { missing } = history;
+  const status = await readStatus();
+  if (missing.length === 0) return status;
+  const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
+  const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
+  const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
+  const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
+  const problem =
+    `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
+    'until you decide. Either start the store on the current catalog, which lacks what clients write now, or give up ' +
+    'the later changes with `copyset catalog accept-old`.';
+  return {
+    ...status,
+    oldCatalog: { reachesMs, missingMs },
+    safety: status.safety === 'safe' ? 'degraded' : status.safety,
+    summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
+    problems: [problem, ...status.problems],
+  };
+}

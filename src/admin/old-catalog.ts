@@ -1,0 +1,19 @@
+/**
+ * The part of the admin API about a catalog that was restored from an old copy. The guarantees of contract.ts apply.
+ */
+import type { CallOptions } from '../base/async/abort.ts';
+
+export type OldCatalog = {
+  /** The time of the last mark in the catalog. Undefined if it has none. */
+  readonly reachesMs?: number | undefined;
+  /** The time of the newest mark that the catalog lacks. */
+  readonly missingMs: number;
+};
+
+export type OldCatalogService = {
+  /**
+   * Makes an old catalog the current one. Garbage collection then deletes the blocks of all objects that it does not
+   * know. Resolves with false, and does nothing, if the catalog is not old.
+   */
+  acceptOldCatalog(input: Readonly<Record<never, never>>, options?: CallOptions): Promise<{ readonly wasOld: boolean }>;
+};

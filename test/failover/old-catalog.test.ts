@@ -1,0 +1,62 @@
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { startLocalPostgres } from '../../src/storage/catalog/local-postgres.ts';
+import { whyNoPostgres } from '../../tools/engines/postgres.ts';
+import { ServedSite } from '../nodes/served-site.ts';
+import { copyset } from '../support/dev-process.ts';
+import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
+
+const missing = whyNoPostgres();
+const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
+
+test.skipIf(missing !== undefined)(
+  `a store on an old dump deletes nothing until it is accepted${skipped}`,
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const site = stack.use(await ServedSite.create(''));
+    const postgres = await startLocalPostgres({ directory: join(site.folder, 'postgres'), settings: ['fsync=off'] });
+    stack.defer(() => postgres.stop());
+    const [current, old] = [postgres.url, Object.assign(new URL(postgres.url), { pathname: '/old' }).href];
+    const start = (catalog: string) => site.start('node', { catalog, args: eagerCollection });
+    await run('psql', ['--command', 'CREATE DATABASE old', current]);
+
+    let node = await start(current);
+    await node.client.createBucket('models');
+    for (const key of ['deleted', 'kept']) await put(node, key);
+    await node.stop();
+    await (await dumpPostgres(current, site.folder))(old);
+    node = await start(current);
+    await put(node, 'later');
+    await node.client.delete('models', 'deleted');
+    await expect.poll(() => countCopies(node)).toBe(6);
+    await node.stop();
+
+    node = await start(old);
+    await put(node, 'between');
+    const inNode = ['--dir', node.directory];
+    expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
+    expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
+    const [lost, asked] = await Promise.all([
+      copyset('object', 'lost', ...inNode),
+      copyset('catalog', 'accept-old', ...inNode),
+    ]);
+    expect(lost.out).toContain('deleted');
+    expect(lost.out).not.toContain('kept');
+    expect(JSON.parse(asked.out)).toMatchObject({ accepted: false, lostObjects: 1 });
+    expect(asked.code).not.toBe(0);
+    expect(await countCopies(node)).toBe(9);
+    await node.stop();
+
+    node = await start(current);
+    await expectObjects(node, ['kept', 'later']);
+    expect(await node.status()).toMatchObject({ problems: [], safety: 'safe' });
+    await expect.poll(() => countCopies(node)).toBe(6);
+    await node.stop();
+
+    node = await start(old);
+    expect(await copyset('catalog', 'accept-old', '--yes', ...inNode)).toMatchObject({ code: 0 });
+    expect((await node.status()).oldCatalog).toBeUndefined();
+    await expect.poll(() => countCopies(node)).toBe(3);
+    await expect.poll(async () => (await node.status()).lost?.objects).toBe(2);
+  },
+);
