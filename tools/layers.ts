@@ -236,6 +236,7 @@ export const modules = {
   },
   server: {
     imports: [
+      'backup',
       'config',
       'observe',
       'disk',

@@ -294,6 +294,23 @@ tests:
           - { labels: '{alertname="CopysetOpenFiles"}', value: 1 }
           - { labels: '{alertname="CopysetServerErrors"}', value: 1 }
 
+  - name: backups and drills alert once for all nodes, and not for a failure that the next attempt has overcome
+    interval: 1m
+    input_series:
+      - { series: 'copyset_backup_failed{job="copyset", instance="a", kind="backup"}', values: "1x10 0x50" }
+      - { series: 'copyset_backup_failed{job="copyset", instance="a", kind="drill"}', values: "1x60" }
+      - { series: 'copyset_backup_failed{job="copyset", instance="b", kind="drill"}', values: "1x60" }
+      - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="backup"}', values: "1x60" }
+      - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="drill"}', values: "0x60" }
+      - { series: 'copyset_backup_unreadable_objects{job="copyset", instance="a", kind="drill"}', values: "2x60" }
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="CopysetBackupFailed", kind="drill"}', value: 1 }
+          - { labels: '{alertname="CopysetBackupOverdue", kind="backup"}', value: 1 }
+          - { labels: '{alertname="CopysetBackupIncomplete", kind="drill"}', value: 1 }
+
   - name: a repair that makes progress causes no alert
     interval: 1m
     input_series:

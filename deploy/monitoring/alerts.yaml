@@ -225,6 +225,30 @@ groups:
           summary: "The copies on volume {{ $labels.volume }} were last verified {{ $value | humanizeDuration }} ago"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetscruboverdue
 
+      - alert: CopysetBackupFailed
+        expr: max by (job, kind) (copyset_backup_failed) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last {{ $labels.kind }} of {{ $labels.job }} has failed"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupfailed
+
+      - alert: CopysetBackupOverdue
+        expr: max by (job, kind) (copyset_backup_overdue) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.kind }} of {{ $labels.job }} is overdue"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupoverdue
+
+      - alert: CopysetBackupIncomplete
+        expr: max by (job, kind) (copyset_backup_unreadable_objects) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last {{ $labels.kind }} could not read {{ $value }} objects"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupincomplete
+
       - alert: CopysetCacheServer
         expr: max by (job, tier) (copyset_cache_tier_offline_servers + copyset_cache_tier_read_only_servers) > 0
         for: 15m

@@ -77,6 +77,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...conflictService(parts),
     ...replicationService(parts),
     ...accessKeyService(parts),
+    ...parts.backups.service,
     ...parts.sites.group.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
@@ -114,6 +115,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   });
   const sites = await groupHealth(parts, buckets, options);
   const early = await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options);
+  const { backups, problems: backupProblems } = await parts.backups.report(options);
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -131,7 +133,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...facts,
     ...early,
     warnings: [...early.warnings, ...sites.warnings],
-    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...sites.problems],
+    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...sites.problems, ...backupProblems],
+    backups,
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),

@@ -3,6 +3,7 @@
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CatalogService, CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import type { Backups } from '../backup/service/backups.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { Site } from '../cluster/site.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
@@ -47,6 +48,7 @@ export type ServiceParts = {
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
+  readonly backups: Backups;
   readonly sites: Sites;
   readonly arbiter?: Arbiter | undefined;
 };

@@ -11,6 +11,7 @@ const reads: readonly string[] = [
   'status',
   'followJob',
   'estimateNodeChange',
+  'listBackups',
   'listBuckets',
   'listConflicts',
   'listKeys',

@@ -10,6 +10,7 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
+import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
@@ -168,6 +169,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly unreplicated?: readonly UnreplicatedWrites[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;
+  /** Undefined if the store has no `backup-url` and has never been backed up. */
+  readonly backups?: BackupStatus | undefined;
   readonly jobs: readonly JobProgress[];
 };
 
@@ -285,6 +288,7 @@ export type CatalogService = {
 };
 
 export type AdminService = CatalogService &
+  BackupService &
   BucketService &
   ConflictService &
   NodeService &

@@ -12,6 +12,10 @@ export type JobKind =
   | 'scrub'
   | 'journal-scrub'
   | 'collect'
+  | 'backup'
+  | 'prune'
+  | 'drill'
+  | 'restore'
   | 'loss-search'
   | 'catalog-verify'
   | 'catalog-rebuild'
@@ -32,7 +36,7 @@ export type JobProgress = {
   readonly ofNode?: string | undefined;
   /** The bucket that the job is about, if any. */
   readonly bucket?: string | undefined;
-  readonly unit: 'blocks' | 'bytes' | 'partitions' | 'revisions' | 'records';
+  readonly unit: 'blocks' | 'bytes' | 'partitions' | 'revisions' | 'records' | 'packs';
   readonly done: number;
   /** The total number of units, or undefined while it is unknown. */
   readonly total?: number | undefined;

@@ -12,6 +12,10 @@ export type Operation = {
   readonly input: Readonly<Record<string, FieldType>>;
 };
 
+const backupLocation = { url: 'string?', secret: 'string?' } as const;
+const snapshotChoice = { snapshot: 'string?', atMs: 'number?' } as const;
+const restoredObjects = { bucket: 'string?', prefix: 'string?', into: 'string?' } as const;
+
 /** Each operation is called as `POST /v1/<name>` with its input as JSON. `status` also accepts GET. */
 export const operations = {
   status: { reply: 'value', input: {} },
@@ -67,6 +71,14 @@ export const operations = {
   takeOverBucket: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
   stopReplicating: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
   rejoinBucket: { reply: 'stream', input: { bucket: 'string' } },
+  createBackup: { reply: 'stream', input: { ...backupLocation, adopt: 'boolean?' } },
+  listBackups: { reply: 'value', input: backupLocation },
+  verifyBackup: { reply: 'stream', input: { ...snapshotChoice, percent: 'number?' } },
+  pruneBackups: { reply: 'stream', input: { ...backupLocation, dryRun: 'boolean?' } },
+  restoreBackup: {
+    reply: 'stream',
+    input: { ...backupLocation, ...snapshotChoice, ...restoredObjects, overwrite: 'boolean?', force: 'boolean?' },
+  },
   createKey: { reply: 'value', input: { name: 'string', policy: 'string', parent: 'string?' } },
   listKeys: { reply: 'value', input: {} },
   setKey: { reply: 'value', input: { accessKeyId: 'string', policy: 'string?', enabled: 'boolean?' } },

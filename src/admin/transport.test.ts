@@ -57,6 +57,11 @@ function farEnd(): FarEnd {
     },
     cachedObject: refuse,
     acceptOldCatalog: async () => ({ wasOld: false }),
+    createBackup: async function* () {},
+    verifyBackup: async function* () {},
+    pruneBackups: async function* () {},
+    restoreBackup: async function* () {},
+    listBackups: async () => ({ snapshots: [], damaged: [] }),
     listConflicts: async function* () {},
     lostObjects: async function* () {},
     objectLocations: async function* () {

@@ -8,6 +8,9 @@ const accountFields = {
   rootSecret: required(3, textField),
   /** The key with which the secrets of the access keys are encrypted. */
   dataKey: required(4, bytesField),
+  /** These two are copied from the record of the store. */
+  hashAlgorithm: optional(5, uintField),
+  tokenBase: optional(6, uintField),
 };
 
 export type Account = RecordOf<typeof accountFields>;

@@ -54,7 +54,9 @@ export async function verifySnapshot(
   const damagedCopies = new Set<string>();
   const hasCopy = (name: BlockName) => {
     const intact = index.find(name).filter(({ pack }) => !damagedCopies.has(`${pack.id} ${name}`));
-    for (const { pack } of intact) used.add(pack);
+    // A retired pack does not matter for a block that has been stored again.
+    const current = intact.filter(({ pack }) => !packs.retired.has(pack.id));
+    for (const { pack } of current.length > 0 ? current : intact) used.add(pack);
     return intact.length > 0;
   };
   let found = await findDamage(repository, records, hasCopy, call);

@@ -8,12 +8,15 @@
  * - Reads do depend on time. A holder whose heartbeats have failed for almost the whole duration has *lapsed*: it must
  *   not use what it reads, because the lease may have ended. The next successful heartbeat proves that it has not.
  */
+
 import { anySignal, type CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { ProcessId } from '../base/ids.ts';
 import type { Commit, CommitResult, Entry, Expectation, Kv } from '../kv/kv.ts';
 import { type Heartbeat, heartbeatCodec, type LeaseKeys, type LeaseRecord, leaseCodec } from './records/lease.ts';
+import { storeCodec, storeKey } from './records/store-entry.ts';
+import { readRecord } from './stored.ts';
 
 export type LeaseOptions = {
   readonly kv: Kv;
@@ -100,7 +103,9 @@ export async function takeLease(
   call: CallOptions = {},
 ): Promise<Lease | undefined> {
   const { clock, keys, process } = options;
-  const token = 1 + (free.lease === undefined ? 0 : leaseCodec.decode(free.lease.value).token);
+  const base = await readTokenBase(options.kv, call).catch(undefinedIfAway);
+  if (base === undefined) return undefined;
+  const token = 1 + Math.max(base, free.lease === undefined ? 0 : leaseCodec.decode(free.lease.value).token);
   const record = leaseCodec.encode({ ...given, token, process });
   const put = [
     { key: keys.lease, value: record },
@@ -110,6 +115,11 @@ export async function takeLease(
   const commit = { expect: stillAs(keys, free), put, isEssential: true };
   const result = await through.commit(commit, call).catch(undefinedIfAway);
   return result?.committed === true ? new Lease(options, { record, report, started }) : undefined;
+}
+
+/** A restored store has none of the original's leases, but its tokens must be higher than theirs. */
+async function readTokenBase(kv: Kv, call: CallOptions): Promise<number> {
+  return (await readRecord(kv, storeCodec, storeKey, call))?.record.tokenBase ?? 0;
 }
 
 /** The commit that ends the lease of another process. It fails if that process has renewed the lease meanwhile. */

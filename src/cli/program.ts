@@ -1,4 +1,5 @@
 /** Parses the command line, and runs the command. */
+
 import { CommanderError, Option, Command as Parser } from 'commander';
 import { connectAdmin } from '../admin/client.ts';
 import { type Command, type ExitCode, exitCodes } from '../command/command.ts';
@@ -9,6 +10,7 @@ import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } fr
 import type { Given } from '../config/resolve.ts';
 import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';
+import { backupCommands } from './commands/backup/commands.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheServe } from './commands/cache/serve.ts';
 import { cacheValueCommands } from './commands/cache/values.ts';
@@ -45,6 +47,7 @@ export const commands: readonly Command[] = [
   warmup,
   importCommand,
   exportCommand,
+  ...backupCommands,
   cacheServe,
   ...cacheValueCommands,
   ...volumeCommands,
@@ -61,6 +64,7 @@ export const commands: readonly Command[] = [
 const groupTexts: Readonly<Record<string, string>> = {
   config: 'show the configuration',
   bucket: 'create buckets and change their settings',
+  backup: 'create, verify and restore backups',
   cache: 'a small replicated cache for applications',
   key: 'create access keys and say what each is allowed',
   volume: 'manage the volumes (disks) that store the data',

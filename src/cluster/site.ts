@@ -151,6 +151,11 @@ export class Site {
     this.#report = report;
   }
 
+  /** `apply` runs after each change of a bucket, an access key or a volume. The change waits for it. */
+  onSettings(apply: (call: CallOptions) => Promise<void>): void {
+    this.#membership.onSettings(apply);
+  }
+
   /** The reports of the other nodes that answer, by name. */
   async reports(call: CallOptions = {}): Promise<ReadonlyMap<string, NodeReport>> {
     const ask = async (node: NodeState) => {

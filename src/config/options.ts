@@ -3,7 +3,9 @@
  * The option `blockBytes` is the flag `--block-bytes`, the variable COPYSET_BLOCK_BYTES and the key `block-bytes` in
  * the configuration file. A flag overrides the environment, which overrides the file, which overrides the default.
  */
+
 import { MiB } from '../base/units.ts';
+import { backupOptions } from './backup-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
 import { siteOptions } from './site-options.ts';
@@ -300,7 +302,11 @@ export const options = {
   toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
   toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
   allBuckets: option(switchValue, false, 'copy all buckets of the service, under the same names'),
-  overwrite: option(switchValue, false, 'replace what other programs changed in the target'),
+  overwrite: option(
+    switchValue,
+    false,
+    'replace existing objects in a restore, or what other programs changed in the target',
+  ),
   delete: option(
     switchValue,
     false,
@@ -326,6 +332,7 @@ export const options = {
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
   ...siteOptions,
+  ...backupOptions,
   origin: option(switchValue, false, 'show the source of each value'),
   json: option(switchValue, false, 'print JSON lines; this is the default in pipes'),
 } as const satisfies Record<string, Option>;

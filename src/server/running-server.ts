@@ -1,7 +1,9 @@
 /** The options and the interface of a server. The server is started by start.ts. */
+
 import type { Writable } from 'node:stream';
 import type { AccessKey } from '../access/credentials.ts';
 import type { AdminService } from '../admin/contract.ts';
+import type { BackupSettings } from '../backup/service/parts.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
@@ -10,7 +12,9 @@ import type { CertificateFiles } from '../s3/http/certificate-files.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
-export type ServerOptions = NodeSettings & {
+export type ServerOptions = OwnOptions & NodeSettings & BackupSettings;
+
+type OwnOptions = {
   /** Absolute path of the data directory. */
   readonly directory: string;
   /**

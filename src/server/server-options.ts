@@ -1,15 +1,41 @@
 /** Turns the values of a server's options into `ServerOptions`. */
+
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CopysetError } from '../base/errors.ts';
 import type { ServerValues } from '../config/server-values.ts';
 import { readValue, secretKey } from '../config/value.ts';
+import { absoluteLocation } from '../config/volume-location.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
-  const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, ...rest } = others;
-  return { directory: resolve(dir), copies: replicas, rootKey: await rootKeyOf(options), tls: tlsOf(options), ...rest };
+  const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...rest } = others;
+  const read = {
+    rootKey: await rootKeyOf(options),
+    tls: tlsOf(options),
+    ...(await backupsOf(backupUrl, backupKeyFile)),
+  };
+  return { directory: resolve(dir), copies: replicas, ...read, ...rest };
+}
+
+/** A server never creates the key itself, because it would be lost together with the store. */
+async function backupsOf(url: string | undefined, keyFile: string | undefined) {
+  if (keyFile !== undefined)
+    return { backupUrl: url && absoluteLocation(url), backupSecret: await readBackupKey(keyFile) };
+  if (url === undefined) return {};
+  const advice = 'Make one with `copyset backup create-key FILE`, and keep a copy away from this machine';
+  throw new CopysetError('request.invalid', `backup-url also needs backup-key-file. ${advice}`);
+}
+
+const minBackupKeyLength = 32;
+
+/** Rejects a short key, because anyone who can read the backups could guess it. */
+export async function readBackupKey(path: string): Promise<string> {
+  const key = await readSecret(path);
+  if (key.length >= minBackupKeyLength) return key;
+  const problem = `the key in ${path} has fewer than ${minBackupKeyLength} characters`;
+  throw new CopysetError('request.invalid', `${problem}; \`copyset backup create-key FILE\` makes a random one`);
 }
 
 export function tlsOf({

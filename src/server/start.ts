@@ -38,6 +38,7 @@ import { openLocalStore } from '../storage/local-store.ts';
 import { Notices } from '../storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../storage/storage.ts';
+import { connectBackups } from './backups/connect-backups.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
@@ -110,8 +111,10 @@ async function startInto(
   const { storage } = started;
   const account = new ServerAccount(opened, options, monitoring.log);
   const arbiter = connectArbiter(stack, options, monitoring.log);
-  const sites = await connectSites({ ...opened, ...started, account, arbiter, options, log: monitoring.log }, call);
+  const parts = { ...opened, ...started, account, arbiter, options, log: monitoring.log };
+  const sites = await connectSites(parts, call);
   stack.defer(() => sites.stop());
+  const backups = await connectBackups(stack, parts, call);
   const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
@@ -130,8 +133,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    sites,
-    arbiter,
+    ...{ sites, arbiter, backups },
   });
   const admin = await serveAdmin(stack, service, { options, monitoring });
   monitoring.show(service);

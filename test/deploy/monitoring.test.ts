@@ -11,6 +11,7 @@ import { parseExposition } from '../../planner/exposition.ts';
 import { freePort, kill } from '../../tools/engines/child.ts';
 import { installIfPossible } from '../../tools/engines/debian.ts';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { backupFlags } from '../backup/support.ts';
 import { ServedSite } from '../nodes/served-site.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, type DevProcess, startDev } from '../support/dev-process.ts';
@@ -53,7 +54,7 @@ let dev: DevProcess;
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-monitoring-'));
   // Reads work without the cache server, which does not exist.
-  dev = await startDev(join(folder, 'store'), '--cache', 'redis://127.0.0.1:1');
+  dev = await startDev(join(folder, 'store'), '--cache', 'redis://127.0.0.1:1', ...(await backupFlags(folder)));
   using client = new S3Client(dev.ready);
   await client.createBucket('bucket');
   // With a quota, the size of the bucket is known at once.

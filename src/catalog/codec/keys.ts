@@ -8,6 +8,7 @@ import { prefixEnd, shortLivedBytes, totalBytes, writeHex } from '../../base/byt
 export const keyPrefixes = {
   lease: 'A',
   bucket: 'B',
+  backupRun: 'd',
   // The prefix C is reserved, because earlier releases used it.
   repair: 'D',
   epoch: 'E',

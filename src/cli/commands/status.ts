@@ -5,6 +5,7 @@ import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import { describeProgress, followProgress } from '../progress.ts';
+import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
@@ -76,6 +77,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     `Copyset ${version} is ${state} at ${endpoint}\n`,
     `${describeVolumes(volumes)}\n`,
     printEarlyWarnings(store),
+    printBackups(store.backups, systemClock.wallMs()),
     describeUploads(store.openUploads),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,

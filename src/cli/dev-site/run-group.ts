@@ -74,6 +74,8 @@ function optionsOfSites(group: ServerOptions, count: number): { name: string; ow
     own: {
       ...group,
       directory: devSiteDirectory(group.directory, name),
+      // Only one store can write to a repository.
+      backupUrl: at === 0 ? group.backupUrl : undefined,
       logFields: { logged_by: `site ${name}` },
       ...shiftedListeners(group, at),
       siteListen: group.siteListen && shifted(group.siteListen, at),

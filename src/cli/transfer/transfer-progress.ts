@@ -204,7 +204,7 @@ function shortName(path: string): string {
 const barCells = 20;
 
 /** Formats a progress bar, such as `[########------------]  40 %`. */
-function bar(part: number): string {
+export function bar(part: number): string {
   const filled = Math.floor(Math.min(1, part) * barCells);
   return `[${'#'.repeat(filled).padEnd(barCells, '-')}] ${String(Math.floor(part * 100)).padStart(3)} %`;
 }

@@ -8,6 +8,7 @@ import type { DiskErrorStatus } from '../../admin/early-warnings.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
+import { defineBackups } from './backup-metrics.ts';
 import { defineConflicts } from './conflict-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
@@ -32,6 +33,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineVolumes(gauge);
   defineNodes(gauge);
   defineWarnings(gauge);
+  defineBackups(gauge);
   defineConflicts(gauge);
   defineRecovery(gauge);
   defineLinks(gauge, clock);

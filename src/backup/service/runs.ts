@@ -1,0 +1,86 @@
+/** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
+import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
+import { type BackupRun, backupRunCodec, backupRunKey, type RunKind } from '../../catalog/records/backup-run.ts';
+import { asRead, readRecord, transact } from '../../catalog/stored.ts';
+import type { BackupParts } from './parts.ts';
+import { readUnfinishedRestore } from './restore-store.ts';
+import { backupDueMs, drillDueMs, isOverdue } from './schedule.ts';
+
+type Parts = Pick<BackupParts, 'context' | 'settings' | 'clock'>;
+
+/** Returns undefined if there is no record, or if it is about other backups than the configured ones. */
+export async function readRun({ context, settings }: Parts, kind: RunKind, options: CallOptions) {
+  const run = (await readRecord(context.kv, backupRunCodec, backupRunKey(kind), options))?.record;
+  return run?.url === (settings.backupUrl ?? run?.url) ? run : undefined;
+}
+
+type RunChange = { readonly kind: RunKind; readonly url: string; readonly change: (run: BackupRun) => BackupRun };
+
+/** Creates or changes a record. Backups that are made by hand at another URL than the configured one are ignored. */
+export async function changeRun(parts: Parts, { kind, url, change }: RunChange, options: CallOptions): Promise<void> {
+  const { kv } = parts.context;
+  if (url !== (parts.settings.backupUrl ?? url)) return;
+  const key = backupRunKey(kind);
+  const attempt = async () => {
+    const stored = await readRecord(kv, backupRunCodec, key, options);
+    const run = stored?.record.url === url ? stored.record : { url, sinceMs: Math.floor(parts.clock.wallMs()) };
+    const put = [{ key, value: backupRunCodec.encode(change(run)) }];
+    return { commit: { expect: [asRead(key, stored)], put }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+}
+
+export type BackupReport = { readonly backups: BackupStatus | undefined; readonly problems: readonly string[] };
+
+/** A store without `backup-url` shows the age of the last backup that was made by hand, but reports no problems. */
+export async function reportBackups(parts: Parts, options: CallOptions): Promise<BackupReport> {
+  const [backup, drill, pruning, restore] = await Promise.all([
+    readRun(parts, 'backup', options),
+    readRun(parts, 'drill', options),
+    readRun(parts, 'prune', options),
+    readUnfinishedRestore(parts.context.kv, options),
+  ]);
+  const problems = restore === undefined ? [] : [unfinishedRestore(restore.url)];
+  const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
+  const url = backupUrl ?? backup?.url;
+  if (url === undefined) return { backups: undefined, problems };
+  const nowMs = parts.clock.wallMs();
+  const empty: BackupRun = { url, sinceMs: nowMs };
+  const [lastBackup, lastDrill] = [backup ?? empty, drill?.url === url ? drill : empty];
+  const statusOf = (run: BackupRun, schedule: string, nextMs: number | undefined): RunStatus => ({
+    ...{ lastGoodMs: run.goodAtMs, error: run.error, unreadable: run.unreadable ?? 0 },
+    ...(backupUrl === undefined ? { isOverdue: false } : { nextMs, isOverdue: isOverdue(schedule, run, nowMs) }),
+  });
+  const backups = {
+    url,
+    backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
+    drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
+  };
+  if (backupUrl !== undefined) problems.push(...problemsOf(backups, lastBackup.examples ?? ''));
+  if (backupUrl !== undefined && pruning?.error !== undefined)
+    problems.push(`Old backups could not be removed: ${pruning.error}. \`copyset backup prune\` tries again.`);
+  return { backups, problems };
+}
+
+function unfinishedRestore(url: string): string {
+  return `The restore of this store is not finished. If it is not running, repeat \`copyset backup restore ${url}\`.`;
+}
+
+function problemsOf({ backup, drill }: BackupStatus, examples: string): string[] {
+  const trouble = (name: RunKind, { error, isOverdue }: RunStatus, command: string) => {
+    if (error !== undefined) return [`The last ${name} failed: ${error.replace(/\.$/, '')}.`];
+    return isOverdue
+      ? [`The ${name} is overdue. \`copyset backup ${command}\` starts one, or shows its progress.`]
+      : [];
+  };
+  const lacking =
+    `The last backup lacks ${counted(backup.unreadable, 'object')} that the store could not read: ${examples}. ` +
+    '`copyset object lost` lists such objects. An earlier backup may have them.';
+  return [
+    ...trouble('backup', backup, 'create'),
+    ...(backup.unreadable > 0 ? [lacking] : []),
+    ...(backup.lastGoodMs === undefined ? [] : trouble('drill', drill, 'verify')),
+  ];
+}

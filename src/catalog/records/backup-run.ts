@@ -1,0 +1,39 @@
+/** The results of the last backup, drill and pruning, and the state of a restore of the whole store. */
+import { flagField, textField, uintField } from '../codec/fields.ts';
+import { keyOf, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const runFields = {
+  /** The backups that the record is about. */
+  url: required(1, textField),
+  /** When the record was created. A first run is overdue relative to this time. */
+  sinceMs: required(2, uintField),
+  /** When the last run ended, and when the last good one began. */
+  endedAtMs: optional(3, uintField),
+  goodAtMs: optional(4, uintField),
+  /** Why the last run failed. */
+  error: optional(5, textField),
+  /** The number of versions that the last run could not read, and the names of a few of them. */
+  unreadable: optional(6, uintField),
+  examples: optional(7, textField),
+  /** The number of good runs. It selects the part of the data that the next drill reads. */
+  goodRuns: optional(8, uintField),
+};
+
+export type RunKind = 'backup' | 'drill' | 'prune';
+export type BackupRun = RecordOf<typeof runFields>;
+export const backupRunCodec = defineRecord('backup run', 1, runFields);
+
+export function backupRunKey(kind: RunKind): Uint8Array {
+  return keyOf('backupRun', textKey(kind));
+}
+
+const restoreFields = {
+  url: required(1, textField),
+  snapshot: required(2, textField),
+  isFinished: optional(3, flagField),
+};
+
+export type StoreRestore = RecordOf<typeof restoreFields>;
+export const storeRestoreCodec = defineRecord('restore', 1, restoreFields);
+export const storeRestoreKey = Uint8Array.from(keyOf('backupRun', textKey('restore')));

@@ -1,0 +1,113 @@
+/** The commands for backups. With a URL, `ls` and `verify` read the backups themselves and need no store. */
+import { open } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import type { SnapshotStatus } from '../../../admin/backup-service.ts';
+import { hex } from '../../../base/bytes.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { type Command, defineCommand, exitCodes } from '../../../command/command.ts';
+import { type Column, printBytes, printCount, printTable } from '../../../command/print.ts';
+import { choiceOf, complete, locationOf } from './arguments.ts';
+import { followBackupJob } from './follow.ts';
+import { backupRestore } from './restore.ts';
+
+const urlArgument = {
+  name: 'url',
+  text: 'directory, or URL of S3 or HDFS; by default the `backup-url` of the running store',
+  optional: true,
+};
+
+const columns: readonly Column<SnapshotStatus>[] = [
+  { head: 'SNAPSHOT', cell: ({ id }) => id.slice(0, 8) },
+  { head: 'TIME', cell: ({ atMs }) => new Date(atMs).toISOString().replace(/\.\d+/, '') },
+  { head: 'VERSIONS', cell: ({ versions }) => printCount(versions), right: true },
+  { head: 'SIZE', cell: ({ bytes, scope }) => (scope === 'store' ? printBytes(bytes) : 'no data'), right: true },
+  { head: 'ADDED', cell: ({ addedBytes }) => printBytes(addedBytes), right: true },
+  { head: 'UNREADABLE', cell: ({ unreadable }) => printCount(unreadable), right: true },
+  { head: 'STORE', cell: ({ storeId }) => storeId },
+];
+
+const createKey = defineCommand({
+  name: 'backup create-key',
+  text: 'write a new random key for backups to a file',
+  arguments: [{ name: 'file', text: 'the new file; an existing one is never replaced' }],
+  options: ['json'],
+  run: async ({ args: [given = ''] }, { output }) => {
+    const path = resolve(given);
+    await using file = await open(path, 'wx', 0o600);
+    await file.writeFile(`${hex(systemRandom.bytes(32))}\n`);
+    await file.sync();
+    output.value({ keyFile: path }, () => `Created ${path}\n`);
+    output.note('Copy this key to a safe place away from this machine now. Without it, no backup can be restored.');
+    return exitCodes.ok;
+  },
+});
+
+const create = defineCommand({
+  name: 'backup create',
+  text: 'back up the running store now: objects, versions, buckets, policies and access keys',
+  arguments: [urlArgument],
+  options: ['backupKeyFile', 'adopt', 'dir', 'json'],
+  run: async ({ args: [url], options }, context) => {
+    const request = { ...(await locationOf(url, options)), adopt: options.adopt };
+    return followBackupJob(context.connect(options.dir).createBackup(request), context, ({ snapshot }) =>
+      snapshot === undefined
+        ? ''
+        : `It has ${printBytes(snapshot.bytes)}, and added ${printBytes(snapshot.addedBytes)}.\n`,
+    );
+  },
+});
+
+const list = defineCommand({
+  name: 'backup ls',
+  text: 'list the snapshots, oldest first',
+  arguments: [urlArgument],
+  options: ['backupKeyFile', 'dir', 'json'],
+  fromServerFile: ['backupKeyFile'],
+  run: async ({ args: [url], options }, { connect, output }) => {
+    const { snapshots, damaged } =
+      url === undefined
+        ? await connect(options.dir).listBackups({})
+        : await (await loadOffline()).listBackups(complete(await locationOf(url, options)));
+    output.rows(snapshots, columns);
+    for (const name of damaged) output.note(`${name}: the file is damaged`);
+    return damaged.length === 0 ? exitCodes.ok : exitCodes.notMet;
+  },
+});
+
+const verify = defineCommand({
+  name: 'backup verify',
+  text: 'check that a snapshot can be restored, and list the objects that cannot; without a URL, this is a drill',
+  arguments: [urlArgument],
+  options: ['backupKeyFile', 'at', 'readPercent', 'dir', 'json'],
+  fromServerFile: ['backupKeyFile'],
+  run: async ({ args: [url], options }, context) => {
+    const request = { ...choiceOf(options.at, systemClock.wallMs()), percent: options.readPercent };
+    if (url === undefined) return followBackupJob(context.connect(options.dir).verifyBackup(request), context);
+    const location = complete(await locationOf(url, options));
+    return followBackupJob((await loadOffline()).verifyBackup({ ...location, ...request }), context);
+  },
+});
+
+const prune = defineCommand({
+  name: 'backup prune',
+  text: "remove the snapshots that the store's retention does not keep; scheduled backups do this by themselves",
+  arguments: [urlArgument],
+  options: ['backupKeyFile', 'dryRun', 'dir', 'json'],
+  run: async ({ args: [url], options }, context) => {
+    const request = { ...(await locationOf(url, options)), dryRun: options.dryRun };
+    return followBackupJob(
+      context.connect(options.dir).pruneBackups(request),
+      context,
+      ({ removed = [], freedBytes = 0 }) =>
+        `${removed.length === 0 ? '' : printTable(columns, removed)}That frees ${printBytes(freedBytes)}.\n`,
+    );
+  },
+});
+
+/** Loaded on demand, so that other commands start quickly. */
+function loadOffline() {
+  return import('../../../server/backups/without-store.ts');
+}
+
+export const backupCommands: readonly Command[] = [createKey, create, list, backupRestore, verify, prune];

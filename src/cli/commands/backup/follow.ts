@@ -1,0 +1,25 @@
+import type { BackupProgress, BackupResult } from '../../../admin/backup-service.ts';
+import type { CommandContext, ExitCode } from '../../../command/command.ts';
+import { followProgress } from '../../progress.ts';
+import { bar } from '../../transfer/transfer-progress.ts';
+
+/** Shows the progress of a job, and then its result. In JSON, the result is part of the last line. */
+export async function followBackupJob(
+  job: AsyncIterable<BackupProgress>,
+  context: CommandContext,
+  details: (result: BackupResult) => string = () => '',
+): Promise<ExitCode> {
+  let last: BackupProgress | undefined;
+  const watched = async function* () {
+    for await (const progress of job) {
+      last = progress;
+      yield progress;
+    }
+  };
+  const progress = (text: string) =>
+    context.output.progress(last?.total ? `${bar(last.done / last.total)}  ${text.replace(/, \d+ %/, '')}` : text);
+  const exitCode = await followProgress(watched(), { ...context, output: { ...context.output, progress } });
+  const result = last?.result;
+  if (result !== undefined && !context.output.lines) context.terminal.out(`${result.summary}\n${details(result)}`);
+  return exitCode;
+}

@@ -1,0 +1,108 @@
+/**
+ * A restore always runs in a server. If the whole store is restored and no server is running in the data directory,
+ * this command runs one until the restore has ended.
+ */
+import type { RestoreRequest } from '../../../admin/backup-service.ts';
+import type { AdminService } from '../../../admin/contract.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../command/command.ts';
+import { shellWord } from '../../../command/print.ts';
+import { flagOf } from '../../../config/options.ts';
+import { parseBucket, parseS3Location } from '../../s3-location.ts';
+import { choiceOf, complete, locationOf } from './arguments.ts';
+import { followBackupJob } from './follow.ts';
+
+/** The options of `serve` that shape a new store. Those of its listeners, caches and sites are never used here. */
+const storeOptions = [
+  'volumes',
+  'catalog',
+  'replicas',
+  'nameHash',
+  'memoryBytes',
+  'nodeName',
+  'zone',
+  'rack',
+  'rootAccessKeyId',
+  'rootSecretKey',
+  'rootSecretKeyFile',
+] as const;
+
+const ownOptions = ['backupKeyFile', 'at', 'into', 'overwrite', 'force', 'dir', 'json'] as const;
+
+type RestoreCall = Call<(typeof storeOptions | typeof ownOptions)[number]>;
+
+export const backupRestore = defineCommand({
+  name: 'backup restore',
+  text: 'restore a bucket or prefix into the running store, or the whole store into a new --dir; repeat it to resume',
+  arguments: [
+    { name: 'url', text: 'directory, or URL of S3 or HDFS, with the backups' },
+    { name: 'objects', text: 's3://BUCKET or s3://BUCKET/PREFIX; without it, the whole store', optional: true },
+  ],
+  options: [...ownOptions, ...storeOptions],
+  fromServerFile: ['backupKeyFile', ...storeOptions],
+  run: async (call, context) => {
+    const {
+      args: [url, objects],
+      options,
+    } = call;
+    const { overwrite, force } = options;
+    const location = await locationOf(url, options);
+    const request = { ...location, ...choiceOf(options.at, systemClock.wallMs()), overwrite, force };
+    const service = context.connect(options.dir);
+    if (objects !== undefined) {
+      const { bucket, key: prefix } = parseS3Location(objects);
+      const into = options.into === undefined ? undefined : parseBucket(options.into);
+      return followBackupJob(service.restoreBackup({ ...request, bucket, prefix, into }), context);
+    }
+    if (options.into !== undefined)
+      throw new CopysetError('request.invalid', '--into needs the bucket to restore: add s3://BUCKET after the URL');
+    if (await isRunning(service)) return followBackupJob(service.restoreBackup(request), context);
+    return restoreIntoDirectory(request, call, context);
+  },
+});
+
+async function isRunning(service: AdminService): Promise<boolean> {
+  try {
+    await service.status({});
+    return true;
+  } catch (error) {
+    if (isCopysetError(error, 'not_serving')) return false;
+    throw error;
+  }
+}
+
+async function restoreIntoDirectory(
+  request: RestoreRequest,
+  call: RestoreCall,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { options } = call;
+  const { startForRestore } = await import('../../../server/backups/start-for-restore.ts');
+  const values = Object.fromEntries(['dir' as const, ...storeOptions].map((name) => [name, options[name]]));
+  const { server, keyFlags } = await startForRestore({ ...request, ...complete(request) }, values);
+  try {
+    return await followBackupJob(server.service.restoreBackup(request), context, () => nextSteps(call, keyFlags));
+  } finally {
+    await server.drain();
+  }
+}
+
+function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[]): string {
+  const { dir, catalog, rootAccessKeyId, rootSecretKeyFile } = options;
+  const given = {
+    dir,
+    catalog: catalog?.replace(/:\/\/[^/]*@/, '://USER:PASSWORD@'),
+    rootAccessKeyId,
+    rootSecretKeyFile,
+  };
+  const flags = Object.entries(given).flatMap(([name, value]) =>
+    value === undefined ? [] : [flagOf(name as keyof typeof given), value],
+  );
+  const file = /^(.*):\d+$/.exec(origins.dir)?.[1];
+  const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags].map(shellWord);
+  return (
+    `Start the store with \`copyset serve ${words.join(' ')}\`.\n` +
+    'If it replaces the original, `copyset backup create --adopt` then lets it continue these backups.\n'
+  );
+}

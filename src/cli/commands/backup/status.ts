@@ -1,0 +1,14 @@
+/** The line of `status` about backups. */
+import type { BackupStatus, RunStatus } from '../../../admin/backup-service.ts';
+import { printDuration } from '../../../command/print.ts';
+
+/** Returns an empty string if the store has no backups. */
+export function printBackups(backups: BackupStatus | undefined, nowMs: number): string {
+  if (backups === undefined) return '';
+  const { url, backup, drill } = backups;
+  const age = (name: string, { lastGoodMs }: RunStatus) =>
+    lastGoodMs === undefined ? `no good ${name} yet` : `last good ${name} ${printDuration(nowMs - lastGoodMs)} ago`;
+  const inMs = (backup.nextMs ?? Number.NaN) - nowMs;
+  const next = inMs > 0 ? `next in ${printDuration(inMs)}` : backup.nextMs === undefined ? 'no schedule' : 'due now';
+  return `Backups in ${url}: ${age('backup', backup)} (${next}), ${age('drill', drill)}\n`;
+}

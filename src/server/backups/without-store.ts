@@ -1,0 +1,31 @@
+/** Lists and verifies backups in a process that has no store. Nothing is written to them. */
+import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../admin/backup-service.ts';
+import { startJob } from '../../backup/service/backup-job.ts';
+import { type Location, readRepository } from '../../backup/service/repositories.ts';
+import { checkSnapshot, chooseSnapshot, failIfDamaged, listSnapshots } from '../../backup/service/snapshots.ts';
+import { systemClock } from '../../base/clock.ts';
+import { Jobs } from '../../jobs/jobs.ts';
+
+const dayMs = 86_400_000;
+
+/** Rejects with `not_found` if there are no backups, because the URL is probably wrong. */
+export function listBackups(location: Location): Promise<SnapshotList> {
+  return readRepository(location, async (repository) => {
+    const list = await listSnapshots(repository, {});
+    if (list.snapshots.length === 0) await chooseSnapshot(repository, {}, {});
+    return list;
+  });
+}
+
+/** If only a part of the data is read, it is another part each day. */
+export function verifyBackup(
+  request: Location & SnapshotChoice & { readonly percent: number },
+): AsyncIterable<BackupProgress> {
+  const round = Math.floor(systemClock.wallMs() / dayMs);
+  return startJob(new Jobs(systemClock), { kind: 'drill', unit: 'bytes' }, (job) =>
+    readRepository(request, async (repository) => {
+      const chosen = await chooseSnapshot(repository, request, job);
+      failIfDamaged(await checkSnapshot(repository, { ...chosen, percent: request.percent, round }, job));
+    }),
+  ).follow();
+}
