@@ -68,7 +68,7 @@ async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[]
     await disk.remove(path).catch(throwIfBug);
     throw error;
   }
-  await Promise.all([unfinished, folder, ''].map((directory) => disk.syncDirectory(directory, options)));
+  for (const directory of ['', unfinished, folder]) await disk.syncDirectory(directory, options);
 }
 
 /** Removes what a crash has left. If another process is writing at this moment, its `put` fails and harms nothing. */

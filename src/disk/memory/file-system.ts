@@ -78,7 +78,9 @@ export class NameTree {
     const covered = new Set(this.#unsynced);
     return () => {
       this.#unsynced = this.#unsynced
-        .map((operation) => (covered.has(operation) ? makeDurable(directory, operation) : operation))
+        .map((operation) =>
+          operation.some((change) => covered.has(change)) ? makeDurable(directory, operation) : operation,
+        )
         .filter((operation) => operation.length > 0);
     };
   }

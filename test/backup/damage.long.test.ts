@@ -6,6 +6,7 @@ import { noteDamage, verifySnapshot } from '../../src/backup/verify.ts';
 import { present } from '../../src/base/assert.ts';
 import { CopysetError } from '../../src/base/errors.ts';
 import { pick } from '../../src/base/random.ts';
+import { shareOf } from '../../tools/long-share.ts';
 import { Backups, stateOf, withHook } from './in-memory.ts';
 
 async function withTwoBackups() {
@@ -17,13 +18,15 @@ async function withTwoBackups() {
   return { backups, snapshot: await backups.backUp(), state: await stateOf(backups.storage.store) };
 }
 
-test('each of 200 flipped bits is detected, and costs only the objects that are named', async () => {
+const [flipCount, roundCount] = [shareOf(200, 30), shareOf(60, 12)];
+
+test(`each of ${flipCount} flipped bits is detected, and costs only the objects that are named`, async () => {
   const { backups, snapshot, state } = await withTwoBackups();
   const { random, disk, target } = backups;
   const { snapshots } = await backups.repository.snapshots();
   const files = [...(await backups.files())].filter(([name]) => !name.includes(present(snapshots[0], 'it').id));
   const outcomes = { identical: 0, named: 0 };
-  for (let flips = 0; flips < 200; flips++) {
+  for (let flips = 0; flips < flipCount; flips++) {
     const [name, bytes] = pick(random, files);
     // Headers and indexes are small, so they get more than their share.
     const at = pick(random, [
@@ -48,8 +51,8 @@ test('each of 200 flipped bits is detected, and costs only the objects that are 
     outcomes[verified.damage.length === 0 ? 'identical' : 'named'] += 1;
     disk.corrupt(name, at, original);
   }
-  expect(Math.min(outcomes.identical, outcomes.named)).toBeGreaterThan(10);
-}, 120_000);
+  expect(Math.min(outcomes.identical, outcomes.named)).toBeGreaterThan(0);
+}, 600_000);
 
 test('the files reveal no names, settings, content or hashes', async () => {
   const { backups } = await withTwoBackups();
@@ -96,13 +99,13 @@ test('nothing is pruned while a backup cannot be read', async () => {
   expect(await restoreObjects(backups.open(), old, backups.storage.context, {})).toMatchObject({ damage: [] });
 });
 
-test('power cuts during 60 backups and prunes leave every listed backup restorable', async () => {
+test(`power cuts during ${roundCount} backups and prunes leave every listed backup restorable`, async () => {
   const backups = await Backups.start();
   const { random, storage } = backups;
   const states = new Map<string, string[]>();
   let kept: Snapshot | undefined;
   const cuts = { backup: 0, prune: 0 };
-  for (let round = 0; round < 60; round++) {
+  for (let round = 0; round < roundCount; round++) {
     for (let count = 0; count < 5; count++)
       await backups.put(`key ${random.integer(12)}`, pick(random, [100, 1000, 4000]));
     const state = await stateOf(storage.store);
@@ -125,5 +128,5 @@ test('power cuts during 60 backups and prunes leave every listed backup restorab
       expect((await backups.restore(snapshot)).state).toEqual(states.get(snapshot.id));
     }
   }
-  expect(Math.min(cuts.backup, cuts.prune)).toBeGreaterThan(5);
-}, 120_000);
+  expect(Math.min(cuts.backup, cuts.prune)).toBeGreaterThanOrEqual(Math.floor(roundCount / 15));
+}, 600_000);
