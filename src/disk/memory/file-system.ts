@@ -75,7 +75,8 @@ export class NameTree {
    * before the sync started become durable.
    */
   startSync(directory: DirectoryInode): () => void {
-    const covered = new Set(this.#unsynced);
+    // Another sync may replace an operation with its remainder, so the changes are remembered, not the operations.
+    const covered = new Set(this.#unsynced.flat());
     return () => {
       this.#unsynced = this.#unsynced
         .map((operation) =>
