@@ -288,6 +288,7 @@ export const modules = {
   },
   cli: {
     imports: [
+      'backup',
       'config',
       's3-client',
       'webhdfs',

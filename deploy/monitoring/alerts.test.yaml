@@ -192,6 +192,17 @@ tests:
           - { labels: '{alertname="CopysetSiteUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetManyPendingChanges"}', value: 1 }
 
+  - name: one copy of the catalog is no longer updated
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_copy_age_seconds{job="copyset", volume="a"}', values: "0+60x30" }
+      - { series: 'copyset_catalog_copy_age_seconds{job="copyset", volume="b"}', values: "30x30" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CopysetCatalogCopyOverdue"}', value: 1 }
+
   - name: two nodes report the same old catalog
     interval: 1m
     input_series:

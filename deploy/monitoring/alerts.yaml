@@ -162,6 +162,14 @@ groups:
           summary: "The clocks of {{ $labels.job }} and site {{ $labels.peer }} differ by {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetclockskew
 
+      - alert: CopysetCatalogCopyOverdue
+        expr: min by (job, volume) (copyset_catalog_copy_age_seconds) > 600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The copy of the catalog in volume {{ $labels.volume }} is {{ $value | humanizeDuration }} old"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogcopyoverdue
+
       - alert: CopysetOldCatalog
         expr: max by (job) (copyset_catalog_old) > 0
         labels: { severity: critical }

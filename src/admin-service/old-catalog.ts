@@ -1,6 +1,8 @@
 /** Reports and accepts a catalog that was restored from an old copy. See maintenance/catalog-history.ts. */
+
 import type { StoreStatus } from '../admin/contract.ts';
 import type { OldCatalogService } from '../admin/old-catalog.ts';
+import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { readNewestMark } from '../catalog/history.ts';
@@ -21,16 +23,17 @@ export function oldCatalogService({ storage, history, wakeRepair }: ServiceParts
   };
 }
 
-/** Returns the status that `readStatus` reads, with an old catalog as its first problem. */
+/** Returns the status that `readStatus` reads, with the copies of the catalog, and an old catalog as a problem. */
 export async function withOldCatalog(
-  { storage, history }: ServiceParts,
+  parts: ServiceParts,
   readStatus: () => Promise<StoreStatus>,
   options: CallOptions,
 ): Promise<StoreStatus> {
+  const { storage, history } = parts;
   // The check comes first, because the search for lost objects depends on it. It fails if the catalog is read-only.
   await history.check(options).catch(throwIfBug);
   const { missing } = history;
-  const status = await readStatus();
+  const status = await withCatalogCopies(parts, await readStatus(), options);
   if (missing.length === 0) return status;
   const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
   const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
@@ -47,4 +50,14 @@ export async function withOldCatalog(
     summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
     problems: [problem, ...status.problems],
   };
+}
+
+/** Adds the copies of the catalog in storage engines to the status. */
+async function withCatalogCopies(parts: ServiceParts, status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
+  const catalogCopies = await parts.catalogCopies.status(options);
+  const problems = catalogCopies
+    .filter(({ isOverdue }) => isOverdue)
+    .map(({ volume, failure }) => `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`)
+    .map((problem) => withVolumeNames(problem, status.volumes));
+  return { ...status, catalogCopies, problems: [...status.problems, ...problems] };
 }

@@ -3,6 +3,7 @@
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CatalogService, CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
 import type { Backups } from '../backup/service/backups.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { Site } from '../cluster/site.ts';
@@ -24,6 +25,7 @@ export type ServiceParts = {
   readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
   readonly jobs: Jobs;
   readonly history: CatalogHistory;
+  readonly catalogCopies: Pick<CatalogCopies, 'status'>;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
   readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyReason(): string | undefined };

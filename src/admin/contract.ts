@@ -17,7 +17,7 @@ import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
-import type { OldCatalog, OldCatalogService } from './old-catalog.ts';
+import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { SiteStatus } from './site-status.ts';
@@ -155,6 +155,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
   readonly oldCatalog?: OldCatalog | undefined;
+  /** Empty without volumes in storage engines. Older Copyset servers omit this field. */
+  readonly catalogCopies?: readonly CatalogCopyStatus[];
   /** Older Copyset servers omit this field. */
   readonly cacheTiers?: readonly CacheTierStatus[];
   /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */

@@ -17,3 +17,14 @@ export type OldCatalogService = {
    */
   acceptOldCatalog(input: Readonly<Record<never, never>>, options?: CallOptions): Promise<{ readonly wasOld: boolean }>;
 };
+
+/** The copy of the catalog in a volume in a storage engine. */
+export type CatalogCopyStatus = {
+  readonly volume: string;
+  readonly exists: boolean;
+  /** The time since the copy was last known to be up to date, or since the volume was added if there is none. */
+  readonly ageMs: number;
+  /** Whether the attempts to update it have failed for several periods. */
+  readonly isOverdue: boolean;
+  readonly failure?: string | undefined;
+};

@@ -23,7 +23,7 @@ const bytesPerCommit = 512 * 1024;
 const parallelCommits = 32;
 
 /** Copies all entries that `isCopied` accepts. Resolves with the number of entries that were different. */
-export async function copyCatalog(from: Kv, to: Kv, options: CopyOptions = {}): Promise<number> {
+export async function copyCatalog(from: Pick<Kv, 'range'>, to: Kv, options: CopyOptions = {}): Promise<number> {
   const writer = new BatchWriter(to, options);
   const [left, right] = [new EntryReader(from, options), new EntryReader(to, options)];
   let [source, target] = [await left.next(), await right.next()];
@@ -57,14 +57,14 @@ export function isCopied({ key }: Pick<Entry, 'key'>): boolean {
 
 /** Reads the entries that are copied, in key order. */
 class EntryReader {
-  readonly #kv: Kv;
+  readonly #kv: Pick<Kv, 'range'>;
   readonly #options: CopyOptions;
   #from: Uint8Array = new Uint8Array(0);
   #page: readonly Entry[] = [];
   #at = 0;
   #isEnd = false;
 
-  constructor(kv: Kv, options: CopyOptions) {
+  constructor(kv: Pick<Kv, 'range'>, options: CopyOptions) {
     this.#kv = kv;
     this.#options = options;
   }

@@ -178,6 +178,10 @@ export const options = {
     600_000,
     'pause between two garbage collections; they run more often while a volume is nearly full',
   ),
+  catalogCopyPeriodMs: optional(
+    duration(0, day),
+    'how often the catalog is copied to volumes in S3 or HDFS; by default every minute, and never with 0s',
+  ),
   keepDeletedMs: optional(
     duration(0, 30 * day),
     'how long running downloads can still read deleted data; by default two hours, or less if space is short',

@@ -37,6 +37,7 @@ export const serverOptionNames = [
   'memoryBytes',
   'scrubPeriodMs',
   'collectPeriodMs',
+  'catalogCopyPeriodMs',
   'keepDeletedMs',
   'lostAfterMs',
   'warnAfterMs',

@@ -12,6 +12,7 @@ import { GiB } from '../base/units.ts';
 import type { ServerOptions } from '../server/running-server.ts';
 import { checkCache } from './cache.ts';
 import { checkArbiter, checkCatalog } from './catalog.ts';
+import { checkCatalogCopies } from './catalog-copy.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
@@ -29,6 +30,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
     { name: 'disks', run: () => checkDisks(options) },
     { name: 'certificate', run: () => checkCertificate(options) },
     { name: 'catalog', run: () => checkCatalog(options) },
+    { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },
     { name: 'cache', run: () => checkCache(options, status) },
     { name: 'server', run: () => checkServer(options, status) },

@@ -78,6 +78,8 @@ type OwnOptions = {
   readonly collectPeriodMs: number;
   /** How long deleted data stays readable for downloads that have begun. */
   readonly keepDeletedMs?: number | undefined;
+  /** How often the catalog is copied to volumes in storage engines. By default every minute, and never with 0. */
+  readonly catalogCopyPeriodMs?: number | undefined;
   /** A volume that is offline for this long is replaced. */
   readonly lostAfterMs: number;
   /** How long a disk or node must stay slow to be reported, and the least time between two incidents of disk errors. */

@@ -39,6 +39,7 @@ import { Notices } from '../storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../storage/storage.ts';
 import { connectBackups } from './backups/connect-backups.ts';
+import { connectCatalogCopies } from './connect-catalog-copies.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
@@ -126,6 +127,7 @@ async function startInto(
   const service = createAdminService({
     ...storageParts(opened, started),
     history: opened.history,
+    catalogCopies: connectCatalogCopies(stack, parts),
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,

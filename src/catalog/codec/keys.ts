@@ -33,6 +33,7 @@ export const keyPrefixes = {
   dataKey: 'Y',
   // The prefix X is reserved, because earlier releases used it.
   staged: 'Z',
+  catalogCopy: 'c',
   history: 'h',
   logHead: 'j',
   link: 'l',

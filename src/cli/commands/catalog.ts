@@ -8,6 +8,7 @@ import type { JournalLoss } from '../../storage/catalog/accepted-loss.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld } from './old-catalog.ts';
+import { catalogRestore } from './restore-catalog.ts';
 
 const catalogVerify = defineCommand({
   name: 'catalog verify',
@@ -128,4 +129,5 @@ export const catalogCommands: readonly Command[] = [
   catalogMigrate,
   catalogAcceptLoss,
   catalogAcceptOld,
+  catalogRestore,
 ];

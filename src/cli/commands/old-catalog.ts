@@ -1,5 +1,8 @@
+import type { StoreStatus } from '../../admin/contract.ts';
+import { withVolumeNames } from '../../admin/volume-names.ts';
 import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
+import { printDuration } from '../../command/print.ts';
 
 const consequences = `If you accept it, garbage collection deletes the data of all objects that were written later.
 If the current catalog still exists, start the store on that instead.`;
@@ -38,3 +41,11 @@ export const catalogAcceptOld = defineCommand({
     return exitCodes.notMet;
   },
 });
+
+/** The line of `status` about the copies of the catalog in storage engines. */
+export function describeCatalogCopies({ catalogCopies = [], volumes }: StoreStatus): string {
+  const copies = catalogCopies.map(
+    ({ volume, exists, ageMs }) => `${volume} (${exists ? `${printDuration(ageMs)} old` : 'none yet'})`,
+  );
+  return copies.length === 0 ? '' : `Copies of the catalog: ${withVolumeNames(copies.join(', '), volumes)}\n`;
+}

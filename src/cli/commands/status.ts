@@ -10,6 +10,7 @@ import { printEarlyWarnings } from './early-warnings.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
+import { describeCatalogCopies } from './old-catalog.ts';
 
 export const status = defineCommand({
   name: 'status',
@@ -79,6 +80,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),
     describeUploads(store.openUploads),
+    describeCatalogCopies(store),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,

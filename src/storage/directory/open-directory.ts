@@ -24,6 +24,9 @@ export type DirectoryOptions = VolumeContext & {
   readonly initialVolumes: InitialVolumes;
 };
 
+/** Stands for the place of the catalog until `catalog restore` has finished, so that no server uses a part of it. */
+export const unfinishedRestore = 'an unfinished `copyset catalog restore`';
+
 /** The minimum time that the remaining volumes get to open after half of the volumes are open. */
 const minOpenMs = 2_000;
 
@@ -54,6 +57,8 @@ export function pathsOf(volumes: InitialVolumes): string[] {
 
 function refuseOtherCatalog({ catalog }: StoreDirectory, { path }: DirectoryOptions): void {
   if (catalog === undefined) return;
+  if (catalog === unfinishedRestore)
+    throw new CopysetError('precondition_failed', `${path} has ${catalog}; run that command again`);
   if (catalog.startsWith(socketScheme)) {
     const advice = `start all its nodes with \`copyset dev --dir ${devSiteOf(path) ?? 'DIRECTORY'}\``;
     throw new CopysetError('precondition_failed', `${path} is a node of a development site; ${advice}`);

@@ -1,0 +1,60 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
+import { CopysetError } from '../../base/errors.ts';
+import { defineCommand, exitCodes } from '../../command/command.ts';
+import { printCount } from '../../command/print.ts';
+import { rootKeyOf } from '../../server/server-options.ts';
+import type { RestoredCatalog } from '../../storage/catalog/restore-catalog.ts';
+import { makeDirectory } from '../../storage/directory/make-directory.ts';
+import { keyOfDirectory } from '../../storage/directory/root-key.ts';
+import { becomeOwner } from '../../storage/directory/store-owner.ts';
+
+const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
+
+export const catalogRestore = defineCommand({
+  name: 'catalog restore',
+  text: 'after the loss of the catalog, load the copy that a volume in S3 or HDFS keeps into a new one',
+  arguments: [{ name: 'url', text: 'URL of the volume, as in --volumes' }],
+  options: ['dir', ...settings, 'json'],
+  fromServerFile: settings,
+  run: async ({ args: [url = ''], options }, { output }) => {
+    const directory = resolve(options.dir);
+    const key = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
+    if (key === undefined) {
+      const hint = `set root-access-key-id and root-secret-key-file, or put root-key.json back into ${directory}`;
+      throw new CopysetError('request.invalid', "The store's root key is needed", { details: { hint } });
+    }
+    const { withNewestCopy } = await import('../../backup/catalog-copy/read-copy.ts');
+    const { restoreCatalog } = await import('../../storage/catalog/restore-catalog.ts');
+    await makeDirectory(directory);
+    await becomeOwner(directory);
+    await using stack = new AsyncDisposableStack();
+    const workDir = await mkdtemp(join(directory, 'restore-'));
+    stack.defer(() => rm(workDir, { recursive: true }));
+    let done = 0;
+    const onProgress = (records: number) => {
+      done += records;
+      output.progress(`${printCount(done)} records`);
+    };
+    const restored = await withNewestCopy({ url, rootSecret: key.secretAccessKey, workDir }, async (copy) => {
+      const loaded = await restoreCatalog({ ...copy, directory, catalog: options.catalog, onProgress });
+      return { storeId: copy.storeId, atMs: copy.atMs, skipped: copy.skipped, ...loaded };
+    });
+    output.value(restored, () => describe(restored));
+    return exitCodes.ok;
+  },
+});
+
+function describe({ atMs, skipped, lostDisks, newDisk }: RestoredCatalog & { atMs: number; skipped: number }): string {
+  const steps = [
+    'Start the store.',
+    'Check `copyset status`, and run `copyset catalog accept-old`. No blocks are deleted until then.',
+    ...lostDisks.map((id, at) => {
+      const path = (at === 0 ? newDisk : undefined) ?? 'NEW_DISK';
+      return `If that disk is lost: copyset volume replace ${id} ${path}`;
+    }),
+  ];
+  const damage = skipped === 0 ? '' : ` ${printCount(skipped)} damaged snapshots were skipped.`;
+  const list = steps.map((step) => `  ${step}\n`).join('');
+  return `Restored the catalog as of ${new Date(atMs).toISOString()}.${damage} Next:\n${list}`;
+}

@@ -1,0 +1,40 @@
+/** Connects the copies of the catalog in storage engines to a starting server. */
+import { join } from 'node:path';
+import { CatalogCopies } from '../backup/catalog-copy/copies.ts';
+import { systemClock } from '../base/clock.ts';
+import type { CatalogHistory } from '../maintenance/catalog-history.ts';
+import type { Duties } from '../maintenance/duties.ts';
+import type { Log } from '../observe/log.ts';
+import type { OpenStore } from '../storage/prepare-store.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { ServerAccount } from './connect-sites.ts';
+import type { ServerOptions } from './running-server.ts';
+
+type Parts = Pick<OpenStore, 'store'> & {
+  readonly storage: Storage;
+  readonly history: CatalogHistory;
+  readonly duties: Duties;
+  readonly account: ServerAccount;
+  readonly options: ServerOptions;
+  readonly log: Log;
+};
+
+const defaultPeriodMs = 60_000;
+
+export function connectCatalogCopies(stack: AsyncDisposableStack, parts: Parts): CatalogCopies {
+  const { storage, store, history, duties, account, options, log } = parts;
+  const { kv, blocks, writes } = storage.context;
+  const copies = new CatalogCopies({
+    source: { kv, blocks, writes, storeId: store.id },
+    registry: storage.registry,
+    history,
+    isCoordinator: () => duties.isCoordinator(),
+    rootSecret: () => account.current.key.secretAccessKey,
+    periodMs: options.catalogCopyPeriodMs ?? defaultPeriodMs,
+    workDir: join(options.directory, 'catalog-copy'),
+    clock: systemClock,
+    log,
+  });
+  stack.defer(() => copies.stop());
+  return copies;
+}
