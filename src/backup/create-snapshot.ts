@@ -13,8 +13,9 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { successor } from '../base/bytes.ts';
+import { afterTurn } from '../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../base/errors.ts';
-import { MiB } from '../base/units.ts';
+import { KiB, MiB } from '../base/units.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../catalog/codec/keys.ts';
 import { isCopied } from '../catalog/copy-catalog.ts';
@@ -40,6 +41,8 @@ const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
 const recordsPerPage = 1_000;
 const segmentBytes = MiB;
 const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
+/** If a block of this size is in the page cache, reading it at once costs far less than using the thread pool. */
+const maxSyncReadBytes = 32 * KiB;
 const cursorName = 'backup';
 const storeKinds = ['bucket', 'accessKey', 'object'] as const;
 const sizeDecoder = versionCodec.only('bytes');
@@ -185,6 +188,7 @@ class Run {
         const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
         if (content === undefined) this.records.postpone(version.key);
         else await this.writer.add(name, content);
+        if (content !== undefined && !block.isManifest) this.#source.readMemory?.give(content);
       }
       this.#progress.done += bytes;
       this.#options.onProgress?.({ ...this.#progress });
@@ -204,8 +208,15 @@ class Run {
   }
 
   /** A backup reads each block once, so it bypasses the cache tiers. */
-  #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
-    return this.#source.blocks.read(block, { ...this.#call, skipsTiers: true }).catch((error: unknown) => {
+  async #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
+    const { bytes = 0 } = block;
+    if (bytes > 0 && bytes <= maxSyncReadBytes) {
+      // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
+      await new Promise<void>(afterTurn);
+      const resident = this.#source.blocks.readNow(block, { from: 0, to: bytes, of: bytes });
+      if (resident !== undefined) return resident;
+    }
+    return await this.#source.blocks.read(block, { ...this.#call, skipsTiers: true }).catch((error: unknown) => {
       if (!isCopysetError(error, 'block.unavailable')) throw error;
       return undefined;
     });

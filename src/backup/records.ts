@@ -16,6 +16,11 @@ import { inTransaction, openScratch } from './repository/local-database.ts';
 import type { Repository } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec } from './snapshot.ts';
 
+/** Later rounds have few records, and the index finds them without a pass over all others. */
+const schema = `
+  CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB, round INT) WITHOUT ROWID;
+  CREATE INDEX later ON records (round, key) WHERE round > 0;
+`;
 const recordsPerPage = 500;
 export const everything: KeyRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
 
@@ -27,7 +32,6 @@ export class Records {
 
   constructor(repository: Repository) {
     this.#repository = repository;
-    const schema = 'CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB, round INT) WITHOUT ROWID';
     this.#database = openScratch(repository.workDir, schema);
   }
 
@@ -49,18 +53,19 @@ export class Records {
 
   /** Yields the records of the range in key order, including deleted ones. With `round`, only those of that round. */
   async *changes(range: KeyRange, options: CallOptions & { readonly round?: number }): AsyncGenerator<ChangedRecord> {
-    const page = this.#database.prepare('SELECT * FROM records WHERE key >= ? AND key < ? ORDER BY key LIMIT ?');
+    const { round: wanted = 0 } = options;
+    const source = wanted > 0 ? `records INDEXED BY later WHERE round > 0 AND round = ${wanted} AND` : 'records WHERE';
+    const page = this.#database.prepare(
+      `SELECT key, value, round FROM ${source} key >= ? AND key < ? ORDER BY key LIMIT ?`,
+    );
+    page.setReturnArrays(true);
     for (let { from } = range; ; await this.#repository.pause(options)) {
-      const rows = page.all(from, range.to, recordsPerPage) as {
-        key: Uint8Array;
-        value: Uint8Array | null;
-        round: number;
-      }[];
-      for (const { key, value, round } of rows)
+      const rows = page.all(from, range.to, recordsPerPage) as unknown as [Uint8Array, Uint8Array | null, number][];
+      for (const [key, value, round] of rows)
         if (round === (options.round ?? round)) yield { key, value: value ?? undefined };
       const last = rows[recordsPerPage - 1];
       if (last === undefined) return;
-      from = successor(last.key);
+      from = successor(last[0]);
     }
   }
 

@@ -21,7 +21,7 @@ export type Target = {
   readonly url: string;
   /** A file has at most about 160 MiB. The pieces must not change until the call settles. */
   put(name: string, pieces: readonly Uint8Array[], options: CallOptions): Promise<void>;
-  /** Resolves with undefined if the file is missing. A range is clipped to the end of the file. */
+  /** Resolves with bytes that the caller owns, or undefined if the file is missing. A range is clipped to its end. */
   get(name: string, range: FileRange | undefined, options: CallOptions): Promise<Uint8Array | undefined>;
   /** Yields the names without the folder. A folder that does not exist is empty. */
   list(folder: string, options: CallOptions): AsyncIterable<ListedFile>;

@@ -14,6 +14,8 @@ import type { Account, Snapshot } from './snapshot.ts';
 
 /** The store that is backed up. */
 export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes'> & {
+  /** The pool to which the buffers of blocks are returned. */
+  readonly readMemory?: ObjectContext['readMemory'];
   readonly storeId: string;
   readonly account?: Account | undefined;
 };

@@ -35,8 +35,9 @@ export class PackBuilder {
     this.#key = key;
   }
 
-  add(name: BlockName, block: Uint8Array): void {
-    this.#pieces.push(...this.#key.seal(block, this.bytes + 1, encodeBlockName(name)));
+  /** `into` is a buffer of the block's size, which becomes a piece of the pack. */
+  add(name: BlockName, block: Uint8Array, into?: Uint8Array): void {
+    this.#pieces.push(...this.#key.seal(block, this.bytes + 1, encodeBlockName(name), into));
     this.entries.push({ name, at: this.bytes, bytes: block.byteLength + tagBytes });
     this.bytes += block.byteLength + tagBytes;
   }
@@ -55,9 +56,14 @@ export class PackBuilder {
   }
 }
 
-/** Returns undefined if the bytes are damaged. */
-export function openBlock(key: FileKey, { name, at }: Pick<PackEntry, 'name' | 'at'>, sealed: Uint8Array) {
-  return key.open(sealed, at + 1, encodeBlockName(name));
+/** Returns undefined if the bytes are damaged. `isInPlace` overwrites them. */
+export function openBlock(
+  key: FileKey,
+  { name, at }: Pick<PackEntry, 'name' | 'at'>,
+  sealed: Uint8Array,
+  isInPlace = false,
+) {
+  return key.open(sealed, at + 1, encodeBlockName(name), isInPlace);
 }
 
 /** A pack of this size that can be read in ranges. A missing file gives no bytes. */

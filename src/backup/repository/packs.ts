@@ -4,6 +4,7 @@ import { InFlight, mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../base/bytes.ts';
+import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { ListedFile, Target } from '../target.ts';
 import type { BlockIndex, Location } from './block-index.ts';
@@ -132,7 +133,7 @@ export class BlockReader {
   async #readAlone(location: Location): Promise<Uint8Array | undefined> {
     const { pack, at, bytes } = location;
     const { key, read } = this.#packs.file(pack.id, pack.bytes);
-    return openBlock(key, location, await read(pack.start + at, pack.start + at + bytes, this.#options));
+    return openBlock(key, location, await read(pack.start + at, pack.start + at + bytes, this.#options), true);
   }
 
   /** Windows overlap, so that each small block is completely in one. */
@@ -160,6 +161,7 @@ export class PackWriter {
   readonly #options: CallOptions;
   readonly #slots = new Semaphore('uploads of packs', uploadsAtOnce, Number.POSITIVE_INFINITY);
   readonly #uploads = new InFlight();
+  readonly #buffers = new ReadBufferPool({ maxFreeBytes: 48 * MiB });
   /** The blocks that were added and are not in the index yet. */
   readonly #unwritten = new Set<BlockName>();
   #open: { readonly id: string; readonly builder: PackBuilder } | undefined;
@@ -182,7 +184,7 @@ export class PackWriter {
     if (this.isWriting(name)) return;
     this.#unwritten.add(name);
     const { builder } = this.#open ?? this.#begin();
-    builder.add(name, block);
+    builder.add(name, block, block.byteLength > maxSmallBytes ? this.#buffers.take(block.byteLength) : undefined);
     const isFull = builder.bytes >= this.#parts.packBytes || builder.entries.length === maxBlocksPerPack;
     if (isFull) await this.#upload();
     // Otherwise the other callers would go on filling packs while one of them waits.
@@ -219,6 +221,7 @@ export class PackWriter {
       await this.#parts.target.put(`packs/${id}`, pieces, this.#options);
       this.#parts.index.add(id, totalBytes(pieces), index);
       this.writtenBytes += totalBytes(pieces);
+      for (const piece of pieces) this.#buffers.give(piece);
       for (const { name } of index.entries) this.#unwritten.delete(name);
     };
     const recordFailure = (error: unknown) => {

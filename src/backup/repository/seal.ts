@@ -2,13 +2,16 @@
  * Encrypts the files of a repository with AES-256-GCM. Each file has its own key, which is derived from the secret and
  * the file's random name. A name is never used for other content, so a counter is a safe nonce.
  */
-import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { type Cipheriv, createCipheriv, createDecipheriv, type Decipheriv } from 'node:crypto';
 import { CopysetError } from '../../base/errors.ts';
+import { freeMemory } from '../../base/read-buffer-pool.ts';
+import { KiB } from '../../base/units.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
 
 export const tagBytes = 16;
 /** The secret is not stretched, so it must be random and long. */
 const minSecretLength = 32;
+const sliceBytes = 64 * KiB;
 
 export class Keys {
   /** Identifies the secret, so that a wrong one can be told from damage. */
@@ -34,19 +37,24 @@ export class FileKey {
     this.#key = key;
   }
 
-  /** Returns the ciphertext and the tag. `counter` must be unique in the file. `label` is authenticated, too. */
-  seal(text: Uint8Array, counter: number, label: Uint8Array): [Uint8Array, Uint8Array] {
+  /**
+   * Returns the ciphertext and the tag. `counter` must be unique in the file. `label` is authenticated, too. `into` is
+   * a buffer for the ciphertext, of the size of the text.
+   */
+  seal(text: Uint8Array, counter: number, label: Uint8Array, into?: Uint8Array): [Uint8Array, Uint8Array] {
     const cipher = createCipheriv('aes-256-gcm', this.#key, nonceOf(counter)).setAAD(label);
-    const encrypted = cipher.update(text);
+    const encrypted = transform(cipher, text, into);
     cipher.final();
     return [encrypted, cipher.getAuthTag()];
   }
 
-  /** Returns undefined unless the bytes are exactly what `seal` has returned. */
-  open(sealed: Uint8Array, counter: number, label: Uint8Array): Uint8Array | undefined {
+  /** Returns undefined unless the bytes are exactly what `seal` has returned. `isInPlace` overwrites them. */
+  open(sealed: Uint8Array, counter: number, label: Uint8Array, isInPlace = false): Uint8Array | undefined {
     if (sealed.byteLength < tagBytes) return undefined;
     const decipher = createDecipheriv('aes-256-gcm', this.#key, nonceOf(counter), { authTagLength: tagBytes });
-    const text = decipher.setAAD(label).setAuthTag(sealed.subarray(-tagBytes)).update(sealed.subarray(0, -tagBytes));
+    decipher.setAAD(label).setAuthTag(sealed.subarray(-tagBytes));
+    const encrypted = sealed.subarray(0, -tagBytes);
+    const text = transform(decipher, encrypted, isInPlace ? encrypted : undefined);
     try {
       decipher.final();
     } catch {
@@ -54,6 +62,20 @@ export class FileKey {
     }
     return new Uint8Array(text.buffer, text.byteOffset, text.byteLength);
   }
+}
+
+/**
+ * `update` allocates its result, and fresh memory from the kernel costs more than the cipher itself. Small results that
+ * are freed at once reuse the same memory.
+ */
+function transform(cipher: Cipheriv | Decipheriv, input: Uint8Array, into: Uint8Array | undefined): Uint8Array {
+  if (into === undefined) return cipher.update(input);
+  for (let at = 0; at < input.byteLength; at += sliceBytes) {
+    const slice = cipher.update(input.subarray(at, at + sliceBytes));
+    into.set(slice, at);
+    if (slice.byteLength === slice.buffer.byteLength) freeMemory(slice.buffer);
+  }
+  return into;
 }
 
 function nonceOf(counter: number): Uint8Array {
