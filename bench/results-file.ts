@@ -17,6 +17,7 @@ export type ResultSection =
   | 'repair'
   | 'sites'
   | 'failover'
+  | 'backup'
   | 'baseline'
   | 'start';
 
