@@ -2,7 +2,14 @@
  * Encrypts the files of a repository with AES-256-GCM. Each file has its own key, which is derived from the secret and
  * the file's random name. A name is never used for other content, so a counter is a safe nonce.
  */
-import { type Cipheriv, createCipheriv, createDecipheriv, type Decipheriv } from 'node:crypto';
+import {
+  type Cipheriv,
+  createCipheriv,
+  createDecipheriv,
+  createSecretKey,
+  type Decipheriv,
+  type KeyObject,
+} from 'node:crypto';
 import { CopysetError } from '../../base/errors.ts';
 import { freeMemory } from '../../base/read-buffer-pool.ts';
 import { KiB } from '../../base/units.ts';
@@ -31,10 +38,11 @@ export class Keys {
 }
 
 export class FileKey {
-  readonly #key: Uint8Array;
+  /** Node creates a cipher much faster from a `KeyObject` than from bytes. */
+  readonly #key: KeyObject;
 
   constructor(key: Uint8Array) {
-    this.#key = key;
+    this.#key = createSecretKey(key);
   }
 
   /**
