@@ -14,7 +14,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { successor } from '../base/bytes.ts';
 import { afterTurn } from '../base/clock.ts';
-import { isCopysetError, throwIfBug } from '../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import { KiB, MiB } from '../base/units.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { keyPrefixes, rangeOf } from '../catalog/codec/keys.ts';
@@ -61,6 +61,11 @@ export async function createSnapshot(
 ): Promise<{ readonly snapshot: Snapshot; readonly unreadable: readonly Damage[] }> {
   const call = { signal: options.signal };
   const turn = await takeTurn(repository, source, options);
+  if (options.scope === 'store') {
+    if (turn.last.snapshot !== undefined && turn.snapshots.length === 0 && options.adopts !== true)
+      throw allGone(repository);
+    await repository.keepReserve(call);
+  }
   using run = new Run(repository, source, options);
   try {
     await run.begin(turn);
@@ -80,13 +85,20 @@ export async function createSnapshot(
   const name = `snapshots/${snapshot.id}`;
   await turn.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
-  await turn.commit({ ...moment, snapshot: snapshot.id }).catch(async (error: unknown) => {
-    // The other job may have pruned packs that this snapshot needs.
-    if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
-    throw error;
-  });
-  repository.packs.hasLostPacks = false;
+  await turn
+    .commit({ ...moment, snapshot: snapshot.id, packs: repository.packs.digest() })
+    .catch(async (error: unknown) => {
+      // The other job may have pruned packs that this snapshot needs.
+      if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
+      throw error;
+    });
   return { snapshot, unreadable };
+}
+
+function allGone({ target }: Repository): CopysetError {
+  return new CopysetError('precondition_failed', `All earlier backups have disappeared from ${target.url}`, {
+    details: { hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`' },
+  });
 }
 
 class Run {
@@ -113,15 +125,16 @@ class Run {
   async begin({ snapshots, last }: Turn): Promise<void> {
     const parent = snapshots.find(({ id }) => id === last.snapshot);
     const { revision = 0, incarnation = '' } = last;
-    if (parent === undefined || !(await this.#canBuildOn(parent))) return await this.#scan();
+    const hasSamePacks = last.packs === this.#repository.packs.digest();
+    if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
     [this.#parent, this.#moment] = [parent, { revision, incarnation, atMs: parent.atMs }];
     await this.advance();
   }
 
   /** An increment trusts that the repository has everything that its parent needs. */
   async #canBuildOn({ scope, unreadable, increments, baseAtMs, segments }: Snapshot): Promise<boolean> {
-    const { packs, clock, documents } = this.#repository;
-    if (scope !== this.#options.scope || unreadable > 0 || packs.hasLostPacks) return false;
+    const { clock, documents } = this.#repository;
+    if (scope !== this.#options.scope || unreadable > 0) return false;
     if (increments >= maxIncrements || clock.wallMs() - baseAtMs > maxBaseAgeMs) return false;
     const stored = await documents.list('catalog', this.#call);
     return segments.every((id) => stored.has(`catalog/${id}`));

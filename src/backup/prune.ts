@@ -14,8 +14,9 @@ import { type BlockName, decodeBlockName, encodeBlockName } from '../base/block-
 import { CopysetError } from '../base/errors.ts';
 import { allVersions, contentDecoder } from '../catalog/records/version.ts';
 import { blocksOf, Records } from './records.ts';
-import type { Pack } from './repository/block-index.ts';
+import type { Location, Pack } from './repository/block-index.ts';
 import { openScratch } from './repository/local-database.ts';
+import type { BlockReader } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
 import type { Snapshot } from './snapshot.ts';
@@ -31,6 +32,7 @@ export type PruneOptions = WorkOptions & {
 const minNeededShare = 0.5;
 /** Step 4 deletes after this many packs, which limits the additional space that it needs. */
 const packsPerStep = 32;
+const deletesPerStep = 500;
 
 /** `freedBytes` counts the garbage in the deleted packs. Rejects with `format.damaged` in step 1. */
 export async function prune(repository: Repository, source: Source, options: PruneOptions) {
@@ -41,6 +43,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
     throw new CopysetError('format.damaged', `Nothing was pruned, because ${turn.damaged[0]} cannot be read`, {
       details: { hint: `to give up that backup, delete both of its files in ${target.url}` },
     });
+  const hadSamePacks = turn.last.packs === packs.digest();
   const kept = chooseKept(turn.snapshots, keep, nowMs);
   const removed = turn.snapshots.filter((snapshot) => !kept.has(snapshot));
   using needed = new NeededBlocks(repository);
@@ -56,17 +59,16 @@ export async function prune(repository: Repository, source: Source, options: Pru
   if (dryRun === true) return { removed, freedBytes };
   await deleteDocuments(repository, turn, { kept: [...kept], removed }, { signal });
   const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
-  await deletePacks(
-    repository,
-    turn,
-    victims.filter((pack) => needed.bytesIn(pack) === 0),
-    { signal },
-  );
+  const unneeded = victims.filter((pack) => needed.bytesIn(pack) === 0).map(({ id }) => id);
+  // A pack without a readable index is useless. It is deleted once a drill has found it.
+  const useless = packs.unreadable.filter((id) => packs.retired.has(id));
+  await deleteInSteps(repository, turn, [...unneeded, ...useless], { signal });
   for (let at = 0; at < sparse.length; at += packsPerStep) {
     const emptied = await copyNeeded(repository, needed, sparse.slice(at, at + packsPerStep), { signal });
     await deletePacks(repository, turn, emptied, { signal });
     options.onProgress?.({ done: Math.min(sparse.length, at + packsPerStep), total: sparse.length });
   }
+  if (hadSamePacks) await turn.commit({ ...turn.last, packs: packs.digest() });
   if (victims.length > 0) await index.compact(() => repository.pause({ signal }));
   return { removed, freedBytes };
 }
@@ -90,23 +92,32 @@ async function deleteDocuments(
   for (const name of needed) if (listed.get(name) === 1) await documents.repair(name, options);
 }
 
-async function deletePacks(repository: Repository, turn: Turn, doomed: readonly Pack[], options: CallOptions) {
+/** The list of one step fits into the reserve of a full target. */
+async function deleteInSteps(repository: Repository, turn: Turn, ids: readonly string[], options: CallOptions) {
+  for (let at = 0; at < ids.length; at += deletesPerStep)
+    await deletePacks(repository, turn, ids.slice(at, at + deletesPerStep), options);
+}
+
+async function deletePacks(repository: Repository, turn: Turn, doomed: readonly string[], options: CallOptions) {
   const { packs, index, target } = repository;
   if (doomed.length === 0) return;
-  const ids = new Set(doomed.map(({ id }) => id));
-  await packs.setRetired(packs.retired.union(ids), options);
+  const ids = new Set(doomed);
+  await repository.usingReserve(() => packs.setRetired(packs.retired.union(ids), options), options);
   await turn.commit();
   for (const id of ids) {
     await target.delete(`packs/${id}`, options);
     index.forget(id);
   }
-  await packs.setRetired(packs.retired.intersection(new Set(index.packs.map(({ id }) => id))), options);
+  await packs.setRetired(
+    packs.retired.intersection(new Set([...index.packs.map(({ id }) => id), ...packs.unreadable])).difference(ids),
+    options,
+  );
 }
 
 /** Resolves with the packs that are no longer needed. A pack with a needed block that cannot be read is kept. */
 async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: readonly Pack[], options: CallOptions) {
   const [reader, writer] = [repository.packs.reader(options), repository.packs.writer(options)];
-  const emptied: Pack[] = [];
+  const emptied: string[] = [];
   try {
     for (const pack of sparse) {
       let isComplete = true;
@@ -115,7 +126,7 @@ async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: 
         if (block === undefined) isComplete = false;
         else await writer.add(name, block);
       }
-      if (isComplete) emptied.push(pack);
+      if (isComplete) emptied.push(pack.id);
     }
     await writer.flush();
   } finally {
@@ -142,31 +153,34 @@ class NeededBlocks {
   async mark(snapshots: readonly Snapshot[], options: CallOptions): Promise<void> {
     using records = new Records(this.#repository);
     const reader = this.#repository.packs.reader(options);
-    // A version whose manifest is known to be lost cannot be restored, so its other blocks are not needed.
-    const readManifest = async (name: BlockName) => {
-      const content = await reader.read(name);
-      if (content !== undefined || !this.#repository.packs.has(name)) return content;
-      throw new CopysetError('format.damaged', 'Nothing was pruned, because a backup is damaged', {
-        details: { hint: 'run `copyset backup verify`, and then make a new backup' },
-      });
-    };
     let loaded: readonly string[] = [];
-    for (const { segments } of snapshots.filter(({ scope }) => scope === 'store')) {
+    for (const { id, segments, unreadable } of snapshots.filter(({ scope }) => scope === 'store')) {
+      // Without its manifest, the other blocks of a version would look like garbage. The pack may only be away.
+      const readManifest = async (name: BlockName) => {
+        const content = await reader.read(name);
+        if (content !== undefined || (unreadable > 0 && this.#repository.index.find(name).length === 0)) return content;
+        throw new CopysetError('format.damaged', `Nothing was pruned, because backup ${id.slice(0, 8)} is damaged`, {
+          details: { hint: 'run `copyset backup verify` and make a new backup, or wait until that one expires' },
+        });
+      };
       const continues = loaded.every((id, at) => segments[at] === id);
       if (!continues) records.clear();
       records.round += 1;
       await records.load(segments.slice(continues ? loaded.length : 0), options);
       loaded = segments;
       for await (const { value } of records.existing(allVersions, { ...options, round: records.round }))
-        for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest)) this.#need(name);
+        for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest))
+          await this.#need(name, reader);
     }
   }
 
-  /** The newest copy is chosen, because a block is often stored again when its first copy is damaged. */
-  #need(name: BlockName): void {
+  /** Of several copies, one is chosen that can be read, because the others may be deleted. */
+  async #need(name: BlockName, reader: BlockReader): Promise<void> {
     const { index, packs } = this.#repository;
-    const locations = index.find(name);
-    const chosen = locations.findLast(({ pack }) => !packs.retired.has(pack.id)) ?? locations.at(-1);
+    const isRetired = ({ pack }: Location) => Number(packs.retired.has(pack.id));
+    const locations = index.find(name).sort((left, right) => isRetired(left) - isRetired(right));
+    while (locations.length > 1 && (await reader.readAt(locations[0] as Location)) === undefined) locations.shift();
+    const [chosen] = locations;
     if (chosen === undefined || this.#add.run(chosen.pack.id, chosen.at, encodeBlockName(name)).changes === 0) return;
     this.#bytes.set(chosen.pack.id, this.bytesIn(chosen.pack) + chosen.bytes);
   }

@@ -7,10 +7,10 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { mapBounded } from '../base/async/promises.ts';
 import { hex, utf8 } from '../base/bytes.ts';
 import type { Clock } from '../base/clock.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { sha256 } from '../base/hash.ts';
 import type { Random } from '../base/random.ts';
-import { MiB } from '../base/units.ts';
+import { KiB, MiB } from '../base/units.ts';
 import { BlockIndex } from './repository/block-index.ts';
 import { Documents } from './repository/documents.ts';
 import { Packs } from './repository/packs.ts';
@@ -34,6 +34,8 @@ export type RepositoryOptions = {
 export type WorkOptions = CallOptions & { readonly onProgress?: ((progress: Progress) => void) | undefined };
 
 const readsAtOnce = 16;
+const reserveFile = 'reserve/space';
+const reserveBytes = 64 * KiB;
 
 export class Repository {
   readonly target: Target;
@@ -71,6 +73,21 @@ export class Repository {
     const listed = unread.length === 0 ? undefined : await this.documents.list('snapshots', options);
     const damaged = unread.filter((name) => listed?.has(name));
     return { snapshots: snapshots.sort((left, right) => left.atMs - right.atMs), damaged };
+  }
+
+  /** Even deleting packs needs a little space. So a backup sets some aside, which pruning frees in a full target. */
+  async keepReserve(options: CallOptions): Promise<void> {
+    if ((await this.target.get(reserveFile, { from: 0, to: 1 }, options)) !== undefined) return;
+    await this.target.put(reserveFile, [this.random.bytes(reserveBytes)], options);
+  }
+
+  /** Runs the work again without the reserve if the target is full. */
+  async usingReserve(work: () => Promise<void>, options: CallOptions): Promise<void> {
+    await work().catch(async (error: unknown) => {
+      if (!isCopysetError(error, 'disk.full')) throw error;
+      await this.target.delete(reserveFile, options);
+      await work();
+    });
   }
 
   newId(): string {

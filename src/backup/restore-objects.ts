@@ -13,7 +13,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import { KiB, MiB } from '../base/units.ts';
 import { addBucket, changeBucket, findBucket } from '../catalog/buckets.ts';
-import { findReplaceable } from '../catalog/find-version.ts';
+import { findNullVersions, findReplaceable } from '../catalog/find-version.ts';
 import { planUsage, setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec, bucketKey, bucketRange, classOf } from '../catalog/records/bucket.ts';
 import { epochKey } from '../catalog/records/layout-entry.ts';
@@ -24,6 +24,7 @@ import { reloadBucket } from '../catalog/versions.ts';
 import type { Put } from '../kv/kv.ts';
 import { WriteSession } from '../object/content/write-session.ts';
 import type { ObjectContext } from '../object/context.ts';
+import { headersOf } from '../object/info.ts';
 import { checkBucketName } from '../object/names.ts';
 import { toCondition, tryCommitVersion } from '../object/objects.ts';
 import { blocksOf, DamageList, type NeededBlock, Records } from './records.ts';
@@ -90,16 +91,29 @@ export async function restoreObjects(
       yield { key, value, version: versionCodec.decode(value) };
   };
   const sizeDecoder = versionCodec.only('bytes');
+  let hasVersions = false;
   for (const { id } of buckets)
-    for await (const { value } of records.existing(versionsIn(id, prefix), call))
+    for await (const { value } of records.existing(versionsIn(id, prefix), call)) {
+      hasVersions = true;
       restore.progress.total += sizeDecoder.decode(value).bytes;
-  for (const saved of buckets) {
-    const { bucket, isNew } = await openBucket(context, saved, { name: into ?? saved.name, snapshot }, call);
-    if (bucket.record.restoringFrom === undefined) await restore.writeCurrent(bucket, versionsOf(saved));
-    else {
-      await restore.addAll(bucket, versionsOf(saved), { mayExist: !isNew });
-      await finishBucket(context, bucket.record, saved, call);
     }
+  if (prefix !== '' && !hasVersions)
+    throw new CopysetError('not_found', `This backup has no object whose key begins with "${prefix}"`, {
+      details: { hint: 'check the prefix, or choose another backup with --at' },
+    });
+  for (const saved of buckets) {
+    const origin = `${snapshot.id} ${saved.name}`;
+    const { bucket, isNew } = await openBucket(context, saved, { name: into ?? saved.name, origin }, call);
+    if (bucket.record.restoringFrom !== undefined) {
+      const damagedBefore = restore.damage.count;
+      await restore.addAll(bucket, versionsOf(saved), { mayExist: !isNew });
+      const partlyRestoredFrom = restore.damage.count > damagedBefore ? origin : undefined;
+      await finishBucket(context, bucket.record, { quotaBytes: saved.quotaBytes, partlyRestoredFrom }, call);
+    } else if (bucket.record.partlyRestoredFrom === origin) {
+      // Clients may have written since. A version with an id cannot collide with theirs, but a null version can.
+      await restore.addAll(bucket, withIds(versionsOf(saved)), { mayExist: true });
+      await restore.writeCurrent(bucket, versionsOf(saved), { onlyNull: true });
+    } else await restore.writeCurrent(bucket, versionsOf(saved), { onlyNull: false });
   }
   const { counts, kept, damage } = restore;
   return {
@@ -124,11 +138,10 @@ async function chooseBuckets(records: Records, { bucket, signal }: RestoreOption
 async function openBucket(
   { kv, random, bucketDefaults }: ObjectContext,
   saved: BucketRecord,
-  { name, snapshot }: { readonly name: string; readonly snapshot: Snapshot },
+  { name, origin: restoringFrom }: { readonly name: string; readonly origin: string },
   options: CallOptions,
 ) {
   checkBucketName(name);
-  const restoringFrom = `${snapshot.id} ${saved.name}`;
   const found = await readRecord(kv, bucketCodec, bucketKey(name), options);
   if (found !== undefined && (found.record.restoringFrom ?? restoringFrom) !== restoringFrom) {
     const [id] = found.record.restoringFrom?.split(' ') ?? [];
@@ -148,11 +161,15 @@ async function openBucket(
 async function finishBucket(
   { kv, clock }: ObjectContext,
   { name }: BucketRecord,
-  saved: BucketRecord,
+  { quotaBytes, partlyRestoredFrom }: Pick<BucketRecord, 'quotaBytes' | 'partlyRestoredFrom'>,
   options: CallOptions,
 ) {
-  if (saved.quotaBytes !== undefined) await setQuota(kv, name, saved.quotaBytes, { clock, ...options });
-  await changeBucket(kv, name, (bucket) => ({ ...bucket, restoringFrom: undefined }), options);
+  if (quotaBytes !== undefined) await setQuota(kv, name, quotaBytes, { clock, ...options });
+  await changeBucket(kv, name, (bucket) => ({ ...bucket, restoringFrom: undefined, partlyRestoredFrom }), options);
+}
+
+async function* withIds(versions: AsyncIterable<Saved>): AsyncGenerator<Saved> {
+  for await (const saved of versions) if (!saved.version.isNull) yield saved;
 }
 
 class Restore {
@@ -228,12 +245,17 @@ class Restore {
   }
 
   /** Writes to an existing bucket. */
-  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>): Promise<void> {
+  writeCurrent(
+    bucket: Stored<BucketRecord>,
+    versions: AsyncIterable<Saved>,
+    { onlyNull }: { readonly onlyNull: boolean },
+  ) {
     let lastKey: string | undefined;
     const write = async (saved: Saved) => {
       const { key, isDeleteMarker } = saved.version;
       const isCurrent = key !== lastKey && !isDeleteMarker;
       lastKey = key;
+      if (onlyNull && !saved.version.isNull) return;
       if (isCurrent) await this.#writeObject(bucket, saved);
       else this.#advance(saved.version.bytes);
     };
@@ -243,10 +265,15 @@ class Restore {
   async #writeObject(bucket: Stored<BucketRecord>, saved: Saved): Promise<void> {
     const { overwrites = false } = this.#options;
     requireWriter(bucket.record);
-    const current = (await findReplaceable(this.#context.kv, bucket.record, saved.version.key, this.#call)).current
-      ?.record;
+    const { kv } = this.#context;
+    const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
+    const current = found.current?.record;
     if (current !== undefined && isSameObject(current, saved.version)) return this.#skip(saved, 'unchanged');
-    if (current?.isDeleteMarker === false && !overwrites) return this.#skip(saved, 'kept');
+    // While versioning is suspended, a write also replaces a null version that a delete marker hides.
+    const replaced =
+      bucket.record.versioning === 'enabled' ? [] : await findNullVersions(kv, bucket.record, found, this.#call);
+    const isInTheWay = current?.isDeleteMarker === false || replaced.some(({ record }) => !record.isDeleteMarker);
+    if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
     await this.#inSession(bucket, async (session) => {
       if (!(await this.#copyBlocks(session, saved))) return;
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
@@ -321,8 +348,10 @@ function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
 }
 
 function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
-  const describe = ({ isDeleteMarker, etag, bytes, contentType, metadata, tags = {}, acl }: VersionRecord) =>
-    JSON.stringify([isDeleteMarker, etag, bytes, contentType, metadata, tags, acl]);
+  const describe = (version: VersionRecord) => {
+    const { isDeleteMarker, etag, bytes, tags = {}, acl } = version;
+    return JSON.stringify([isDeleteMarker, etag, bytes, headersOf(version), tags, acl]);
+  };
   return describe(left) === describe(right);
 }
 

@@ -47,7 +47,7 @@ export async function verifySnapshot(
   const damagedFiles = [
     ...(await documents.read(`snapshots/${snapshot.id}`, { ...call, checksAll: true })).damaged,
     ...(await records.load(snapshot.segments, { ...call, checksAll: true })),
-    ...packs.unreadable.map((id) => `packs/${id}`),
+    ...packs.unreadable.filter((id) => !packs.retired.has(id)).map((id) => `packs/${id}`),
   ];
   if (snapshot.scope !== 'store') return { damage: [], damagedVersions: 0, damagedFiles, versions: 0, readBytes: 0 };
   const used = new Set<Pack>();

@@ -3,7 +3,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { InFlight, mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { BlockName } from '../../base/block-name.ts';
-import { emptyBytes, fromUtf8, totalBytes, utf8 } from '../../base/bytes.ts';
+import { emptyBytes, fromUtf8, hex, totalBytes, utf8 } from '../../base/bytes.ts';
+import { sha256 } from '../../base/hash.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import type { ListedFile, Target } from '../target.ts';
@@ -35,8 +36,6 @@ export class Packs {
   retired: ReadonlySet<string> = new Set();
   /** The files whose index cannot be read at either end. */
   unreadable: readonly string[] = [];
-  /** Whether a pack has disappeared or shrunk. The caller resets this when it has checked all blocks. */
-  hasLostPacks = false;
   readonly #parts: PackParts;
   #retiredDocuments: readonly string[] = [];
 
@@ -66,7 +65,6 @@ export class Packs {
       index.add(name, bytes, { start: found.start, entries });
     });
     this.unreadable = unreadable;
-    this.hasLostPacks ||= known.size > 0;
   }
 
   async #readRetired(options: CallOptions): Promise<void> {
@@ -85,6 +83,12 @@ export class Packs {
     const outdated = this.#retiredDocuments;
     [this.retired, this.#retiredDocuments] = [ids, names];
     for (const name of outdated) await documents.delete(name, options);
+  }
+
+  /** Returns a text that changes whenever a pack appears, disappears or changes its size. */
+  digest(): string {
+    const lines = this.#parts.index.packs.map(({ id, bytes }) => `${id} ${bytes}`);
+    return hex(sha256(utf8(lines.sort().join())));
   }
 
   /** Whether a new snapshot can rely on the block. */
@@ -124,10 +128,15 @@ export class BlockReader {
   /** Resolves with undefined if no pack has an intact copy. Rejects if the target fails. */
   async read(name: BlockName): Promise<Uint8Array | undefined> {
     for (const location of this.#index.find(name)) {
-      const block = await (location.bytes > maxSmallBytes ? this.#readAlone(location) : this.#readInWindow(location));
+      const block = await this.readAt(location);
       if (block !== undefined) return block;
     }
     return undefined;
+  }
+
+  /** Resolves with undefined if this copy is damaged. */
+  readAt(location: Location): Promise<Uint8Array | undefined> {
+    return location.bytes > maxSmallBytes ? this.#readAlone(location) : this.#readInWindow(location);
   }
 
   async #readAlone(location: Location): Promise<Uint8Array | undefined> {

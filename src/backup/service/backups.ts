@@ -128,7 +128,9 @@ export class Backups {
       await this.#logged(this.service.verifyBackup({ percent: settings.drillPercent }, options));
       return;
     }
-    if (await this.#logged(this.service.createBackup({}, options)))
+    const { result, error } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
+    // After any other failure, the packs of the failed backup are kept for the next attempt.
+    if (result !== undefined || /ENOSPC|EDQUOT|is full|quota/i.test(error ?? ''))
       await this.#logged(this.service.pruneBackups({}, options));
   }
 
@@ -139,15 +141,16 @@ export class Backups {
     return run;
   }
 
-  /** Waits for the job, and resolves with whether it has a result. */
-  async #logged(job: AsyncIterable<BackupProgress>): Promise<boolean> {
+  /** Waits for the job, and resolves with its last report. */
+  async #logged(job: AsyncIterable<BackupProgress>): Promise<BackupProgress | undefined> {
     const { log } = this.#parts;
-    for await (const { kind, state, error, result } of job) {
+    for await (const report of job) {
+      const { kind, state, error, result } = report;
       if (state === 'running') continue;
       if (state === 'done') log.info('Scheduled job is done.', { job: kind, result: result?.summary });
       else log.warn('Scheduled job has failed.', { job: kind, reason: error });
-      return result !== undefined;
+      return report;
     }
-    return false;
+    return undefined;
   }
 }

@@ -54,6 +54,8 @@ const fields = {
   settingsCount: optional(21, uintField),
   /** The id of the backup from which the bucket is being restored. Clients cannot add versions meanwhile. */
   restoringFrom: optional(22, textField),
+  /** The backup from which the bucket was restored, if that restore had to leave out damaged versions. */
+  partlyRestoredFrom: optional(23, textField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -10,6 +10,8 @@ const fields = {
   snapshot: optional(2, textField),
   revision: optional(3, uintField),
   incarnation: optional(4, textField),
+  /** A digest of the list of packs. If the target has other packs, the next snapshot checks all of its blocks. */
+  packs: optional(5, textField),
 };
 
 export type RepositoryRecord = RecordOf<typeof fields>;

@@ -7,11 +7,10 @@ import { readBackupKey } from '../../../server/server-options.ts';
 
 type KeyOption = { readonly backupKeyFile?: string | undefined };
 
-/** Without a URL, the server uses its own URL and key, which this user may not be allowed to read. */
+/** The server fills in what is missing from its own configuration. */
 export async function locationOf(url: string | undefined, { backupKeyFile }: KeyOption): Promise<BackupLocation> {
-  if (url === undefined) return {};
   const secret = backupKeyFile === undefined ? undefined : await readBackupKey(backupKeyFile);
-  return { url: absoluteLocation(url), secret };
+  return { url: url && absoluteLocation(url), secret };
 }
 
 /** For work without a server, which has no defaults. */

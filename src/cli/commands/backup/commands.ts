@@ -67,7 +67,7 @@ const list = defineCommand({
   run: async ({ args: [url], options }, { connect, output }) => {
     const { snapshots, damaged } =
       url === undefined
-        ? await connect(options.dir).listBackups({})
+        ? await connect(options.dir).listBackups(await locationOf(url, options))
         : await (await loadOffline()).listBackups(complete(await locationOf(url, options)));
     output.rows(snapshots, columns);
     for (const name of damaged) output.note(`${name}: the file is damaged`);
@@ -83,8 +83,14 @@ const verify = defineCommand({
   fromServerFile: ['backupKeyFile'],
   run: async ({ args: [url], options }, context) => {
     const request = { ...choiceOf(options.at, systemClock.wallMs()), percent: options.readPercent };
-    if (url === undefined) return followBackupJob(context.connect(options.dir).verifyBackup(request), context);
-    const location = complete(await locationOf(url, options));
+    const given = await locationOf(url, options);
+    if (url === undefined) {
+      const service = context.connect(options.dir);
+      // A drill uses the server's key, so the key that the operator has named is checked separately.
+      if (given.secret !== undefined) await service.listBackups(given);
+      return await followBackupJob(service.verifyBackup(request), context);
+    }
+    const location = complete(given);
     return followBackupJob((await loadOffline()).verifyBackup({ ...location, ...request }), context);
   },
 });

@@ -1,0 +1,136 @@
+/** Backups that meet lost packs, full targets and unusual objects. */
+import { expect, test } from 'vitest';
+import { restoreObjects } from '../../src/backup/restore-objects.ts';
+import { noteDamage, verifySnapshot } from '../../src/backup/verify.ts';
+import { CopysetError } from '../../src/base/errors.ts';
+import { bodyOf } from '../support/bodies.ts';
+import { Backups, stateOf } from './in-memory.ts';
+
+const packsOf = async (backups: Backups) => [...(await backups.files()).keys()].filter((n) => n.startsWith('packs/'));
+const read = async (backups: Backups, name: string) => (await backups.target.get(name, undefined, {})) as Uint8Array;
+const version = (backups: Backups, versioning: 'enabled' | 'suspended') =>
+  backups.storage.store.changeBucket('runs', { versioning });
+
+test('a repeated restore brings back old versions that were damaged, or names them', async () => {
+  const backups = await Backups.start();
+  await version(backups, 'enabled');
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.put('a');
+  const snapshot = await backups.backUp();
+  const bytes = await read(backups, pack);
+  await backups.target.delete(pack, {});
+  const { storage, report } = await backups.restore(snapshot);
+  expect(report.damagedVersions).toBe(1);
+  await backups.target.put(pack, [bytes], {});
+  await restoreObjects(backups.open(), snapshot, storage.context, {});
+  expect(await stateOf(storage.store)).toEqual(await stateOf(backups.storage.store));
+});
+
+test('a backup after a lost pack is restorable on another coordinator', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  for (const pack of await packsOf(backups)) await backups.target.delete(pack, {});
+  const snapshot = await backups.backUp(backups.open());
+  expect(snapshot.unreadable).toBe(0);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('pruning while one pack is away deletes no other data of a kept backup', async () => {
+  const backups = await Backups.start();
+  await backups.put('big', 60_000);
+  const snapshot = await backups.backUp();
+  const saved = new Map<string, Uint8Array>();
+  for (const pack of await packsOf(backups)) saved.set(pack, await read(backups, pack));
+  let worst = 0;
+  for (const [pack, bytes] of saved) {
+    await backups.target.delete(pack, {});
+    await backups.prune().catch(() => undefined);
+    await backups.target.put(pack, [bytes], {});
+    worst = (await backups.restore(snapshot)).report.damagedVersions;
+    if (worst > 0) break;
+  }
+  expect(worst).toBe(0);
+});
+
+test('drills recover from a pack that was cut to nothing', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  let snapshot = await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.target.put(pack, [new Uint8Array(10)], {});
+  let files: readonly string[] = [];
+  for (let i = 0; i < 3; i++) {
+    files = (await verifySnapshot(backups.repository, snapshot, { share: 1 })).damagedFiles;
+    if (files.length > 0) await noteDamage(backups.repository, backups.source, files);
+    snapshot = await backups.backUp();
+    await backups.prune();
+  }
+  expect(files).toEqual([]);
+});
+
+test('a restore without --overwrite destroys no version', async () => {
+  const backups = await Backups.start();
+  await backups.put('a', 'old');
+  const snapshot = await backups.backUp();
+  await backups.put('a', 'newer and only here');
+  await version(backups, 'enabled');
+  await backups.storage.store.delete('runs', 'a');
+  await version(backups, 'suspended');
+  const before = await stateOf(backups.storage.store);
+  await restoreObjects(backups.repository, snapshot, backups.storage.context, {});
+  expect(await stateOf(backups.storage.store)).toEqual(expect.arrayContaining(before));
+});
+
+test('--overwrite restores a changed Content-Encoding', async () => {
+  const backups = await Backups.start();
+  const put = (more: object) =>
+    backups.storage.store.put('runs', 'a', { headers: { metadata: {}, ...more }, body: bodyOf(Buffer.from('x')) });
+  await put({ contentEncoding: 'gzip', cacheControl: 'no-store' });
+  const snapshot = await backups.backUp();
+  await put({});
+  expect(
+    (await restoreObjects(backups.repository, snapshot, backups.storage.context, { overwrites: true })).restored,
+  ).toBe(1);
+});
+
+test('pruning keeps the only intact copy of a block', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [first = ''] = await packsOf(backups);
+  const flip = async (name: string, at: number) => {
+    const bytes = Uint8Array.from(await read(backups, name));
+    bytes[at] = (bytes[at] ?? 0) ^ 1;
+    await backups.target.put(name, [bytes], {});
+  };
+  await flip(first, 10);
+  await noteDamage(backups.repository, backups.source, [first]);
+  const snapshot = await backups.backUp();
+  await flip((await packsOf(backups)).find((n) => n !== first) ?? '', 150);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+  await backups.prune();
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('pruning frees the packs of a failed backup in a full target', async () => {
+  const backups = await Backups.start();
+  await backups.backUp();
+  await backups.put('big', 60_000);
+  backups.disk.setCapacity(100_000);
+  await expect(backups.backUp()).rejects.toMatchObject({ code: 'disk.full' });
+  expect(await packsOf(backups)).not.toEqual([]);
+  const { totalBytes, freeBytes } = await backups.disk.space();
+  backups.disk.setCapacity(totalBytes - freeBytes);
+  await backups.prune();
+  expect(await packsOf(backups)).toEqual([]);
+});
+
+test('a backup fails if all earlier ones have disappeared', async () => {
+  const backups = await Backups.start();
+  await backups.backUp();
+  for (const name of (await backups.files()).keys()) await backups.target.delete(name, {});
+  await expect(backups.backUp()).rejects.toThrow('have disappeared');
+});
