@@ -61,7 +61,7 @@ export async function prune(repository: Repository, source: Source, options: Pru
   const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
   const unneeded = victims.filter((pack) => needed.bytesIn(pack) === 0).map(({ id }) => id);
   // A pack without a readable index is useless. It is deleted once a drill has found it.
-  const useless = packs.unreadable.filter((id) => packs.retired.has(id));
+  const useless = packs.unreadable.filter((id) => packs.retired.has(id) && !packs.failing.has(id));
   await deleteInSteps(repository, turn, [...unneeded, ...useless], { signal });
   for (let at = 0; at < sparse.length; at += packsPerStep) {
     const emptied = await copyNeeded(repository, needed, sparse.slice(at, at + packsPerStep), { signal });
@@ -174,15 +174,21 @@ class NeededBlocks {
     }
   }
 
-  /** Of several copies, one is chosen that can be read, because the others may be deleted. */
+  /**
+   * Of several copies, one is chosen that can be read, because the others may be deleted. If none can, all are kept.
+   */
   async #need(name: BlockName, reader: BlockReader): Promise<void> {
     const { index, packs } = this.#repository;
     const isRetired = ({ pack }: Location) => Number(packs.retired.has(pack.id));
     const locations = index.find(name).sort((left, right) => isRetired(left) - isRetired(right));
-    while (locations.length > 1 && (await reader.readAt(locations[0] as Location)) === undefined) locations.shift();
-    const [chosen] = locations;
-    if (chosen === undefined || this.#add.run(chosen.pack.id, chosen.at, encodeBlockName(name)).changes === 0) return;
-    this.#bytes.set(chosen.pack.id, this.bytesIn(chosen.pack) + chosen.bytes);
+    for (const location of locations.length > 1 ? locations : [])
+      if ((await reader.readAt(location)) !== undefined) return this.#keep(location);
+    for (const location of locations) this.#keep(location);
+  }
+
+  #keep({ pack, at, name, bytes }: Location): void {
+    if (this.#add.run(pack.id, at, encodeBlockName(name)).changes > 0)
+      this.#bytes.set(pack.id, this.bytesIn(pack) + bytes);
   }
 
   bytesIn({ id }: Pack): number {

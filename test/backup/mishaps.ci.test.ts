@@ -1,6 +1,7 @@
 /** Backups that meet lost packs, full targets and unusual objects. */
 import { expect, test } from 'vitest';
 import { restoreObjects } from '../../src/backup/restore-objects.ts';
+import type { Target } from '../../src/backup/target.ts';
 import { noteDamage, verifySnapshot } from '../../src/backup/verify.ts';
 import { CopysetError } from '../../src/base/errors.ts';
 import { bodyOf } from '../support/bodies.ts';
@@ -53,6 +54,44 @@ test('pruning while one pack is away deletes no other data of a kept backup', as
     if (worst > 0) break;
   }
   expect(worst).toBe(0);
+});
+
+/** Returns a repository without a cache, whose target answers the reads of some files with an error. */
+function withReadErrors(backups: Backups, fails: (name: string) => boolean) {
+  const get: Target['get'] = (name, ...rest) =>
+    fails(name) ? Promise.reject(new CopysetError('disk.io', 'bad sector')) : backups.target.get(name, ...rest);
+  return backups.open({ target: { ...backups.target, get } });
+}
+
+test('a read error costs only the objects of its pack, and never makes a prune delete them', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.put('b');
+  const snapshot = await backups.backUp();
+  const repository = withReadErrors(backups, (name) => name === pack || name.endsWith('.1'));
+  const into = { bucket: 'runs', into: 'again' };
+  const report = await restoreObjects(repository, snapshot, backups.storage.context, into);
+  expect(report).toMatchObject({ restored: 1, damage: [{ key: 'a' }] });
+  const { damagedFiles } = await verifySnapshot(repository, snapshot, { share: 1 });
+  expect(damagedFiles).toContain(pack);
+  await noteDamage(repository, backups.source, damagedFiles);
+  await backups.prune(repository);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('a target that fails as a whole ends a restore, and is not reported as damage', async () => {
+  const backups = await Backups.start();
+  for (const key of ['a', 'b', 'c']) {
+    await backups.put(key);
+    await backups.backUp();
+  }
+  const snapshot = await backups.backUp();
+  let readsLeft = (await packsOf(backups)).length;
+  const repository = withReadErrors(backups, (name) => name.startsWith('packs/') && readsLeft-- <= 0);
+  const restore = restoreObjects(repository, snapshot, backups.storage.context, { bucket: 'runs', into: 'again' });
+  await expect(restore).rejects.toThrow('bad sector');
 });
 
 test('drills recover from a pack that was cut to nothing', async () => {

@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 import { deflateRaw, inflateRaw } from 'node:zlib';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { concatBytes, equalBytes, totalBytes, utf8 } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Target } from '../target.ts';
 import type { Keys } from './seal.ts';
 
@@ -44,7 +44,7 @@ export class Documents {
     return suffixes.length * totalBytes(pieces);
   }
 
-  /** Reads the second copy only if the first is damaged, or with `checksAll`. */
+  /** Reads the second copy only if the first is damaged, or with `checksAll`. Rejects if a read error hides it. */
   async read(
     name: string,
     { checksAll, ...options }: CallOptions & { readonly checksAll?: boolean },
@@ -52,17 +52,27 @@ export class Documents {
     let compressed: Uint8Array | undefined;
     const damaged: string[] = [];
     const headers: Uint8Array[] = [];
+    const errors: unknown[] = [];
     for (const suffix of suffixes) {
-      const file = await this.#target.get(name + suffix, undefined, options);
+      const file = await this.#get(name + suffix, errors, options);
       const opened = file && this.#open(name, file);
       compressed ??= opened;
       if (opened === undefined) damaged.push(name + suffix);
       if (file !== undefined) headers.push(file.subarray(0, headerBytes));
       if (compressed !== undefined && checksAll !== true) break;
     }
+    if (compressed === undefined && errors.length > 0) throw errors[0];
     if (compressed === undefined) return { damaged, isForeign: this.#isForeign(name, headers) };
     const content = await promisify(inflateRaw)(compressed);
     return { content: new Uint8Array(content.buffer, content.byteOffset, content.byteLength), damaged };
+  }
+
+  /** A copy that the target cannot read counts as missing, and its error is added to `errors`. */
+  #get(file: string, errors: unknown[], options: CallOptions): Promise<Uint8Array | undefined> {
+    return this.#target.get(file, undefined, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'disk.io')) throw error;
+      return void errors.push(error);
+    });
   }
 
   #open(name: string, file: Uint8Array): Uint8Array | undefined {
@@ -89,7 +99,7 @@ export class Documents {
 
   /** Replaces a missing or damaged copy with the other one. */
   async repair(name: string, options: CallOptions): Promise<void> {
-    const files = await Promise.all(suffixes.map((suffix) => this.#target.get(name + suffix, undefined, options)));
+    const files = await Promise.all(suffixes.map((suffix) => this.#get(name + suffix, [], options)));
     const good = files.find((file) => file !== undefined && this.#open(name, file) !== undefined);
     if (good === undefined) return;
     for (const [at, file] of files.entries())

@@ -4,10 +4,11 @@ import { InFlight, mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { emptyBytes, fromUtf8, hex, totalBytes, utf8 } from '../../base/bytes.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { KiB, MiB } from '../../base/units.ts';
-import type { ListedFile, Target } from '../target.ts';
+import type { FileRange, ListedFile, Target } from '../target.ts';
 import type { BlockIndex, Location } from './block-index.ts';
 import type { Documents } from './documents.ts';
 import { openBlock, PackBuilder, type PackFile, readIndex } from './pack.ts';
@@ -36,7 +37,10 @@ export class Packs {
   retired: ReadonlySet<string> = new Set();
   /** The files whose index cannot be read at either end. */
   unreadable: readonly string[] = [];
+  /** The files of which the target has answered a read with an error. That may pass, so they are never given up. */
+  readonly failing = new Set<string>();
   readonly #parts: PackParts;
+  readonly #readable = new Set<string>();
   #retiredDocuments: readonly string[] = [];
 
   constructor(parts: PackParts) {
@@ -55,6 +59,7 @@ export class Packs {
       else if (/^[0-9a-f]{32}$/.test(file.name)) added.push(file);
     }
     for (const id of known.keys()) index.forget(id);
+    this.#readable.clear();
     const unreadable: string[] = [];
     await mapBounded(added, indexReadsAtOnce, async ({ name, bytes }) => {
       const file = this.file(name, bytes);
@@ -97,10 +102,27 @@ export class Packs {
   }
 
   file(id: string, bytes: number): PackFile {
-    const { target, keys } = this.#parts;
-    const read: PackFile['read'] = async (from, to, options) =>
-      (await target.get(`packs/${id}`, { from, to }, options)) ?? emptyBytes;
-    return { key: keys.of(`packs/${id}`), bytes, read };
+    const read: PackFile['read'] = (from, to, options) => this.#read(id, { from, to }, options);
+    return { key: this.#parts.keys.of(`packs/${id}`), bytes, read };
+  }
+
+  /**
+   * A bad sector or a lost block of HDFS costs only its own bytes. Rejects if the target fails for other packs, too.
+   */
+  async #read(id: string, range: FileRange, options: CallOptions): Promise<Uint8Array> {
+    const { target } = this.#parts;
+    try {
+      const bytes = await target.get(`packs/${id}`, range, options);
+      if (bytes !== undefined && !this.failing.has(id)) this.#readable.add(id);
+      return bytes ?? emptyBytes;
+    } catch (error) {
+      if (!isCopysetError(error, 'disk.io')) throw error;
+      this.failing.add(id);
+      this.#readable.delete(id);
+      const [other] = this.#readable;
+      if (other !== undefined) await target.get(`packs/${other}`, { from: 0, to: 1 }, options);
+      return emptyBytes;
+    }
   }
 
   reader(options: CallOptions): BlockReader {
@@ -125,7 +147,7 @@ export class BlockReader {
     this.#options = options;
   }
 
-  /** Resolves with undefined if no pack has an intact copy. Rejects if the target fails. */
+  /** Resolves with undefined if no pack has an intact copy. Rejects if the whole target fails. */
   async read(name: BlockName): Promise<Uint8Array | undefined> {
     for (const location of this.#index.find(name)) {
       const block = await this.readAt(location);
