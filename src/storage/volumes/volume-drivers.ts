@@ -22,7 +22,6 @@ import { createS3Volume, openS3Volume, readS3Identity } from '../../volume/s3/op
 import { s3DirectReader } from '../../volume/s3/s3-direct-reader.ts';
 import { s3Mark } from '../../volume/s3/s3-mark.ts';
 import type { Volume } from '../../volume/volume.ts';
-import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { makeDirectory } from '../directory/make-directory.ts';
 import type { Located, Place } from './engine-location.ts';
 import { openHdfsPlace } from './hdfs-location.ts';
@@ -92,7 +91,7 @@ function inEngine<P extends Place>(engine: {
       try {
         const limits = leaseTtlMs === undefined ? {} : { leaseTtlMs };
         const opened = await engine.open({ ...volume, ...located, limits });
-        return wrapVolume(opened, { markFile: engine.mark(located.place) });
+        return Object.assign(opened, { markFile: engine.mark(located.place) });
       } catch (error) {
         located.place.client.close();
         throw error;
@@ -125,7 +124,7 @@ const drivers: VolumeDrivers = {
     open: async (path, volume) => {
       const disk = openOsDisk(path);
       const opened = await openFileVolume({ disk, gather: gatherWhileBusy(systemClock), ...volume });
-      return wrapVolume(opened, { markFile: fileMark(disk) });
+      return Object.assign(opened, { markFile: fileMark(disk) });
     },
     identify: (path) => readVolumeIdentity(openOsDisk(path)),
   },
