@@ -111,6 +111,7 @@ test('the catalog can be verified while the server runs, and rebuilt while it do
     expect([verb, code, lines.at(-1)?.state], lines.at(-1)?.error ?? err).toEqual([verb, 0, 'done']);
   }
   dev = await startDev(join(folder, 'store'));
+  expect((await command<object>('status')).lines[0]).not.toHaveProperty('oldCatalog');
   using client = new S3Client(dev.ready);
   for (const [seed, key] of keys.entries()) {
     expect((await client.get('models', key))?.body.equals(bytesOf({ seed, bytes: 100_000 }))).toBe(true);

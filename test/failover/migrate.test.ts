@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import pg from 'pg';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { connectAdmin } from '../../src/admin/client.ts';
 import { allLeaseRecords } from '../../src/catalog/records/lease.ts';
 import { type LocalPostgres, startLocalPostgres } from '../../src/storage/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
@@ -39,6 +40,7 @@ describe.skipIf(missing !== undefined)(`a catalog${missing === undefined ? '' : 
     await client.put('models', object, Buffer.from(object));
     const listed = await client.list('models');
     for (const each of listed) expect((await client.get('models', each.key))?.body.toString()).toBe(each.key);
+    expect((await connectAdmin(join(folder, directory)).status()).oldCatalog).toBeUndefined();
     expect(await server.end()).toBe(0);
     return listed.map((each) => each.key);
   }
