@@ -3,7 +3,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, globSync } from 'node:fs';
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { appendFile, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,7 +13,7 @@ import { commands } from '../src/cli/program.ts';
 import { flagOf } from '../src/config/options.ts';
 import { freePorts } from '../tools/engines/child.ts';
 import { pythonTool } from './clients/python-tool.ts';
-import { describeClient, findProgram, output } from './clients/support/presence.ts';
+import { describeClient, output } from './clients/support/presence.ts';
 import { CopysetProgram } from './support/dev-process.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -79,6 +79,25 @@ async function localize(text: string): Promise<string> {
     .replaceAll(':9101', `:${metricsPort}`);
 }
 
+async function startServer(): Promise<void> {
+  server = new CopysetProgram(['serve', '--json', '--config', join(folder, 'etc', 'copyset.yaml')]);
+  await server.printed('\n');
+  const { endpoint } = JSON.parse(server.out) as { readonly endpoint: string };
+  const key = await readFile(join(folder, 'var/lib/copyset/root-key.json'), 'utf8');
+  const { accessKeyId, secretAccessKey } = JSON.parse(key) as Record<string, string>;
+  Object.assign(environment, {
+    AWS_ENDPOINT_URL: endpoint,
+    AWS_REGION: 'us-east-1',
+    AWS_ACCESS_KEY_ID: accessKeyId,
+    AWS_SECRET_ACCESS_KEY: secretAccessKey,
+  });
+}
+
+async function stopServer(): Promise<void> {
+  server.signal('SIGTERM');
+  await server.ended;
+}
+
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-operating-'));
   for (const name of ['bin', 'etc', 'llama', 'mnt']) await mkdir(join(folder, name));
@@ -92,28 +111,11 @@ beforeAll(async () => {
     PATH: `${folder}/bin:${process.env.PATH}`,
     COPYSET_DIR: join(folder, 'var/lib/copyset'),
   };
-  server = new CopysetProgram(['serve', '--json', '--config', join(folder, 'etc', 'copyset.yaml')]);
-  await server.printed('\n');
-  const { endpoint } = JSON.parse(server.out) as { readonly endpoint: string };
-  const key = await readFile(join(folder, 'var/lib/copyset/root-key.json'), 'utf8');
-  const { accessKeyId, secretAccessKey } = JSON.parse(key) as Record<string, string>;
-  Object.assign(environment, {
-    AWS_ENDPOINT_URL: endpoint,
-    AWS_REGION: 'us-east-1',
-    AWS_ACCESS_KEY_ID: accessKeyId,
-    AWS_SECRET_ACCESS_KEY: secretAccessKey,
-    RCLONE_CONFIG_COPYSET_TYPE: 's3',
-    RCLONE_CONFIG_COPYSET_PROVIDER: 'Other',
-    RCLONE_CONFIG_COPYSET_ENV_AUTH: 'true',
-    RCLONE_CONFIG_COPYSET_ENDPOINT: endpoint,
-    RCLONE_CONFIG_BACKUP_TYPE: 'alias',
-    RCLONE_CONFIG_BACKUP_REMOTE: join(folder, 'backup'),
-  });
+  await startServer();
 });
 
 afterAll(async () => {
-  server.signal('SIGTERM');
-  await server.ended;
+  await stopServer();
   await rm(folder, { recursive: true, force: true });
 });
 
@@ -167,15 +169,27 @@ test('cache', async () => {
   await runPage('cache');
 });
 
-const tools = { ...findProgram('rclone'), ...(await pythonTool('awscli')) };
+/** Does what the page on backups says in words: it adds its lines to the configuration, and restarts the server. */
+async function turnOnBackups(): Promise<void> {
+  const [, lines = ''] = /```yaml\n(.*?)```/s.exec(pages.get('back-up') ?? '') ?? [];
+  await appendFile(join(folder, 'etc', 'copyset.yaml'), await localize(lines));
+  await mkdir(join(folder, 'mnt/backup/copyset'), { recursive: true });
+  await stopServer();
+  await startServer();
+  await expect.poll(() => shell('copyset backup ls'), { timeout: 30_000, interval: 200 }).not.toBe('');
+}
 
-describeClient({ name: 'Backups', debianPackage: 'rclone' }, tools, (found) => {
+describeClient({ name: 'Backups', debianPackage: 'python3-venv' }, await pythonTool('awscli'), (found) => {
   test('can be made and restored', async () => {
     environment.PATH = `${dirname((found as { python: string }).python)}:${environment.PATH}`;
     await runPage('back-up', async (command, printed) => {
       if (command.includes('ls --versions')) await shell('copyset rm s3://models/llama/weights');
+      if (command === 'copyset backup create') await turnOnBackups();
+      if (command.startsWith('chown ')) return command.replace('chown copyset', 'chown "$(id -u)"');
+      if (command.includes('--dir /var/lib/copyset'))
+        return `cp /etc/copyset-backup.key . && ${command.replace('/var/lib/copyset', 'restored')}`;
       const [, version = ''] = /"versionId":"([^"]+)"/.exec(printed) ?? []; // the delete marker is the newest
-      return command.replace('VERSION', version);
+      return command.replace('VERSION', version).replace(/--at \S+/, '--at 0s');
     });
   });
 });

@@ -251,7 +251,7 @@ describe('paginated responses', () => {
     ['elements nested too deeply', '<a>'.repeat(20) + '</a>'.repeat(20)],
     ['no continuation token', truncated],
   ])('are rejected with %s', async (_, content) => {
-    handlers = [reply(200, `<L>${content}</L>`)];
+    handlers = [reply(200, `<ListBucketResult>${content}</ListBucketResult>`)];
     await expect(Array.fromAsync(client.list('bucket'))).rejects.toMatchObject({ code: 'not_serving' });
   });
 });
