@@ -77,7 +77,8 @@ function lostData(lost: LostData | undefined): string[] {
   if (lost.objects === 0) return [];
   return [
     `${describeLoss(lost)}. \`copyset object lost\` lists them. Bring back a volume or node that has a copy, or ` +
-      'upload these objects again with `copyset sync --force DIRECTORY s3://BUCKET/PREFIX`, or delete them. ' +
+      'run `copyset backup restore URL s3://BUCKET`, or upload these objects again with ' +
+      '`copyset sync --force DIRECTORY s3://BUCKET/PREFIX`, or delete them. ' +
       'A cache may still have some: `copyset export` saves what can be read.',
   ];
 }

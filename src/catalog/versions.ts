@@ -135,7 +135,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const { stamps } = request;
   const bucket = request.bucket.record;
   requireSiteFor(bucket, request.condition);
-  if (bucket.restoringFrom !== undefined)
+  if (bucket.restore?.isNew === true)
     throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
       details: { hint: 'wait for the restore; if it was interrupted, run `copyset backup restore` again' },
     });

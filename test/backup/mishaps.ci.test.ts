@@ -1,10 +1,16 @@
 /** Backups that meet lost packs, full targets and unusual objects. */
 import { expect, test } from 'vitest';
-import { restoreObjects } from '../../src/backup/restore-objects.ts';
+import { type RestoreOptions, restoreObjects } from '../../src/backup/restore-objects.ts';
 import type { Target } from '../../src/backup/target.ts';
 import { noteDamage, verifySnapshot } from '../../src/backup/verify.ts';
+import { present } from '../../src/base/assert.ts';
+import { partitionCount } from '../../src/base/block-name.ts';
 import { CopysetError } from '../../src/base/errors.ts';
-import { bodyOf } from '../support/bodies.ts';
+import { findBucket } from '../../src/catalog/buckets.ts';
+import { findCurrent } from '../../src/catalog/find-version.ts';
+import { changeVersion } from '../../src/catalog/versions.ts';
+import { bodyOf, readAll } from '../support/bodies.ts';
+import type { MemoryStorage } from '../support/memory-storage.ts';
 import { Backups, stateOf } from './in-memory.ts';
 
 const packsOf = async (backups: Backups) => [...(await backups.files()).keys()].filter((n) => n.startsWith('packs/'));
@@ -172,4 +178,68 @@ test('a backup fails if all earlier ones have disappeared', async () => {
   await backups.backUp();
   for (const name of (await backups.files()).keys()) await backups.target.delete(name, {});
   await expect(backups.backUp()).rejects.toThrow('have disappeared');
+});
+
+const textOf = async ({ store }: MemoryStorage, key: string) =>
+  Buffer.from(await readAll(await store.get('runs', key))).toString();
+
+test('a restore brings back the lost blocks of versions that the store still lists', async () => {
+  const backups = await Backups.start();
+  const { storage, volume } = backups;
+  await version(backups, 'enabled');
+  for (const text of ['old', 'new'.repeat(2_000)]) await backups.put('a', text);
+  await backups.put('b', 'same');
+  const snapshot = await backups.backUp();
+  await backups.put('b', 'same');
+  const before = await stateOf(storage.store);
+  for (const { address } of await volume.list({ limit: partitionCount }))
+    await volume.delete(address, { token: await volume.deleteToken() });
+  await expect(stateOf(storage.store)).rejects.toMatchObject({ code: 'block.unavailable' });
+  const report = await restoreObjects(backups.repository, snapshot, storage.context, { bucket: 'runs' });
+  expect(report).toMatchObject({ restored: 3, kept: [] });
+  expect(await stateOf(storage.store)).toEqual(before);
+});
+
+test('a bucket whose urgent prefix was restored first gets all versions later, and can be overwritten', async () => {
+  const backups = await Backups.start();
+  await version(backups, 'enabled');
+  for (const key of ['urgent/a', 'other/a']) for (const text of ['old', 'new']) await backups.put(key, text);
+  const snapshot = await backups.backUp();
+  const { storage } = await backups.restore(snapshot, { bucket: 'runs', prefix: 'urgent/' });
+  const restore = (options: RestoreOptions) =>
+    restoreObjects(backups.repository, snapshot, storage.context, { bucket: 'runs', ...options });
+  expect(await restore({ prefix: 'other/' })).toMatchObject({ restored: 2, unchanged: 0 });
+  expect(await stateOf(storage.store)).toEqual(await stateOf(backups.storage.store));
+
+  await storage.store.put('runs', 'urgent/a', { headers: { metadata: {} }, body: bodyOf(Buffer.from('mistake')) });
+  await storage.store.delete('runs', 'other/a');
+  expect(await restore({ overwrites: true })).toMatchObject({ restored: 2 });
+  expect([await textOf(storage, 'urgent/a'), await textOf(storage, 'other/a')]).toEqual(['new', 'new']);
+});
+
+test('an unfinished bucket is not finished by restoring a part of it, and its backup says so', async () => {
+  const backups = await Backups.start();
+  for (const key of ['a', 'b']) await backups.put(key);
+  const snapshot = await backups.backUp();
+  const { context } = backups.storage;
+  const stop = new AbortController();
+  const restore = (options: RestoreOptions) =>
+    restoreObjects(backups.repository, snapshot, context, { bucket: 'runs', into: 'copy', ...options });
+  await expect(restore({ signal: stop.signal, onProgress: () => stop.abort() })).rejects.toThrow('abort');
+  await expect(restore({ prefix: 'a' })).rejects.toThrow('in the middle of a restore');
+  expect((await backups.restore(await backups.backUp())).report.unfinished).toEqual(['copy']);
+  await restore({});
+  expect((await backups.restore(await backups.backUp())).report.unfinished).toEqual([]);
+});
+
+test('a restore under another name makes no object public', async () => {
+  const backups = await Backups.start();
+  const { store, context } = backups.storage;
+  await store.createBucket('private');
+  await backups.put('a');
+  const bucket = await findBucket(context.kv, 'runs');
+  const { current } = await findCurrent(context.kv, bucket.record, 'a');
+  await changeVersion(context.kv, present(current, 'a version'), { bucket, change: { acl: 'public-read' } });
+  await restoreObjects(backups.repository, await backups.backUp(), context, { bucket: 'runs', into: 'private' });
+  await expect(store.head('private', 'a', { acls: ['public-read'] })).rejects.toMatchObject({ code: 'access.denied' });
 });

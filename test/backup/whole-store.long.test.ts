@@ -109,6 +109,31 @@ describe.skipIf(missing !== undefined)(`a whole store${missing ? `, skipped: ${m
     expect([await objectsIn(reader, 'models'), (await restored.status()).problems]).toEqual([objects, []]);
   });
 
+  test('continues the restore of a bucket after a crash, although the newest backup has only a part', async () => {
+    const { path, manual, url } = await backupFolder();
+    const dir = ['--dir', path('store')];
+    const start = () => startDev(path('store'), ...manual, '--volumes', '1');
+    await using first = await start();
+    using client = new S3Client(first.ready);
+    await client.createBucket('models');
+    for (let at = 0; at < 150; at++) await client.put('models', `shard-${at}`, randomBytes(MiB));
+    await backup('create', ...dir);
+    const objects = await objectsIn(client, 'models');
+    for (const key of Object.keys(objects)) await client.delete('models', key);
+
+    const restore = ['restore', url, 's3://models', ...dir];
+    const interrupted = runCommand(['backup', ...restore]);
+    await expect.poll(() => client.list('models'), { interval: 1, timeout: 100_000 }).not.toEqual([]);
+    await first.end('SIGKILL');
+    expect((await interrupted).code).not.toBe(0);
+    await using second = await start();
+    expect((await second.status()).problems).toContainEqual(expect.stringContaining('restore of bucket models'));
+    await backup('create', ...dir);
+    await backup(...restore);
+    using reader = new S3Client(second.ready);
+    expect([await objectsIn(reader, 'models'), (await second.status()).problems]).toEqual([objects, []]);
+  });
+
   test('of several nodes is backed up by its coordinator, and restored into another running site', async () => {
     const { path, flags, from } = await backupFolder();
     const catalog = await startPostgres();

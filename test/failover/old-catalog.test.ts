@@ -2,8 +2,10 @@ import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { startLocalPostgres } from '../../src/storage/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
+import { backupFlags } from '../backup/support.ts';
 import { ServedSite } from '../nodes/served-site.ts';
 import { copyset } from '../support/dev-process.ts';
+import { runCommand } from '../support/run-command.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
 
 const missing = whyNoPostgres();
@@ -44,6 +46,9 @@ test.skipIf(missing !== undefined)(
     expect(lost.out).not.toContain('kept');
     expect(JSON.parse(asked.out)).toMatchObject({ accepted: false, lostObjects: 1 });
     expect(asked.code).not.toBe(0);
+    const [, url = '', ...key] = await backupFlags(site.folder);
+    for (const verb of ['create', 'prune'])
+      expect((await runCommand(['backup', verb, url, ...key, ...inNode])).last.error).toContain('accept-old');
     expect(await countCopies(node)).toBe(9);
     await node.stop();
 

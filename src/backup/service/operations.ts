@@ -24,10 +24,19 @@ async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
   return { ...context, storeId, account: { accountId, ...keys, hashAlgorithm, tokenBase } };
 }
 
+/** The backups may have the only copies of what an old catalog has forgotten. */
+function requireCurrentCatalog({ isCatalogOld }: BackupParts): void {
+  if (!isCatalogOld()) return;
+  const hint = 'start the store on the current catalog, or run `copyset catalog accept-old`';
+  const problem = 'the backups are left as they are while the catalog is older than the volumes';
+  throw new CopysetError('precondition_failed', problem, { details: { hint } });
+}
+
 /** The job fails if the store cannot read some objects, but the snapshot has all others and counts as good. */
 export async function backUp(parts: BackupParts, request: Location & { readonly adopts: boolean }, job: BackupJob) {
   if ((await readUnfinishedRestore(parts.context.kv, job)) !== undefined)
     throw new CopysetError('precondition_failed', 'this store is not fully restored; finish `copyset backup restore`');
+  requireCurrentCatalog(parts);
   const run = new Run(parts, { kind: 'backup', url: request.url }, job);
   const options = { scope: 'store', adopts: request.adopts, ...progressOf(job) } as const;
   const create = async () =>
@@ -49,6 +58,7 @@ export async function pruneBackups(
   job: BackupJob,
 ) {
   const { dryRun } = request;
+  if (!dryRun) requireCurrentCatalog(parts);
   const { backupKeepAllMs: allForMs, backupKeepDaily: daily, backupKeepWeekly: weekly } = parts.settings;
   const options = { keep: { allForMs, daily, weekly }, nowMs: parts.clock.wallMs(), dryRun, ...progressOf(job) };
   const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url: request.url }, job);

@@ -36,13 +36,14 @@ export function restore(parts: BackupParts, request: RestoreRequest & Location, 
 }
 
 /** Returns the snapshot of an interrupted restore, so that a second call continues it even if there are newer ones. */
-async function findBegun(kv: Kv, { bucket, into = bucket }: RestoreRequest, options: CallOptions) {
+async function findBegun(kv: Kv, { bucket, prefix = '', into = bucket }: RestoreRequest, options: CallOptions) {
   if (into === undefined) return (await readUnfinishedRestore(kv, options))?.snapshot;
-  return (await readRecord(kv, bucketCodec, bucketKey(into), options))?.record.restoringFrom?.split(' ')[0];
+  const begun = (await readRecord(kv, bucketCodec, bucketKey(into), options))?.record.restore;
+  return begun?.isNew === true || (begun?.bucket === bucket && begun?.prefix === prefix) ? begun.snapshot : undefined;
 }
 
 function failIfIncomplete(
-  { damage, damagedVersions, keptVersions }: RestoreReport,
+  { damage, damagedVersions, keptVersions, unfinished }: RestoreReport,
   { lostKeys, unreadableSnapshots }: { readonly lostKeys: number; readonly unreadableSnapshots: readonly string[] },
 ): void {
   const problems = [
@@ -50,6 +51,7 @@ function failIfIncomplete(
       `the backup is damaged and lacks ${counted(damagedVersions, 'object')}: ${examplesOf(damage, damagedVersions)}`,
     keptVersions > 0 &&
       `${counted(keptVersions, 'object differs', 'objects differ')} from the backup; add --overwrite to replace them`,
+    unfinished.length > 0 && `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended`,
     lostKeys > 0 && `${counted(lostKeys, 'access key')} must be created again`,
     unreadableSnapshots.length > 0 && `${unreadableSnapshots[0]} is damaged, and may have been a later snapshot`,
   ].filter((problem) => problem !== false);

@@ -2,8 +2,10 @@
 import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
 import { type BackupRun, backupRunCodec, backupRunKey, type RunKind } from '../../catalog/records/backup-run.ts';
 import { asRead, readRecord, transact } from '../../catalog/stored.ts';
+import { argumentsOf } from '../restore-bucket.ts';
 import type { BackupParts } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { backupDueMs, drillDueMs, isOverdue } from './schedule.ts';
@@ -42,7 +44,7 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     readRun(parts, 'prune', options),
     readUnfinishedRestore(parts.context.kv, options),
   ]);
-  const problems = restore === undefined ? [] : [unfinishedRestore(restore.url)];
+  const problems = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
   const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
   const url = backupUrl ?? backup?.url;
   if (url === undefined) return { backups: undefined, problems };
@@ -65,7 +67,16 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
 }
 
 function unfinishedRestore(url: string): string {
-  return `The restore of this store is not finished. If it is not running, repeat \`copyset backup restore ${url}\`.`;
+  return `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
+}
+
+async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<string[]> {
+  return (await listBuckets(context.kv, options)).flatMap(({ name, restore }) => {
+    if (restore === undefined) return [];
+    const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
+    const command = `copyset backup restore ${argumentsOf(name, restore)}`;
+    return `The restore of bucket ${name} ${state}. If it is not running, run \`${command}\`.`;
+  });
 }
 
 function problemsOf({ backup, drill }: BackupStatus, examples: string): string[] {

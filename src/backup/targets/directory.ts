@@ -22,7 +22,7 @@ export function directoryTarget(disk: Disk): Target {
       await requireRoot(options);
       cleaned ??= removeUnfinished(disk).catch(throwIfBug);
       await cleaned;
-      await writeFile(disk, name, joined(pieces), options);
+      await writeFile(disk, name, joined(pieces), options).catch(explainFull);
     },
     async get(name, range, options) {
       const file = await disk.open(name, 'read', options).catch(undefinedIfMissing);
@@ -74,6 +74,14 @@ async function writeFile(disk: Disk, name: string, pieces: readonly Uint8Array[]
 /** Removes what a crash has left. If another process is writing at this moment, its `put` fails and harms nothing. */
 async function removeUnfinished(disk: Disk): Promise<void> {
   for (const name of await disk.list(unfinished)) await disk.remove(`${unfinished}/${name}`);
+}
+
+function explainFull(cause: unknown): never {
+  if (!isCopysetError(cause, 'disk.full')) throw cause;
+  throw new CopysetError('disk.full', `The backup target is full: ${cause.message}`, {
+    cause,
+    details: { hint: 'free space there, or keep fewer backups and run `copyset backup prune`' },
+  });
 }
 
 function undefinedIfMissing(error: unknown): undefined {

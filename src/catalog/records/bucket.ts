@@ -1,7 +1,16 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
 import { cannedAcls, objectOwnerships } from '../../base/acl.ts';
 import type { BucketId } from '../../base/ids.ts';
-import { enumField, type FieldCodec, flagField, idField, textField, textMapField, uintField } from '../codec/fields.ts';
+import {
+  enumField,
+  type FieldCodec,
+  flagField,
+  idField,
+  recordField,
+  textField,
+  textMapField,
+  uintField,
+} from '../codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { bucketSitesField } from './bucket-sites.ts';
@@ -15,6 +24,17 @@ const md5EtagsField: FieldCodec<boolean> = {
   write: (writer, isOn) => writer.byte(isOn ? 0 : md5Off),
   decode: (bytes) => bytes[0] !== md5Off,
 };
+
+const restoreFields = {
+  snapshot: required(1, textField),
+  /** The name of the bucket in the snapshot, and the prefix of the objects that are restored. */
+  bucket: required(2, textField),
+  prefix: required(3, textField),
+  /** The restore has created this bucket. Clients cannot add versions until it has ended. */
+  isNew: optional(4, flagField),
+};
+
+export type BucketRestore = RecordOf<typeof restoreFields>;
 
 const fields = {
   id: required(1, idField<BucketId>()),
@@ -52,9 +72,9 @@ const fields = {
   isRootOnly: optional(20, flagField),
   /** How often the settings that all sites share have changed while the bucket was replicated. */
   settingsCount: optional(21, uintField),
-  /** The id of the backup from which the bucket is being restored. Clients cannot add versions meanwhile. */
-  restoringFrom: optional(22, textField),
-  /** The backup from which the bucket was restored, if that restore had to leave out damaged versions. */
+  /** A restore into this bucket that is running or was interrupted. */
+  restore: optional(22, recordField(defineRecord('restore of a bucket', 1, restoreFields))),
+  /** The snapshot and the bucket from which this one was created, if it lacks some of their versions. */
   partlyRestoredFrom: optional(23, textField),
 };
 

@@ -40,6 +40,7 @@ export const catalogRestore = defineCommand({
       const loaded = await restoreCatalog({ ...copy, directory, catalog: options.catalog, onProgress });
       return { storeId: copy.storeId, atMs: copy.atMs, skipped: copy.skipped, ...loaded };
     });
+    output.progress('');
     output.value(restored, () => describe(restored));
     return exitCodes.ok;
   },

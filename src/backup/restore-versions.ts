@@ -1,0 +1,275 @@
+/** Writes the versions of a snapshot, with their blocks, into the buckets of a running store. */
+import type { CallOptions } from '../base/async/abort.ts';
+import { eachBounded } from '../base/async/promises.ts';
+import { Semaphore } from '../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import type { BucketId } from '../base/ids.ts';
+import { KiB, MiB } from '../base/units.ts';
+import { findNullVersions, findReplaceable, stillCurrent } from '../catalog/find-version.ts';
+import { planUsage } from '../catalog/quotas.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import { epochKey } from '../catalog/records/layout-entry.ts';
+import { type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
+import { requireWriter } from '../catalog/replicated.ts';
+import { absent, maxAttempts, readRecord, type Stored, unchanged } from '../catalog/stored.ts';
+import { reloadBucket } from '../catalog/versions.ts';
+import type { Put } from '../kv/kv.ts';
+import { walkContent } from '../object/content/manifest.ts';
+import { WriteSession } from '../object/content/write-session.ts';
+import type { ObjectContext } from '../object/context.ts';
+import { headersOf } from '../object/info.ts';
+import { tryCommitVersion } from '../object/objects.ts';
+import { blocksOf, DamageList, type NeededBlock } from './records.ts';
+import type { BlockReader } from './repository/packs.ts';
+import type { WorkOptions } from './repository.ts';
+import { lostInBackup } from './verify.ts';
+
+/** A batch of versions shares one commit. */
+const batchLimits = { versions: 30, recordBytes: 256 * KiB, contentBytes: 4 * MiB };
+const batchesAtOnce = 8;
+const objectsAtOnce = 32;
+const blocksAtOnce = 8;
+const maxHeldBytes = 48 * MiB;
+
+/** A version with its key and its value in the snapshot. */
+export type Saved = Put & { readonly version: VersionRecord };
+
+type WriteOptions = WorkOptions & { readonly overwrites?: boolean | undefined };
+
+export class Restore {
+  readonly progress = { done: 0, total: 0 };
+  readonly counts = { restored: 0, bytes: 0, unchanged: 0 };
+  readonly kept = new DamageList();
+  readonly damage = new DamageList();
+  readonly #context: ObjectContext;
+  readonly #reader: BlockReader;
+  readonly #names: ReadonlyMap<BucketId, string>;
+  readonly #options: WriteOptions;
+  readonly #call: CallOptions;
+  readonly #memory = new Semaphore('blocks of a restore', maxHeldBytes, Number.POSITIVE_INFINITY);
+
+  constructor(
+    context: ObjectContext,
+    reader: BlockReader,
+    names: ReadonlyMap<BucketId, string>,
+    options: WriteOptions,
+  ) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#names = names;
+    this.#options = options;
+    this.#call = { signal: options.signal };
+  }
+
+  /** Fills a new bucket. */
+  addAll(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { mayExist }: { readonly mayExist: boolean }) {
+    const add = (batch: readonly Saved[]) =>
+      this.#inSession(bucket, async (session) => {
+        const missing = mayExist ? await this.#withoutExisting(bucket, batch) : batch;
+        for (const saved of batch) if (!missing.includes(saved)) this.#skip(saved, 'unchanged');
+        const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
+        for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
+        const whole = missing.filter((_, at) => copies[at]?.status === 'fulfilled' && copies[at].value);
+        await this.#commitBatch(session, bucket, whole);
+        for (const saved of whole) this.#count(saved);
+      });
+    return eachBounded(batchesOf(versions), inParallel(batchesAtOnce), add, this.#call);
+  }
+
+  async #withoutExisting({ record }: Stored<BucketRecord>, batch: readonly Saved[]): Promise<Saved[]> {
+    const { kv } = this.#context;
+    const found = await Promise.all(batch.map(({ version }) => kv.get(versionKey(record.id, version), this.#call)));
+    return batch.filter((_, at) => found[at] === undefined);
+  }
+
+  #commitBatch(session: WriteSession, opened: Stored<BucketRecord>, batch: readonly Saved[]): Promise<void> {
+    const { kv } = this.#context;
+    return session.commit(async (guard, repairs) => {
+      if (repairs.length > 0) await kv.commit({ put: repairs }, this.#call);
+      let [bucket, left] = [opened, batch];
+      for (let tries = 0; tries < maxAttempts; tries++) {
+        requireSameRestore(opened.record, bucket.record);
+        const added = left.map(({ version }) =>
+          version.isDeleteMarker ? version : { ...version, classId: guard.classId },
+        );
+        const usage = await planUsage(kv, bucket.record, { added, isReceived: true }, this.#call);
+        const put = added.map((each) => ({
+          key: versionKey(bucket.record.id, each),
+          value: versionCodec.encode(each),
+        }));
+        const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
+        const expect = [epoch, unchanged(bucket), ...put.map(({ key }) => absent(key)), ...usage.expect];
+        const result = await kv.commit({ expect, put: [...put, ...usage.put] }, this.#call);
+        if (result.committed) return undefined;
+        if (result.failed === 0) return 'layout-moved';
+        [bucket, left] = [await reloadBucket(kv, bucket, this.#call), await this.#withoutExisting(bucket, left)];
+      }
+      throw new CopysetError('conflict', `bucket ${opened.record.name} keeps changing during the restore`);
+    }, this.#call);
+  }
+
+  /** Writes to an existing bucket. `hasIds` says that `addAll` has already dealt with the versions that have ids. */
+  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { hasIds }: { readonly hasIds: boolean }) {
+    let lastKey: string | undefined;
+    const write = async (saved: Saved) => {
+      const { key, isDeleteMarker, isNull } = saved.version;
+      const isCurrent = key !== lastKey;
+      lastKey = key;
+      if (isDeleteMarker) return;
+      const own = await readRecord(
+        this.#context.kv,
+        versionCodec,
+        versionKey(bucket.record.id, saved.version),
+        this.#call,
+      );
+      const wasAdded = hasIds && !isNull;
+      // `addAll` has reported that the backup lacks this version.
+      if (wasAdded && own === undefined) return;
+      const isLost = own !== undefined && !(await this.#isReadable(own.record));
+      if (isLost) await this.#heal(bucket, own.record, saved);
+      const isCounted = wasAdded || isLost;
+      if (isCurrent) await this.#writeObject(bucket, saved, { checked: own?.record, isCounted });
+      else if (!isCounted) this.#advance(saved.version.bytes);
+    };
+    return eachBounded(versions, inParallel(objectsAtOnce), write, this.#call);
+  }
+
+  /** `checked` is a version whose blocks need no further check. */
+  async #writeObject(
+    bucket: Stored<BucketRecord>,
+    saved: Saved,
+    { checked, isCounted }: { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
+  ): Promise<void> {
+    const { overwrites = false } = this.#options;
+    const { kv } = this.#context;
+    const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
+    const current = found.current?.record;
+    const isSame = current !== undefined && isSameObject(current, saved.version);
+    if (isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current))))
+      return isCounted ? undefined : this.#skip(saved, 'unchanged');
+    // While versioning is suspended, a write also replaces a null version that a delete marker hides.
+    const replaced =
+      bucket.record.versioning === 'enabled' ? [] : await findNullVersions(kv, bucket.record, found, this.#call);
+    const isInTheWay = [current, ...replaced.map(({ record }) => record)].some(
+      (version) => version?.isDeleteMarker === false && !(isSame && version.stamp === current.stamp),
+    );
+    if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
+    await this.#inSession(bucket, async (session) => {
+      if (!(await this.#copyBlocks(session, saved))) return;
+      const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
+      const version = { ...saved.version, ...unrelated, classId: session.classId };
+      const expect = overwrites ? [] : stillCurrent(bucket.record, found);
+      const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
+      if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
+      else this.#count(saved);
+    });
+  }
+
+  /** Reads every block, because only that reveals a damaged copy. */
+  async #isReadable(version: VersionRecord): Promise<boolean> {
+    const { blocks } = this.#context;
+    const { classId } = version;
+    try {
+      for await (const { ref } of walkContent(blocks, version, this.#call)) {
+        using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, ref.bytes)), this.#call);
+        await blocks.read({ name: ref.name, classId }, { ...this.#call, skipsTiers: true });
+      }
+      return true;
+    } catch (error) {
+      if (isCopysetError(error, 'block.unavailable')) return false;
+      throw error;
+    }
+  }
+
+  /** Stores the blocks of a version again. The version itself stays as it is. */
+  #heal({ record }: Stored<BucketRecord>, { classId }: VersionRecord, saved: Saved): Promise<void> {
+    const session = new WriteSession(this.#context, { classId, quorum: record.writeQuorum });
+    const heal = async () => {
+      if (!(await this.#copyBlocks(session, saved))) return;
+      const enqueue = (_: unknown, put: readonly Put[]) => this.#context.kv.commit({ put }, this.#call);
+      await session.commit(enqueue, this.#call);
+      this.#count(saved);
+    };
+    return heal().finally(session.end);
+  }
+
+  async #inSession({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<void>): Promise<void> {
+    const session = new WriteSession(this.#context, { classId: classOf(record), quorum: record.writeQuorum });
+    await work(session).finally(session.end);
+  }
+
+  /** Resolves with false if the backup lacks a block of the version. */
+  async #copyBlocks(session: WriteSession, saved: Saved): Promise<boolean> {
+    let isWhole = true;
+    const store = async (block: NeededBlock) => {
+      using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, block.bytes)), this.#call);
+      const content = block.isManifest ? block.content : await this.#reader.read(block.name);
+      if (content === undefined) isWhole = false;
+      else if ((await session.write([content], this.#call)).ref.name !== block.name)
+        throw new CopysetError('precondition_failed', 'This store names blocks with another hash than the backup');
+      this.#advance(block.bytes);
+    };
+    const { blocks, manifest } = saved.version;
+    if (manifest === undefined && blocks[0] !== undefined && blocks.length === 1) await store(blocks[0]);
+    else
+      await eachBounded(
+        blocksOf(saved.version, (name) => this.#reader.read(name)),
+        inParallel(blocksAtOnce),
+        store,
+        this.#call,
+      );
+    if (!isWhole) this.damage.add(saved, this.#names, lostInBackup);
+    return isWhole;
+  }
+
+  #count({ version }: Saved): void {
+    this.counts.restored += 1;
+    this.counts.bytes += version.bytes;
+  }
+
+  #skip(saved: Saved, why: 'unchanged' | 'kept'): void {
+    if (why === 'kept') this.kept.add(saved, this.#names, differsInStore);
+    else this.counts.unchanged += 1;
+    this.#advance(saved.version.bytes);
+  }
+
+  #advance(bytes: number): void {
+    this.progress.done += bytes;
+    this.#options.onProgress?.({ ...this.progress });
+  }
+}
+
+const differsInStore = 'the store has another object with this name';
+
+function inParallel(atOnce: number) {
+  return { atOnce, maxBytes: atOnce, bytesOf: () => 1 };
+}
+
+function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
+  requireWriter(now);
+  const isSame = now.restore?.snapshot === opened.restore?.snapshot;
+  if (isSame && classOf(now) === classOf(opened) && !now.pausedUntilMs) return;
+  throw new CopysetError('conflict', `Bucket ${now.name} was changed during the restore; run the restore again`);
+}
+
+function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
+  const describe = (version: VersionRecord) => {
+    const { isDeleteMarker, etag, bytes, tags = {}, acl } = version;
+    return JSON.stringify([isDeleteMarker, etag, bytes, headersOf(version), tags, acl]);
+  };
+  return describe(left) === describe(right);
+}
+
+async function* batchesOf(versions: AsyncIterable<Saved>): AsyncGenerator<Saved[]> {
+  let [batch, recordBytes, contentBytes] = [[] as Saved[], 0, 0];
+  for await (const saved of versions) {
+    batch.push(saved);
+    recordBytes += saved.value.byteLength;
+    contentBytes += saved.version.bytes;
+    const { versions: maxVersions, ...max } = batchLimits;
+    if (batch.length < maxVersions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
+    yield batch;
+    [batch, recordBytes, contentBytes] = [[], 0, 0];
+  }
+  if (batch.length > 0) yield batch;
+}
