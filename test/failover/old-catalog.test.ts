@@ -54,7 +54,7 @@ test.skipIf(missing !== undefined)(
 
     node = await start(current);
     await expectObjects(node, ['kept', 'later']);
-    expect(await node.status()).toMatchObject({ problems: [], safety: 'safe' });
+    await expect.poll(() => node.status()).toMatchObject({ problems: [], safety: 'safe' });
     await expect.poll(() => countCopies(node)).toBe(6);
     await node.stop();
 
