@@ -95,7 +95,7 @@ export const modules = {
     ],
   },
   admin: {
-    imports: ['observe'],
+    imports: ['observe', 'sigv4'],
     purpose: [
       'The contract of the admin API, with its HTTP server and client.',
       '`admin-service` implements the operations.',
@@ -106,7 +106,7 @@ export const modules = {
     purpose: ['Runs periodic and long-running work.', 'It reports progress and ends the work when the server stops.'],
   },
   access: {
-    imports: ['encryption', 'kv', 'catalog'],
+    imports: ['encryption', 'kv', 'catalog', 'admin'],
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
   object: {
@@ -229,10 +229,11 @@ export const modules = {
       'jobs',
       'access',
       'object',
+      's3',
       'storage',
       'maintenance',
     ],
-    purpose: ['Implements the admin API.', 'It reports the status and carries out what operators ask for.'],
+    purpose: ['Implements the admin API.', 'It authorizes calls, reports the status and does what operators ask for.'],
   },
   server: {
     imports: [

@@ -75,6 +75,8 @@ async function copyDependencies(packages: LockedPackages, folder: string): Promi
   for (const [path, { dev, link }] of Object.entries(packages)) {
     const from = join(root, path);
     if (!path.startsWith('node_modules/') || dev || link || !existsSync(from)) continue;
+    // The lock file does not mark the compiler as `dev`, because valibot names it as an optional peer.
+    if (/^node_modules\/@?typescript(\/|$)/.test(path)) continue;
     const filter = (source: string) => !relative(from, source).startsWith('node_modules');
     await cp(from, join(folder, path), { recursive: true, filter });
   }

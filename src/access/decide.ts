@@ -4,7 +4,14 @@ import { type CannedAcl, cannedAcls } from '../base/acl.ts';
 import { unreachable } from '../base/assert.ts';
 import type { Action, ContextKey, RequestContext, Resource } from './action.ts';
 import type { Identity, User } from './credentials.ts';
-import { couldAllow, effectOf, type Policy, type Statement } from './policy.ts';
+import {
+  type AnyAction,
+  allowsAllAdministration,
+  couldAllow,
+  effectOf,
+  type Policy,
+  type Statement,
+} from './policy.ts';
 
 export type Decision = 'allow' | 'deny';
 
@@ -22,7 +29,7 @@ export type Rules = {
  */
 export function decide(
   identity: Identity,
-  action: Action,
+  action: AnyAction,
   { resource, policy, context }: Rules & { readonly resource: Resource },
 ): Decision {
   if (identity.kind === 'root') {
@@ -37,8 +44,18 @@ export function decide(
   });
 }
 
+/**
+ * Whether the sender may make calls of the admin API that are worth as much as the root key. A key with any restriction
+ * may not, because such a call would let it escape that restriction.
+ */
+export function isFullAdministrator(identity: Identity, context: RequestContext): boolean {
+  if (identity.kind === 'root') return true;
+  const isAllowed: IsAllowed = (user, own) => user !== undefined && allowsAllAdministration(user.policy, own);
+  return allowIfAllUsers(identity, context, isAllowed) === 'allow';
+}
+
 /** Whether no bucket policy can deny this action to the root user. Source: "PutBucketPolicy", S3 API reference. */
-export function alwaysAllowsRoot(action: Action): boolean {
+export function alwaysAllowsRoot(action: AnyAction): boolean {
   return action === 's3:GetBucketPolicy' || action === 's3:PutBucketPolicy' || action === 's3:DeleteBucketPolicy';
 }
 

@@ -3,18 +3,22 @@
  * ignoring it could grant or deny more than its author meant. Source: "Policies and permissions in Amazon S3", Amazon
  * S3 User Guide.
  */
+
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type Action, actions, emptyContext, type RequestContext, type Resource } from './action.ts';
+import { type AdminAction, adminActions, readOnlyActions, readOnlyGroup } from './admin-actions.ts';
 import { type Condition, matchesPattern, parseCondition, substitute, variablesIn } from './conditions.ts';
 import { unsupportedActions } from './unsupported-actions.ts';
+
+export type AnyAction = Action | AdminAction;
 
 export type Statement = {
   readonly effect: 'Allow' | 'Deny';
   /** The ARNs of users and accounts, `users` for all users, or `*` for everybody. */
   readonly principals: readonly string[];
   /** The actions that the statement applies to, with wildcards expanded. */
-  readonly actions: ReadonlySet<Action>;
+  readonly actions: ReadonlySet<AnyAction>;
   /** Patterns for `bucket` or `bucket/key`. */
   readonly resources: readonly string[];
   /** If true, the statement applies to all resources except `resources`. */
@@ -25,7 +29,7 @@ export type Statement = {
 export type Policy = { readonly statements: readonly Statement[] };
 
 type AccessRequest = {
-  readonly action: Action;
+  readonly action: AnyAction;
   readonly resource: Resource;
   /** The ARN of the user; undefined for anonymous requests. */
   readonly principal: string | undefined;
@@ -44,7 +48,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /**
  * Set `isStored` for a policy that is already in use. Duplicate JSON keys are then tolerated, because earlier versions
- * of Copyset accepted them.
+ * of Copyset accepted them. So are unknown actions of the admin API, because a newer node may have written them.
  */
 type ParseOptions = { readonly isStored?: boolean };
 
@@ -52,6 +56,7 @@ type ParseOptions = { readonly isStored?: boolean };
 export function parsePolicy(text: string, bucket: string, options: ParseOptions = {}): Policy {
   return parseDocument(text, options, (statement) => ({
     principals: principalsOf(statement.Principal),
+    adminActions: [],
     checkResource: (pattern, arn) => {
       if (pattern === bucket || pattern.startsWith(`${bucket}/`)) return;
       throw malformed(`Resource ${arn} must be ${arnPrefix}${bucket} or begin with ${arnPrefix}${bucket}/`);
@@ -63,12 +68,14 @@ export function parsePolicy(text: string, bucket: string, options: ParseOptions 
 export function parseKeyPolicy(text: string, options: ParseOptions = {}): Policy {
   return parseDocument(text, options, (statement) => {
     if (statement.Principal !== undefined) throw malformed('the policy of an access key has no Principal');
-    return { principals: ['*'], checkResource: () => undefined };
+    return { principals: ['*'], adminActions, checkResource: () => undefined };
   });
 }
 
 type Scope = {
   readonly principals: readonly string[];
+  /** The actions of the admin API that the policy can name. */
+  readonly adminActions: readonly AdminAction[];
   readonly checkResource: (pattern: string, arn: string) => void;
 };
 
@@ -82,12 +89,14 @@ function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (state
   const statements = listOf(document.Statement).map((each) => fields(each, 'a Statement'));
   if (statements.length === 0) throw malformed('it needs a Statement');
   const hasVariables = version !== defaultVersion;
-  return { statements: statements.map((each) => parseStatement(each, scopeOf(each), hasVariables)) };
+  return { statements: statements.map((each) => parseStatement(each, scopeOf(each), { hasVariables, isStored })) };
 }
 
 const elements = ['Sid', 'Effect', 'Principal', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition'];
 
-function parseStatement(statement: Fields, scope: Scope, hasVariables: boolean): Statement {
+type Dialect = { readonly hasVariables: boolean; readonly isStored: boolean | undefined };
+
+function parseStatement(statement: Fields, scope: Scope, { hasVariables, isStored }: Dialect): Statement {
   rejectOthers(statement, elements);
   const { Effect: effect } = statement;
   if (effect !== 'Allow' && effect !== 'Deny') throw malformed('Effect must be Allow or Deny');
@@ -97,7 +106,7 @@ function parseStatement(statement: Fields, scope: Scope, hasVariables: boolean):
   return {
     effect,
     principals: scope.principals,
-    actions: actionsOf(statement),
+    actions: actionsOf(statement, scope, isStored),
     resources: texts(statement[resourceName], resourceName).map((arn) => resourcePattern(toPattern(arn), scope)),
     isNotResource,
     conditions: parseConditions(statement.Condition, toPattern),
@@ -123,19 +132,40 @@ function principalsOf(principal: unknown): readonly string[] {
   );
 }
 
-function actionsOf(statement: Fields): ReadonlySet<Action> {
+/**
+ * A statement allows actions of the admin API only with patterns that begin with `admin:`. So a policy that was written
+ * for S3, with `*` or `NotAction`, makes no administrator. In a `Deny`, both forms do cover the admin API.
+ */
+function actionsOf(statement: Fields, scope: Scope, isStored = false): ReadonlySet<AnyAction> {
   const name = oneOf(statement, 'Action', 'NotAction');
-  const named = new Set(texts(statement[name], name).flatMap(expandAction));
-  return name === 'Action' ? named : new Set(actions).difference(named);
+  const implied = statement.Effect === 'Deny' ? [...actions, ...scope.adminActions] : actions;
+  const named = new Set(
+    texts(statement[name], name).flatMap((pattern) =>
+      /^admin:/i.test(pattern) ? expandAdminAction(pattern, scope, isStored) : expandAction(pattern, implied),
+    ),
+  );
+  return name === 'Action' ? named : new Set(implied).difference(named);
 }
 
-/** Expands a pattern, ignoring case. A pattern that matches no action of Amazon S3 is misspelled, and so an error. */
-function expandAction(pattern: string): readonly Action[] {
-  const lower = pattern.toLowerCase();
-  const isNamed = (action: string) => matchesPattern(lower, action.toLowerCase(), emptyContext);
-  const named = actions.filter(isNamed);
-  if (named.length > 0 || unsupportedActions.some(isNamed)) return named;
+/** A pattern that matches no action of Amazon S3 is misspelled, and so an error. */
+function expandAction(pattern: string, known: readonly AnyAction[]): readonly AnyAction[] {
+  const named = known.filter(matcherOf(pattern));
+  if (named.length > 0 || unsupportedActions.some(matcherOf(pattern))) return named;
   throw malformed(`Action ${pattern} matches no action of S3`);
+}
+
+function expandAdminAction(pattern: string, scope: Scope, isStored: boolean): readonly AnyAction[] {
+  if (scope.adminActions.length === 0) throw malformed(`Action ${pattern} belongs into the policy of an access key`);
+  if (pattern.toLowerCase() === readOnlyGroup.toLowerCase()) return readOnlyActions;
+  const named = scope.adminActions.filter(matcherOf(pattern));
+  if (named.length > 0 || isStored) return named;
+  throw malformed(`Action ${pattern} matches no operation of the admin API`);
+}
+
+/** The names of actions are not case-sensitive. */
+function matcherOf(pattern: string): (action: string) => boolean {
+  const lower = pattern.toLowerCase();
+  return (action) => matchesPattern(lower, action.toLowerCase(), emptyContext);
 }
 
 function resourcePattern(arn: string, { checkResource }: Scope): string {
@@ -172,6 +202,14 @@ function parseConditions(value: unknown, toPattern: (text: string) => string): r
 export function effectOf(policy: Policy, request: AccessRequest): Statement['effect'] | undefined {
   const effects = policy.statements.filter((statement) => applies(statement, request)).map(({ effect }) => effect);
   return effects.includes('Deny') ? 'Deny' : effects[0];
+}
+
+/** Whether the statements whose conditions hold allow every action of the admin API on `*`, and deny nothing at all. */
+export function allowsAllAdministration({ statements }: Policy, context: RequestContext): boolean {
+  const applying = statements.filter(({ conditions }) => conditions.every((holds) => holds(context)));
+  if (applying.some(({ effect }) => effect === 'Deny')) return false;
+  const general = applying.filter(({ resources, isNotResource }) => !isNotResource && resources.includes('*'));
+  return adminActions.every((action) => general.some((statement) => statement.actions.has(action)));
 }
 
 /** Whether the policy could allow the action on any object of the bucket. */

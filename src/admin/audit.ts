@@ -1,28 +1,9 @@
 /** Records the calls of the admin API that change something or are refused. */
-import type { IncomingMessage } from 'node:http';
 import { isCopysetError, toCopysetError } from '../base/errors.ts';
 import type { AuditEntry, AuditLog } from '../observe/audit.ts';
+import type { Caller } from './caller.ts';
 import type { JobProgress } from './contract.ts';
-import type { OperationName } from './operations.ts';
-import { pathPrefix } from './wire.ts';
-
-/** The read-only operations. All others count as changes, so that a new operation is audited by default. */
-const reads: readonly string[] = [
-  'status',
-  'followJob',
-  'estimateNodeChange',
-  'listBackups',
-  'listBuckets',
-  'listConflicts',
-  'listKeys',
-  'listSites',
-  'listReplication',
-  'previewTakeOver',
-  'lostObjects',
-  'objectLocations',
-  'verifyObject',
-  'verifyCatalog',
-] satisfies OperationName[];
+import { type OperationName, operations } from './operations.ts';
 
 const jobResults = { running: 'started', done: 'ok', failed: 'failed' } as const;
 
@@ -33,32 +14,33 @@ const jobResults = { running: 'started', done: 'ok', failed: 'failed' } as const
 export class CallAudit {
   input: Readonly<Record<string, unknown>> = {};
   readonly #log: AuditLog;
-  readonly #name: string;
-  /** The caller's IP address, or undefined if the call came through the Unix socket. */
-  readonly #address: string | undefined;
+  readonly #name: OperationName;
+  readonly #changes: boolean;
+  readonly #caller: Caller;
   #lastResult: AuditEntry['result'] | undefined;
 
-  constructor(log: AuditLog, { url = '', socket }: IncomingMessage) {
+  constructor(log: AuditLog, name: OperationName, caller: Caller) {
     this.#log = log;
-    this.#name = url.replace(pathPrefix, '');
-    this.#address = socket.localPort === undefined ? undefined : (socket.remoteAddress ?? 'unknown');
+    this.#name = name;
+    this.#changes = operations[name].changes;
+    this.#caller = caller;
   }
 
   succeeded(reply: unknown): void {
     const created = this.#name === 'createKey' ? (reply as { accessKeyId: string }).accessKeyId : undefined;
-    if (!reads.includes(this.#name)) this.#write({ result: 'ok', created });
+    if (this.#changes) this.#write({ result: 'ok', created });
   }
 
   /** Records one line of a streamed reply. If the operation changes something, each line is the progress of a job. */
   progressed(value: unknown): void {
-    if (reads.includes(this.#name)) return;
+    if (!this.#changes) return;
     const { state, error } = value as JobProgress;
     this.#write({ result: jobResults[state], reason: error && withoutPasswords(error) });
   }
 
   failed(thrown: unknown): void {
     const { code, kind, message } = toCopysetError(thrown);
-    if (reads.includes(this.#name) && !isCopysetError(thrown, 'access.denied')) return;
+    if (!this.#changes && !isCopysetError(thrown, 'access.denied')) return;
     this.#write({ result: kind === 'request' ? 'refused' : 'failed', code, reason: withoutPasswords(message) });
   }
 
@@ -67,13 +49,13 @@ export class CallAudit {
     this.#lastResult = outcome.result;
     const shown = Object.entries(this.input).filter(([name]) => !/secret|password|token|invitation/i.test(name));
     this.#log({
-      who: this.#address === undefined ? 'operator' : 'anonymous',
+      who: this.#caller.who,
       action: `admin:${this.#name}`,
       input: Object.fromEntries(
         shown.map(([name, value]) => [name, typeof value === 'string' ? withoutPasswords(value) : value]),
       ),
       ...outcome,
-      source: this.#address ?? 'socket',
+      source: this.#caller.source,
     });
   }
 }

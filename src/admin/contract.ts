@@ -1,6 +1,7 @@
 /**
- * The admin API, used by the command line and scripts. It is served on a Unix socket in the data directory (mode 0600);
- * `status` is also available on the loopback listener. Only `createKey` and `inviteSite` return secrets.
+ * The admin API, used by the command line and scripts. It is served on a Unix socket in the data directory (mode 0600),
+ * and on a TCP port for access keys. Only `createKey` and `inviteSite` return secrets. A new operation also needs an
+ * entry in operations.ts.
  *
  * Guarantees
  * - Calling a job starts it, or joins it if it is already running. The stream reports progress at least once a second

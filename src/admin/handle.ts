@@ -1,50 +1,106 @@
-/** Handles HTTP requests to the admin API. */
+/**
+ * Handles HTTP requests to the admin API. A call is authenticated before its body is read. Its input is then validated
+ * and authorized, in this order, because the input names the resource.
+ */
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { CopysetError, toWire } from '../base/errors.ts';
+import { getRequestListener, type HttpBindings } from '@hono/node-server';
+import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
+import { Hono } from 'hono';
+import { CopysetError, isCopysetError, toWire } from '../base/errors.ts';
 import type { AuditLog } from '../observe/audit.ts';
 import type { Log } from '../observe/log.ts';
 import { CallAudit } from './audit.ts';
+import type { Gate } from './caller.ts';
 import type { AdminService } from './contract.ts';
+import { parseInput } from './input.ts';
 import type { Handler } from './listener.ts';
-import { type FieldType, type Operation, type OperationName, operations } from './operations.ts';
-import { type Line, pathPrefix, statusOf } from './wire.ts';
+import { type OperationName, operationNames, operations } from './operations.ts';
+import { type Line, maxInputBytes, openApiPath, pathPrefix, statusOf } from './wire.ts';
 
-const maxInputBytes = 64 * 1024;
+/** Half of the connections of a listener, so that the calls of one key cannot lock out the others. */
+const maxCallsPerCaller = 128;
 
-export type HandlerOptions = { readonly service: AdminService; readonly log: Log; readonly audit: AuditLog };
+const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
 
-/** Returns a handler that serves only the operations for which `allows` returns true. */
-export function handlerOf(
-  { service, log, audit: auditLog }: HandlerOptions,
-  allows: (name: OperationName) => boolean,
-): Handler {
-  return async (request, response) => {
-    // Clients ask with this method whether the server answers at all.
-    if (request.method === 'OPTIONS') return respond(response, 200, {});
-    const audit = new CallAudit(auditLog, request);
-    try {
-      const name = operationOf(request);
-      if (!allows(name)) throw new CopysetError('access.denied', `${name} is only available on the Unix socket`);
-      const input = readInput(name, request.method === 'GET' ? '' : await readBody(request));
-      audit.input = input;
-      await answer(service, { name, input, audit }, response);
-    } catch (error) {
-      audit.failed(error);
-      log.warn('Admin request failed.', { url: request.url, error });
-      respond(response, statusOf(error), { error: toWire(error) });
+export type HandlerOptions = {
+  readonly service: AdminService;
+  readonly log: Log;
+  readonly audit: AuditLog;
+  /** Counts a call when it has ended. */
+  readonly count?: (name: OperationName, result: 'ok' | 'denied' | 'failed') => void;
+};
+
+export function handlerOf(options: HandlerOptions, gate: Gate): Handler {
+  const app = new Hono<{ Bindings: HttpBindings }>();
+  const server = { ...options, gate, running: new Map<string, number>() };
+  for (const name of operationNames) {
+    app.post(pathPrefix + name, ({ env }) => serve(server, name, env));
+    app.all(pathPrefix + name, () => refusal(new CopysetError('request.invalid', `${name} needs the method POST`)));
+  }
+  app.get(openApiPath, async () => json(200, (await import('./openapi.ts')).openApiDocument()));
+  app.notFound(({ req }) =>
+    refusal(new CopysetError('not_found', `this server has no operation ${req.path}; see ${openApiPath}`)),
+  );
+  app.onError(refusal);
+  // A program that embeds a store must keep its own Request and Response classes.
+  return getRequestListener(app.fetch, { overrideGlobalObjects: false });
+}
+
+type Server = HandlerOptions & {
+  readonly gate: Gate;
+  /** The number of running calls of each caller. */
+  readonly running: Map<string, number>;
+};
+
+/** Runs an operation and sends its reply. The operation's signal aborts when the caller disconnects. */
+async function serve(server: Server, name: OperationName, { incoming, outgoing }: HttpBindings): Promise<Response> {
+  const { service, log } = server;
+  const caller = server.gate(incoming);
+  const audit = new CallAudit(server.audit, name, caller);
+  const hungUp = new AbortController();
+  outgoing.once('close', () => hungUp.abort());
+  const { signal } = hungUp;
+  try {
+    const authorize = await caller.authenticate({ signal });
+    using _ = takeSlot(server.running, caller.who);
+    const body = await readBody(incoming);
+    audit.input = parseInput(name, body);
+    const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });
+    audit.input = input;
+    if (operations[name].reply === 'stream') {
+      const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit });
+      server.count?.(name, isWhole ? 'ok' : 'failed');
+      return RESPONSE_ALREADY_SENT;
     }
+    const reply = await service[name as 'status'](input, { signal });
+    audit.succeeded(reply);
+    server.count?.(name, 'ok');
+    return json(200, reply);
+  } catch (error) {
+    audit.failed(error);
+    const isDenied = isCopysetError(error, 'access.denied');
+    server.count?.(name, isDenied ? 'denied' : 'failed');
+    if (!isDenied) log.warn('Admin request failed.', { operation: name, error });
+    return refusal(error);
+  }
+}
+
+function takeSlot(running: Map<string, number>, who: string): Disposable {
+  const add = (calls: number) => {
+    const sum = (running.get(who) ?? 0) + calls;
+    if (sum === 0) running.delete(who);
+    else running.set(who, sum);
   };
+  if (running.get(who) === maxCallsPerCaller)
+    throw new CopysetError('busy', `${who} has ${maxCallsPerCaller} running calls already`);
+  add(1);
+  return { [Symbol.dispose]: () => add(-1) };
 }
 
-function operationOf({ method, url = '' }: IncomingMessage): OperationName {
-  const name = url.startsWith(pathPrefix) ? url.slice(pathPrefix.length) : '';
-  if (!isOperation(name)) throw new CopysetError('not_found', `unknown path ${url}`);
-  if (method === 'POST' || (method === 'GET' && name === 'status')) return name;
-  throw new CopysetError('request.invalid', `${name} needs the method POST`);
-}
-
-async function readBody(request: IncomingMessage): Promise<string> {
+/** The signature covers the exact bytes, so the body is not left to a parser. */
+async function readBody(request: IncomingMessage): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
@@ -52,93 +108,38 @@ async function readBody(request: IncomingMessage): Promise<string> {
     if (bytes > maxInputBytes) throw new CopysetError('request.too_large', `the input exceeds ${maxInputBytes} bytes`);
     chunks.push(chunk);
   }
-  return Buffer.concat(chunks).toString('utf8');
+  return Buffer.concat(chunks);
 }
 
-type Call = {
-  readonly name: OperationName;
-  readonly input: Readonly<Record<string, unknown>>;
-  readonly audit: CallAudit;
-};
-
-/** Runs an operation and sends its reply. The operation's signal aborts when the caller disconnects. */
-async function answer(service: AdminService, { name, input, audit }: Call, response: ServerResponse): Promise<void> {
-  const hungUp = new AbortController();
-  response.once('close', () => hungUp.abort());
-  const { signal } = hungUp;
-  if (operations[name].reply === 'value') {
-    const reply = await service[name as 'status'](input, { signal });
-    audit.succeeded(reply);
-    respond(response, 200, reply);
-  } else {
-    await stream(service[name as 'scrub'](input, { signal }), response, { signal, audit });
-  }
-}
-
+/** Returns false if the stream has ended with an error. A caller that stops listening is no error. */
 async function stream(
   values: AsyncIterable<unknown>,
   response: ServerResponse,
   { signal, audit }: { readonly signal: AbortSignal; readonly audit: CallAudit },
-): Promise<void> {
-  response.writeHead(200, { 'content-type': 'application/x-ndjson' });
-  const send = async (line: Line) => {
-    if (!response.write(`${JSON.stringify(line)}\n`)) await once(response, 'drain', { signal });
-  };
+): Promise<boolean> {
+  // The last header keeps nginx from holding back the progress of a job.
+  response.writeHead(200, { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' });
+  const print = (line: Line) => `${JSON.stringify(line)}\n`;
   try {
     for await (const value of values) {
       audit.progressed(value);
-      await send({ value });
+      if (!response.write(print({ value }))) await once(response, 'drain', { signal });
     }
-    await send({ end: true });
+    response.end(print({ end: true }));
+    return true;
   } catch (error) {
-    if (!signal.aborted) {
-      audit.failed(error);
-      await send({ error: toWire(error) });
-    }
+    if (signal.aborted) return true;
+    audit.failed(error);
+    response.end(print({ error: toWire(error) }));
+    return false;
   }
-  response.end();
 }
 
-/** Does nothing if the caller has disconnected or already has a response. */
-function respond(response: ServerResponse, status: number, body: unknown): void {
-  if (response.headersSent || response.destroyed) return;
-  response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
+function refusal(error: unknown): Response {
+  return json(statusOf(error), { error: toWire(error) });
 }
 
-function isOperation(name: string): name is OperationName {
-  return Object.hasOwn(operations, name);
-}
-
-/** Parses the input. All required fields must be present and have the right types; unknown fields are rejected. */
-function readInput(name: OperationName, text: string): Readonly<Record<string, unknown>> {
-  const { input: fields }: Operation = operations[name];
-  const given = parseObject(name, text);
-  for (const field of Object.keys(given)) {
-    if (!Object.hasOwn(fields, field)) throw invalid(name, `unknown field "${field}"`);
-  }
-  for (const [field, type] of Object.entries(fields)) {
-    const expected = type.replace('strings', 'list of strings').replace('?', ' or missing');
-    if (!fits(given[field], type)) throw invalid(name, `${field} must be a ${expected}`);
-  }
-  return given;
-}
-
-function parseObject(name: OperationName, text: string): Readonly<Record<string, unknown>> {
-  try {
-    const value: unknown = JSON.parse(text === '' ? '{}' : text);
-    if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;
-  } catch (cause) {
-    throw new CopysetError('request.invalid', `${name}: the input is not valid JSON`, { cause });
-  }
-  throw invalid(name, 'the input must be an object');
-}
-
-function fits(value: unknown, type: FieldType): boolean {
-  if (value === undefined) return type.endsWith('?');
-  if (type === 'strings?') return Array.isArray(value) && value.every((each) => typeof each === 'string');
-  return typeof value === type.replace('?', '');
-}
-
-function invalid(name: OperationName, problem: string): CopysetError {
-  return new CopysetError('request.invalid', `${name}: ${problem}`);
+function json(status: number, body: unknown): Response {
+  const headers = { ...commonHeaders, 'content-type': 'application/json' };
+  return new Response(`${JSON.stringify(body)}\n`, { status, headers });
 }

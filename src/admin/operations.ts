@@ -1,97 +1,204 @@
-/** How each operation of the admin API (contract.ts) is called over HTTP. */
+/**
+ * The operations of the admin API (contract.ts), as they are called over HTTP. The routes, the validation, the client,
+ * the actions of policies and the OpenAPI document are all derived from this table.
+ */
+import * as v from 'valibot';
 import type { AdminService } from './contract.ts';
 
 export type OperationName = keyof AdminService;
+export type InputOf<Name extends OperationName> = Parameters<AdminService[Name]>[0];
 
-/** `?` marks an optional field. */
-export type FieldType = 'string' | 'string?' | 'strings?' | 'number?' | 'boolean?';
+/** The validated input of any operation. */
+export type Input = Readonly<Record<string, unknown>>;
 
-export type Operation = {
+export type Operation<Given = Input> = {
+  readonly summary: string;
   /** Whether the reply is one JSON value, or a stream with one JSON value per line. */
   readonly reply: 'value' | 'stream';
-  readonly input: Readonly<Record<string, FieldType>>;
+  /** Read-only keys may call the operations that change nothing. The audit log records all others. */
+  readonly changes: boolean;
+  /** A schema for each field. The fields `bucket` and `key` also name the resource that policies refer to. */
+  readonly input: { readonly [Field in keyof Required<Given>]: v.GenericSchema<unknown, Given[Field]> };
+  /**
+   * Restricts the operation to full administrators, always or if one of these fields is given. Set it if a call could
+   * reveal or replace the root key, or names a path or URL that the server then opens.
+   */
+  readonly needsAdministrator?: true | readonly (keyof Given)[];
 };
 
-const backupLocation = { url: 'string?', secret: 'string?' } as const;
-const snapshotChoice = { snapshot: 'string?', atMs: 'number?' } as const;
-const restoredObjects = { bucket: 'string?', prefix: 'string?', into: 'string?' } as const;
+const read = { reply: 'value', changes: false } as const;
+const list = { reply: 'stream', changes: false } as const;
+const change = { reply: 'value', changes: true } as const;
+/** Each line of the reply is the progress of a job. */
+const job = { reply: 'stream', changes: true } as const;
 
-/** Each operation is called as `POST /v1/<name>` with its input as JSON. `status` also accepts GET. */
-export const operations = {
-  status: { reply: 'value', input: {} },
+const text = v.string();
+const maybeText = v.optional(text);
+const flag = v.optional(v.boolean());
+const whole = (least: number, most = Number.MAX_SAFE_INTEGER) =>
+  v.optional(v.pipe(v.number(), v.integer(), v.minValue(least), v.maxValue(most)));
+
+/** A slash would let the name of a bucket match the resource of an object in another one. */
+const bucket = v.pipe(text, v.regex(/^[^/]+$/, 'must be the name of a bucket'));
+const kind = v.pipe(text, v.regex(/^(?!any$)[a-z0-9-]{1,32}$/, 'must be 1–32 of a-z, 0-9 and -, and not "any"'));
+const domain = v.pipe(text, v.regex(/^[^/\s]+(?:\/[^/\s]+){4}$/, 'must be SITE/ZONE/RACK/NODE/DISK'));
+const volume = v.pipe(text, v.description('The id of a volume.'));
+const path = v.pipe(text, v.nonEmpty(), v.description('A directory on the node that is called, or a URL.'));
+const policy = v.pipe(text, v.description('A policy document, as JSON text.'));
+const copies = whole(1, 5);
+
+const bucketSettings = { writeQuorum: copies, blockBytes: whole(1), md5Etags: flag };
+const backupLocation = { url: v.optional(path), secret: maybeText };
+const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
+
+/** Each operation is called as `POST /v1/<name>` with its input as JSON. Its action in policies is `admin:<name>`. */
+export const operations: { readonly [Name in OperationName]: Operation<InputOf<Name>> } = {
+  status: { ...read, summary: 'Say whether the data is safe, and show volumes, nodes, links and jobs', input: {} },
+
   addVolume: {
-    reply: 'value',
-    input: { path: 'string', weight: 'number?', domain: 'string?', kind: 'string?', allowUnbalanced: 'boolean?' },
+    ...change,
+    summary: 'Add a volume',
+    input: { path, weight: whole(1, 1e6), domain: v.optional(domain), kind: v.optional(kind), allowUnbalanced: flag },
+    needsAdministrator: true,
   },
-  setVolume: { reply: 'value', input: { volume: 'string', kind: 'string' } },
-  drainVolume: { reply: 'stream', input: { volume: 'string' } },
-  retireVolume: { reply: 'stream', input: { volume: 'string' } },
-  replaceVolume: { reply: 'stream', input: { volume: 'string', path: 'string?' } },
-  forgetVolume: { reply: 'stream', input: { volume: 'string' } },
-  drainNode: { reply: 'stream', input: { node: 'string', undo: 'boolean?' } },
-  replaceNode: { reply: 'stream', input: { node: 'string', by: 'string' } },
-  forgetNode: { reply: 'stream', input: { node: 'string' } },
-  estimateNodeChange: { reply: 'value', input: { change: 'string', node: 'string', by: 'string?', undo: 'boolean?' } },
-  setMaintenance: { reply: 'value', input: { node: 'string?', isOn: 'boolean?' } },
-  formatLevel: { reply: 'value', input: { enable: 'boolean?' } },
-  healVolume: { reply: 'stream', input: { volume: 'string?' } },
-  scrub: { reply: 'stream', input: {} },
-  followJob: { reply: 'stream', input: { job: 'string' } },
-  cachedObject: { reply: 'value', input: { bucket: 'string', key: 'string', action: 'string' } },
-  lostObjects: { reply: 'stream', input: {} },
-  listConflicts: { reply: 'stream', input: { bucket: 'string?', prefix: 'string?' } },
-  objectLocations: { reply: 'stream', input: { bucket: 'string', key: 'string' } },
-  verifyObject: { reply: 'stream', input: { bucket: 'string', key: 'string' } },
-  createBucket: {
-    reply: 'value',
-    input: { bucket: 'string', copies: 'number?', writeQuorum: 'number?', blockBytes: 'number?', md5Etags: 'boolean?' },
+  setVolume: { ...change, summary: 'Change the kind of storage of a volume', input: { volume, kind } },
+  drainVolume: { ...job, summary: 'Move all blocks of a volume to other volumes', input: { volume } },
+  retireVolume: { ...job, summary: 'Stop using a volume, and restore its blocks from other copies', input: { volume } },
+  replaceVolume: {
+    ...job,
+    summary: 'Replace a volume with a new one',
+    input: { volume, path: v.optional(path) },
+    needsAdministrator: ['path'],
   },
-  listBuckets: { reply: 'value', input: { withoutCounting: 'boolean?' } },
-  setBucket: {
-    reply: 'value',
-    input: { bucket: 'string', writeQuorum: 'number?', blockBytes: 'number?', md5Etags: 'boolean?' },
+  forgetVolume: { ...job, summary: 'Remove a drained, retired or lost volume', input: { volume } },
+  healVolume: { ...job, summary: 'Find and restore missing copies', input: { volume: v.optional(volume) } },
+  scrub: { ...job, summary: 'Verify every copy, and repair damaged ones', input: {} },
+  followJob: { ...list, summary: 'Report the progress of a job', input: { job: text } },
+
+  drainNode: { ...job, summary: 'Move all copies away from a node', input: { node: text, undo: flag } },
+  replaceNode: { ...job, summary: 'Replace a node with another one', input: { node: text, by: text } },
+  forgetNode: { ...job, summary: 'Restore the copies of a node that is down, and remove it', input: { node: text } },
+  estimateNodeChange: {
+    ...read,
+    summary: 'Say what draining, replacing or forgetting a node would move',
+    input: { change: v.picklist(['drain', 'replace', 'forget']), node: text, by: maybeText, undo: flag },
   },
-  placeBucket: { reply: 'stream', input: { bucket: 'string', placement: 'string', copies: 'number?' } },
-  setQuota: { reply: 'value', input: { bucket: 'string', bytes: 'number?' } },
-  removeBucket: { reply: 'value', input: { bucket: 'string' } },
+  setMaintenance: { ...change, summary: 'Keep the site from giving up nodes', input: { node: maybeText, isOn: flag } },
+  formatLevel: { ...change, summary: 'Show or raise the format level', input: { enable: flag } },
+
+  cachedObject: {
+    ...change,
+    summary: 'Check, load, pin or evict an object in the cache tiers',
+    input: { bucket, key: text, action: v.picklist(['check', 'load', 'pin', 'evict']) },
+  },
+  lostObjects: { ...list, summary: 'List the versions that have a block without an intact copy', input: {} },
+  listConflicts: {
+    ...list,
+    summary: 'List concurrent writes to multi-primary buckets',
+    input: { bucket: v.optional(bucket), prefix: maybeText },
+  },
+  objectLocations: { ...list, summary: 'Show where the copies of an object are', input: { bucket, key: text } },
+  verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: { bucket, key: text } },
+
+  createBucket: { ...change, summary: 'Create a bucket', input: { bucket, copies, ...bucketSettings } },
+  listBuckets: { ...read, summary: 'List the buckets with their settings and sizes', input: { withoutCounting: flag } },
+  setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
+  placeBucket: {
+    ...job,
+    summary: 'Move a bucket to other kinds of volumes',
+    input: { bucket, placement: text, copies },
+  },
+  setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
+  removeBucket: { ...change, summary: 'Delete an empty bucket', input: { bucket } },
+
   replicateBucket: {
-    reply: 'value',
+    ...change,
+    summary: 'Change how a bucket is replicated',
     input: {
-      bucket: 'string',
-      sites: 'strings?',
-      isMultiPrimary: 'boolean?',
-      standby: 'string?',
-      readsLatest: 'boolean?',
-      failsOverAutomatically: 'boolean?',
-      force: 'boolean?',
+      bucket,
+      sites: v.optional(v.array(text)),
+      isMultiPrimary: flag,
+      standby: maybeText,
+      readsLatest: flag,
+      failsOverAutomatically: flag,
+      force: flag,
     },
   },
-  listReplication: { reply: 'value', input: {} },
-  previewTakeOver: { reply: 'value', input: { bucket: 'string' } },
-  takeOverBucket: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
-  stopReplicating: { reply: 'value', input: { bucket: 'string', force: 'boolean?' } },
-  rejoinBucket: { reply: 'stream', input: { bucket: 'string' } },
-  createBackup: { reply: 'stream', input: { ...backupLocation, adopt: 'boolean?' } },
-  listBackups: { reply: 'value', input: backupLocation },
-  verifyBackup: { reply: 'stream', input: { ...snapshotChoice, percent: 'number?' } },
-  pruneBackups: { reply: 'stream', input: { ...backupLocation, dryRun: 'boolean?' } },
-  restoreBackup: {
-    reply: 'stream',
-    input: { ...backupLocation, ...snapshotChoice, ...restoredObjects, overwrite: 'boolean?', force: 'boolean?' },
+  listReplication: { ...read, summary: 'List the replicated buckets with their links', input: {} },
+  previewTakeOver: { ...read, summary: 'Say what a failover of a bucket would do and lose', input: { bucket } },
+  takeOverBucket: { ...change, summary: 'Make this site the home of a bucket', input: { bucket, force: flag } },
+  stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },
+  rejoinBucket: { ...job, summary: "Make this site's replica equal to the home's bucket", input: { bucket } },
+
+  createBackup: {
+    ...job,
+    summary: 'Take a snapshot of the store',
+    input: { ...backupLocation, adopt: flag },
+    needsAdministrator: ['url', 'secret'],
   },
-  createKey: { reply: 'value', input: { name: 'string', policy: 'string', parent: 'string?' } },
-  listKeys: { reply: 'value', input: {} },
-  setKey: { reply: 'value', input: { accessKeyId: 'string', policy: 'string?', enabled: 'boolean?' } },
-  replaceRootKey: { reply: 'value', input: { secretAccessKey: 'string?' } },
-  removeKey: { reply: 'value', input: { accessKeyId: 'string' } },
-  inviteSite: { reply: 'value', input: { name: 'string', as: 'string?', replace: 'boolean?' } },
-  joinSite: { reply: 'value', input: { invitation: 'string' } },
-  listSites: { reply: 'value', input: {} },
-  removeSite: { reply: 'value', input: { name: 'string' } },
-  takeOverGroup: { reply: 'value', input: { force: 'boolean?', dryRun: 'boolean?' } },
-  leaveGroup: { reply: 'value', input: {} },
-  limitSite: { reply: 'value', input: { name: 'string', bytesPerSecond: 'number?' } },
-  acceptOldCatalog: { reply: 'value', input: {} },
-  verifyCatalog: { reply: 'stream', input: {} },
-  rebuildCatalog: { reply: 'stream', input: {} },
-} as const satisfies Record<OperationName, Operation>;
+  listBackups: { ...read, summary: 'List the snapshots', input: backupLocation, needsAdministrator: ['url'] },
+  verifyBackup: {
+    ...job,
+    summary: 'Check that a snapshot can be restored',
+    input: { ...snapshotChoice, percent: v.optional(v.pipe(v.number(), v.minValue(0), v.maxValue(100))) },
+  },
+  pruneBackups: {
+    ...job,
+    summary: 'Remove the snapshots that the retention does not keep',
+    input: { ...backupLocation, dryRun: flag },
+    needsAdministrator: ['url', 'secret'],
+  },
+  restoreBackup: {
+    ...job,
+    summary: 'Restore objects, or the whole store with its access keys',
+    input: {
+      ...backupLocation,
+      ...snapshotChoice,
+      bucket: v.optional(bucket),
+      prefix: maybeText,
+      into: v.optional(bucket),
+      overwrite: flag,
+      force: flag,
+    },
+    needsAdministrator: true,
+  },
+
+  createKey: { ...change, summary: 'Create an access key', input: { name: text, policy, parent: maybeText } },
+  listKeys: { ...read, summary: 'List the access keys with their policies, but without secrets', input: {} },
+  setKey: {
+    ...change,
+    summary: 'Change the policy of an access key, or disable or enable it',
+    input: { accessKeyId: text, policy: v.optional(policy), enabled: flag },
+  },
+  removeKey: { ...change, summary: 'Delete an access key and the keys under it', input: { accessKeyId: text } },
+  replaceRootKey: {
+    ...change,
+    summary: 'Replace the root key at the next start',
+    input: { secretAccessKey: maybeText },
+    needsAdministrator: true,
+  },
+
+  inviteSite: {
+    ...change,
+    summary: 'Invite a site to the group',
+    input: { name: text, as: maybeText, replace: flag },
+    needsAdministrator: true,
+  },
+  joinSite: { ...change, summary: 'Join a group of sites', input: { invitation: text }, needsAdministrator: true },
+  listSites: { ...read, summary: 'List the sites of the group', input: {} },
+  removeSite: { ...change, summary: 'Remove a site from the group', input: { name: text } },
+  takeOverGroup: { ...change, summary: 'Make this site the home of its group', input: { force: flag, dryRun: flag } },
+  leaveGroup: { ...change, summary: 'Leave the group', input: {} },
+  limitSite: { ...change, summary: 'Limit the bandwidth to a site', input: { name: text, bytesPerSecond: whole(0) } },
+
+  acceptOldCatalog: { ...change, summary: 'Make a catalog that was restored from an old copy current', input: {} },
+  verifyCatalog: { ...list, summary: 'Verify the catalog and its journals', input: {} },
+  rebuildCatalog: { ...job, summary: 'Rebuild the catalog from its journals; a running server refuses', input: {} },
+};
+
+export const operationNames = Object.keys(operations) as readonly OperationName[];
+
+/** Returns an entry of the table without the types of its fields, for code that treats all operations alike. */
+export function operationOf(name: OperationName): Operation {
+  return operations[name] as Operation;
+}

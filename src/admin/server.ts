@@ -1,10 +1,13 @@
 /**
- * Serves the admin API: everything on a Unix socket in the data directory (mode 0600), and the status on a TCP port.
+ * Serves the admin API in two places: on a Unix socket in the data directory (mode 0600) for the operator, and on a TCP
+ * port for access keys.
  */
 import { chmod, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type HandlerOptions, handlerOf } from './handle.ts';
-import { cameByForeignName, type Handler, listen, refuseName, stopListening, urlOf } from './listener.ts';
+import type { SecureContextOptions, TlsOptions, Server as TlsServer } from 'node:tls';
+import { type Gate, operator } from './caller.ts';
+import type { HandlerOptions } from './handle.ts';
+import { type Handler, listen, stopListening, urlOf } from './listener.ts';
 import { socketAddress } from './socket-address.ts';
 import { socketName } from './wire.ts';
 
@@ -12,32 +15,55 @@ export type AdminOptions = HandlerOptions & {
   /** The data directory. The caller must have locked it, so any socket in it is left over from an earlier process. */
   readonly directory: string;
   readonly listen: { readonly host: string; readonly port: number };
+  /** Decides about the calls on the TCP port. */
+  readonly gate: Gate;
+  readonly tls?: TlsOptions | undefined;
 };
 
 export type AdminServer = {
   readonly socketPath: string;
-  /** URL of the loopback listener. */
+  /** URL of the TCP port. */
   readonly url: string;
+  /** Replaces the certificate for new connections. The server must have been started with `tls`. */
+  setCertificate(certificate: SecureContextOptions): void;
   /** Closes all connections. */
   close(): Promise<void>;
 };
 
 export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
-  const { directory } = options;
+  const { directory, gate, tls } = options;
   const local = await listenLocally(
     directory,
-    handlerOf(options, () => true),
+    lazyHandler(options, () => operator),
   );
-  const loopback = await listen(publicHandler(options), options.listen).catch(async (error: unknown) => {
+  const remote = await listen(lazyHandler(options, gate), options.listen, tls).catch(async (error: unknown) => {
     await local.close();
     throw error;
   });
   return {
     socketPath: join(directory, socketName),
-    url: urlOf(loopback),
+    url: urlOf(remote),
+    setCertificate: (certificate) => (remote as unknown as TlsServer).setSecureContext(certificate),
     close: async () => {
-      await Promise.all([local.close(), stopListening(loopback)]);
+      await Promise.all([local.close(), stopListening(remote)]);
     },
+  };
+}
+
+/** Loads the router at the first call, so that it does not delay the start of the server. */
+function lazyHandler(options: HandlerOptions, gate: Gate): Handler {
+  let handler: Handler | undefined;
+  return async (request, response) => {
+    // Clients ask with this method whether the server answers at all.
+    if (request.method === 'OPTIONS') return void response.writeHead(204).end();
+    try {
+      const { handlerOf } = await import('./handle.ts');
+      handler ??= handlerOf(options, gate);
+      await handler(request, response);
+    } catch (error) {
+      options.log.error('Admin request failed.', { error });
+      response.destroy();
+    }
   };
 }
 
@@ -58,11 +84,4 @@ async function listenLocally(directory: string, handler: Handler): Promise<{ rea
     address.release();
     throw error;
   }
-}
-
-function publicHandler(options: AdminOptions): Handler {
-  const { host } = options.listen;
-  const operations = handlerOf(options, (name) => name === 'status');
-  return async (request, response) =>
-    cameByForeignName(request, host) ? refuseName(response) : operations(request, response);
 }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CopysetError } from '../base/errors.ts';
 import { silentLog } from '../observe/log.ts';
+import { operator } from './caller.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
 import type { GroupService } from './group-service.ts';
@@ -99,6 +100,7 @@ async function start(directory: string, host = '127.0.0.1'): Promise<void> {
   await mkdir(directory, { recursive: true });
   server = await startAdmin({
     audit: () => undefined,
+    gate: () => operator,
     service: far.service,
     directory,
     listen: { host, port: 0 },
@@ -117,10 +119,10 @@ afterEach(async () => {
   await rm(folder, { recursive: true });
 });
 
-async function get(path: string, headers: Record<string, string> = {}): Promise<{ status: number; text: string }> {
+async function get(path: string): Promise<{ status: number; text: string }> {
   const url = new URL(path, server.url);
   const response = await new Promise<import('node:http').IncomingMessage>((resolve, reject) => {
-    request(url, { headers, agent: false }, resolve).on('error', reject).end();
+    request(url, { agent: false }, resolve).on('error', reject).end();
   });
   return { status: response.statusCode ?? 0, text: (await response.toArray()).join('') };
 }
@@ -185,8 +187,8 @@ describe('over the socket', () => {
   });
 
   test.each([
-    [{}, 'drainVolume: volume must be a string'],
-    [{ volume: 1 }, 'drainVolume: volume must be a string'],
+    [{}, 'drainVolume: volume is missing'],
+    [{ volume: 1 }, 'drainVolume: volume must be of type string'],
     [{ volume: 'a', force: true }, 'drainVolume: unknown field "force"'],
     [[], 'drainVolume: the input must be an object'],
   ])('the input %j is refused', async (input, message) => {
@@ -223,29 +225,19 @@ describe('over the socket', () => {
   });
 });
 
-describe('over loopback', () => {
-  test('serves status', async () => {
-    expect(JSON.parse((await get('/v1/status')).text)).toEqual(status);
-  });
-
-  test('rejects other operations', async () => {
+describe('over TCP', () => {
+  test('rejects other methods and paths', async () => {
     expect((await get('/v1/scrub')).status).toBe(400);
     expect((await get('/')).status).toBe(404);
-    expect((await get('/constructor')).status).toBe(404);
-    const posted = await fetch(new URL('/v1/scrub', server.url), { method: 'POST', body: '{}' });
-    expect(await posted.json()).toMatchObject({ error: { code: 'access.denied' } });
+    expect((await get('/v1/constructor')).status).toBe(404);
     expect(far.calls).toEqual([]);
-  });
-
-  test('rejects DNS rebinding', async () => {
-    expect((await get('/v1/status', { host: 'evil.example' })).status).toBe(421);
-    expect((await get('/v1/status', { host: 'localhost:1' })).status).toBe(200);
   });
 
   test('the error for a port in use names the port', async () => {
     const port = Number(new URL(server.url).port);
     const again = startAdmin({
       audit: () => undefined,
+      gate: () => operator,
       service: far.service,
       directory: folder,
       listen: { host: '127.0.0.1', port },

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { accessKey, bucket, copies, draining, progress, status, volume } from '../../test/support/admin-data.ts';
+import { operator } from '../admin/caller.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
 import type { GroupService } from '../admin/group-service.ts';
 import type { NodeService } from '../admin/node-service.ts';
@@ -92,7 +93,14 @@ let server: AdminServer;
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-cli-'));
   const listen = { host: '127.0.0.1', port: 0 };
-  server = await startAdmin({ service, directory: folder, listen, log: silentLog, audit: () => undefined });
+  server = await startAdmin({
+    service,
+    directory: folder,
+    listen,
+    log: silentLog,
+    audit: () => undefined,
+    gate: () => operator,
+  });
 });
 
 afterAll(async () => {
@@ -301,7 +309,7 @@ describe('command line', () => {
 
   test('prints help, and an error for unknown commands', async () => {
     expect(await run('--help')).toMatchObject({ code: 0, err: '' });
-    expect((await run('volume drain --help')).out).toContain('env COPYSET_DIR');
+    expect((await run('volume drain --help')).out).toMatch(/env\s+COPYSET_DIR/);
     expect(await run('volme')).toMatchObject({
       code: 2,
       err: expect.stringContaining('Did you mean volume?') as unknown,

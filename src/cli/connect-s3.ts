@@ -2,15 +2,18 @@
  * Connects a command to an S3 endpoint. The default is the local store, whose endpoint and access key are found in its
  * data directory. Other endpoints are configured with the usual AWS environment variables.
  */
+
 import type { StoreStatus } from '../admin/contract.ts';
 import { countDevNodes } from '../admin/dev-site.ts';
+import { isLoopback } from '../admin/wire.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import type { Call, CommandContext } from '../command/command.ts';
-import type { Terminal } from '../command/terminal.ts';
 import type { OptionName } from '../config/options.ts';
 import type { S3Client, S3ClientOptions, S3Credentials } from '../s3-client/client.ts';
+import { storeFlags } from './connect-admin.ts';
+import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
 import { withExactKeys } from './exact-keys.ts';
 import { withHint } from './report-error.ts';
 
@@ -94,19 +97,21 @@ async function clientCertificate({
 }
 
 /**
- * Chooses the endpoint. Flags take precedence over environment variables: first --endpoint, then --dir and --config.
- * Among the variables, an endpoint takes precedence over COPYSET_DIR, so that a command never uses a different store or
- * a more powerful access key than `aws s3` would use in the same shell.
+ * Chooses the endpoint. Flags take precedence over environment variables: first --endpoint, then those that name a
+ * store. Among the variables, an endpoint takes precedence over COPYSET_DIR, so that a command never uses a different
+ * store or a more powerful access key than `aws s3` would use in the same shell.
  */
 async function findEndpoint({ options, origins }: EndpointCall, context: CommandContext): Promise<Endpoint> {
   const { environment } = context.terminal;
   const { region, dir } = options;
   const shared = environment.AWS_ENDPOINT_URL_S3 || environment.AWS_ENDPOINT_URL || undefined;
-  const namesStore = origins.dir === '--dir' || origins.config === '--config';
+  const namesStore = storeFlags({ options, origins }).length > 0;
   const given = origins.endpoint === '--endpoint' || !namesStore ? (options.endpoint ?? shared) : undefined;
   const signedFor = origins.region === 'default' ? environment.AWS_REGION || region : region;
-  if (given === undefined) return { ...(await localStore(dir, context)), region: signedFor };
-  const credentials = sharedKeys(context.terminal) ?? missingKeys(given);
+  const isRemote = context.adminUrls.length > 0;
+  if (given === undefined) return { ...(await (isRemote ? remoteStore : localStore)(dir, context)), region: signedFor };
+  const credentials = environmentKey(context.terminal, given);
+  if (isRemote) return { endpoint: given, credentials, region: signedFor };
   const mayChooseNode = origins.endpoint !== '--endpoint' && countDevNodes(dir) > 0;
   const status = mayChooseNode || given.startsWith('https:') ? await statusAt(given, dir, context) : undefined;
   const endpoint = mayChooseNode && status !== undefined ? endpointThatIsUp(given, status) : given;
@@ -149,6 +154,20 @@ async function localStore(dir: string, context: CommandContext): Promise<Endpoin
   return { endpoint: reachable(endpoint), credentials: await keyOfStore(dir, context), trustsAnyCertificate: true };
 }
 
+/**
+ * Returns the endpoint that the admin API reports. A server that listens on all of its addresses, or only on the
+ * loopback address, cannot know the name under which this machine reaches it, so the admin API's host is used.
+ */
+async function remoteStore(dir: string, { connect, adminUrls, terminal }: CommandContext): Promise<Endpoint> {
+  const url = new URL(reachable((await connect(dir).status({})).endpoint));
+  if (isLoopback(url.hostname)) {
+    if (adminUrls.length > 1)
+      throw new CopysetError('request.invalid', 'with several nodes in --admin-url, name the S3 API with --endpoint');
+    url.hostname = new URL(adminUrls[0] ?? '').hostname;
+  }
+  return { endpoint: url.origin, credentials: environmentKey(terminal, url.origin) };
+}
+
 /** Returns the root key from the configuration or the data directory, or else the access key from the environment. */
 async function keyOfStore(dir: string, { configuredKey, terminal }: CommandContext): Promise<S3Credentials> {
   const { keyOfDirectory } = await import('../storage/directory/root-key.ts');
@@ -157,6 +176,7 @@ async function keyOfStore(dir: string, { configuredKey, terminal }: CommandConte
 
 /** Returns the access key from the environment, or else the root key of the store in `dir`. */
 export async function credentialsFor(dir: string, context: CommandContext): Promise<S3Credentials> {
+  if (context.adminUrls.length > 0) return environmentKey(context.terminal, context.adminUrls.join(', '));
   return sharedKeys(context.terminal) ?? (await keyOfStore(dir, context));
 }
 
@@ -172,23 +192,6 @@ export function isSameEndpoint(left: string, right: string): boolean {
 /** Normalizes an endpoint, so that different spellings of the same address compare as equal. */
 export function normalEndpoint(endpoint: string): string {
   return new URL(reachable(endpoint)).origin.replace('//localhost', '//127.0.0.1');
-}
-
-function sharedKeys({ environment }: Terminal): S3Credentials | undefined {
-  const {
-    AWS_ACCESS_KEY_ID: accessKeyId,
-    AWS_SECRET_ACCESS_KEY: secretAccessKey,
-    AWS_SESSION_TOKEN: sessionToken,
-  } = environment;
-  if (!accessKeyId || !secretAccessKey) return undefined;
-  return { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
-}
-
-function missingKeys(where: string): never {
-  throw new CopysetError(
-    'request.invalid',
-    `no access key for ${where}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`,
-  );
 }
 
 /**

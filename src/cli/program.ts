@@ -1,7 +1,6 @@
 /** Parses the command line, and runs the command. */
 
 import { CommanderError, Option, Command as Parser } from 'commander';
-import { connectAdmin } from '../admin/client.ts';
 import { type Command, type ExitCode, exitCodes } from '../command/command.ts';
 import { createOutput, escapingTerminal } from '../command/print.ts';
 import type { Terminal } from '../command/terminal.ts';
@@ -32,6 +31,7 @@ import { follow, scrub, status } from './commands/status.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
+import { adminConnection } from './connect-admin.ts';
 import { reportError } from './report-error.ts';
 
 export const commands: readonly Command[] = [
@@ -112,7 +112,7 @@ async function runCommand(command: Command, { given, positional }: Line, termina
     return await command.run(call, {
       terminal: escapingTerminal(terminal),
       output,
-      connect: connectAdmin,
+      ...adminConnection(command, { values, origins, given }, terminal),
       configuredKey,
     });
   } catch (error) {

@@ -80,7 +80,7 @@ function hintOf(error: CopysetError): string {
     return 'check --endpoint or AWS_ENDPOINT_URL, or start the server with `copyset dev` or `systemctl start copyset`';
   const dev = `\`copyset dev --dir ${shellWord(String(details.directory))}\``;
   if (details.isStore === false)
-    return `there is no store in that directory; name yours with --dir or --config, or create one with ${dev}`;
+    return `that directory has no store; name yours with --dir, --config or --admin-url, or create one with ${dev}`;
   if (details.isStore === true) return `start it with ${dev}, or with \`systemctl start copyset\``;
   // If the error has a status, the server did answer, so the hint must not suggest starting it.
   return details.status === undefined ? hint : 'try again later; `copyset status` shows what is wrong';

@@ -16,7 +16,9 @@ export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
 export type CommandContext = {
   readonly terminal: Terminal;
   readonly output: Output;
-  /** Connects to the running server of a data directory. */
+  /** The URLs with which the user has named a server on the network. Empty if the data directory names the store. */
+  readonly adminUrls: readonly string[];
+  /** Connects to the server at `adminUrls`, or else to the running server of the data directory. */
   readonly connect: (directory: string) => AdminService;
   /** Reads the root key from the server's configuration file. Returns undefined if there is no such file or key. */
   readonly configuredKey: () => Promise<S3Credentials | undefined>;
@@ -45,9 +47,13 @@ export type Command<Name extends OptionName = OptionName> = {
   run(call: Call<Name>, context: CommandContext): Promise<ExitCode>;
 };
 
-/** Infers the option names, so that the values have precise types. A command with `--dir` also gets `--config`. */
+/**
+ * Infers the option names, so that the values have precise types. A command with `--dir` also gets `--config`, and
+ * `--admin-url` unless it is configured like a server.
+ */
 export function defineCommand<const Name extends OptionName>(command: Command<Name>): Command {
   const names: readonly OptionName[] = command.options;
-  const lacksConfig = names.includes('dir') && !names.includes('config');
-  return { ...command, options: names.flatMap((name) => (name === 'dir' && lacksConfig ? [name, 'config'] : name)) };
+  const implied: readonly OptionName[] = command.inFile === undefined ? ['config', 'adminUrl'] : ['config'];
+  const missing = implied.filter((name) => !names.includes(name));
+  return { ...command, options: names.flatMap((name) => (name === 'dir' ? [name, ...missing] : name)) };
 }

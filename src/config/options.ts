@@ -63,7 +63,7 @@ export const options = {
   adminListen: option(
     address,
     { host: '127.0.0.1', port: 0 },
-    'address of the admin API, which also has a Unix socket; port 0 picks a free one',
+    'address of the admin API for access keys; other machines need TLS; port 0 picks a free one',
   ),
   metricsListen: option(
     address,
@@ -149,6 +149,8 @@ export const options = {
   tlsCert: optional(path, 'certificate of the S3 API with its chain (PEM); with it, the S3 API uses HTTPS'),
   tlsKey: optional(path, 'private key of the certificate (PEM)'),
   tlsClientCa: optional(path, 'authorities (PEM) that sign client certificates; with it, every client needs one'),
+  adminTlsCert: optional(path, 'certificate of the admin API with its chain (PEM); by default that of the S3 API'),
+  adminTlsKey: optional(path, 'private key of the certificate of the admin API (PEM)'),
   volumes: option(
     initialVolumes,
     4,
@@ -250,6 +252,15 @@ export const options = {
   rootSecretKeyFile: optional(path, 'file with the secret key of the root user'),
   policy: optional(path, 'file with the policy of the access key: an IAM policy document in JSON'),
   parent: optional(accessKeyId, 'access key that limits the new one: a request needs the permission of both'),
+  adminAccess: {
+    ...optional(oneOf('read-only', 'full'), 'a ready-made policy for the admin API, instead of --policy'),
+    flag: 'admin',
+  },
+  adminUrl: option(
+    list(anyText('URL')),
+    [],
+    'admin API of a server, or of several nodes, instead of --dir; signs with AWS_ACCESS_KEY_ID and its secret',
+  ),
   endpoint: optional(
     anyText('URL'),
     'an S3 service; keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; default: the store in --dir',

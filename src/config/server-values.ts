@@ -30,6 +30,8 @@ export const serverOptionNames = [
   'tlsCert',
   'tlsKey',
   'tlsClientCa',
+  'adminTlsCert',
+  'adminTlsKey',
   'volumes',
   'replicas',
   'nameHash',

@@ -54,7 +54,9 @@ type OwnOptions = {
   readonly signatureV2: 'on' | 'off';
   /** The paths of the certificate and its key. If they are set, the S3 API uses HTTPS. */
   readonly tls?: CertificateFiles | undefined;
-  /** The address that serves `status` over TCP. Port 0 selects a free port. */
+  /** The certificate of the admin API; by default `tls`. */
+  readonly adminTls?: CertificateFiles | undefined;
+  /** The address of the admin API. Port 0 selects a free port. */
   readonly adminListen: ListenAddress;
   /** The address that serves metrics and health checks. Port 0 selects a free port. */
   readonly metricsListen: ListenAddress;

@@ -10,10 +10,12 @@ import type { ServerOptions } from './running-server.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
-  const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...rest } = others;
+  const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...more } = others;
+  const { adminTlsCert, adminTlsKey, ...rest } = more;
   const read = {
     rootKey: await rootKeyOf(options),
     tls: tlsOf(options),
+    adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };
   return { directory: resolve(dir), copies: replicas, ...read, ...rest };
@@ -46,6 +48,12 @@ export function tlsOf({
   if (cert !== undefined && key !== undefined) return { cert, key, clientCa };
   if (cert === undefined && key === undefined && clientCa === undefined) return undefined;
   throw new CopysetError('request.invalid', 'TLS needs both tls-cert and tls-key');
+}
+
+function adminTlsOf(cert: string | undefined, key: string | undefined, clientCa: string | undefined) {
+  if (cert !== undefined && key !== undefined) return { cert, key, clientCa };
+  if (cert === undefined && key === undefined) return undefined;
+  throw new CopysetError('request.invalid', 'TLS for the admin API needs both admin-tls-cert and admin-tls-key');
 }
 
 /** Returns the configured root key, or undefined if neither its id nor its secret is set. */

@@ -1,8 +1,6 @@
 import { hostname } from 'node:os';
 import type { AccessKey } from '../access/credentials.ts';
-import type { AdminService } from '../admin/contract.ts';
 import { countDevNodes, countDevSites } from '../admin/dev-site.ts';
-import { startAdmin } from '../admin/server.ts';
 import { createAdminService } from '../admin-service/admin-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
@@ -47,6 +45,7 @@ import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/mon
 import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
 import type { RunningServer, ServerOptions } from './running-server.ts';
+import { serveAdmin } from './serve-admin.ts';
 import { serveS3 } from './serve-s3.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
@@ -137,7 +136,7 @@ async function startInto(
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
     ...{ sites, arbiter, backups },
   });
-  const admin = await serveAdmin(stack, service, { options, monitoring });
+  const admin = await serveAdmin(stack, service, parts);
   monitoring.show(service);
   monitoring.readiness.serve(
     () => [s3.problem(), site?.problem?.message],
@@ -337,14 +336,4 @@ async function startStorage(
   const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
   return { storage, tiers, background, warnings, duties };
-}
-
-async function serveAdmin(
-  stack: AsyncDisposableStack,
-  service: AdminService,
-  { options, monitoring: { log, audit } }: { readonly options: ServerOptions; readonly monitoring: Monitoring },
-): Promise<string> {
-  const admin = await startAdmin({ service, directory: options.directory, listen: options.adminListen, log, audit });
-  stack.defer(() => admin.close());
-  return admin.url;
 }

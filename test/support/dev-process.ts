@@ -1,8 +1,10 @@
 /** Starts the product as a user does, in its own process, and ends or kills it. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { connectAdmin } from '../../src/admin/client.ts';
 import type { StoreStatus } from '../../src/admin/contract.ts';
 
 const projectRoot = fileURLToPath(new URL('../..', import.meta.url));
@@ -11,6 +13,7 @@ const projectRoot = fileURLToPath(new URL('../..', import.meta.url));
 export type Ready = {
   readonly endpoint: string;
   readonly admin: string;
+  readonly directory?: string;
   /** URL of metrics and health. */
   readonly metrics: string;
   readonly accessKeyId: string;
@@ -54,10 +57,12 @@ export type Launch = {
 export class CopysetProgram {
   readonly #child: ChildProcess;
   readonly ended: Promise<number | null>;
+  readonly args: readonly string[];
   out = '';
   err = '';
 
   constructor(args: readonly string[], { root = projectRoot, under = [] }: Launch = {}) {
+    this.args = args;
     const [command = '', ...rest] = [...under, process.execPath, `${root}bin/copyset.mjs`, ...args];
     // The tests' own variable would be refused as a misspelling of COPYSET_RACK.
     const env = { ...process.env, COPYSET_TRACE: undefined };
@@ -117,9 +122,10 @@ export class DevProcess {
       .map((line) => JSON.parse(line) as Record<string, unknown>);
   }
 
-  async status(): Promise<StoreStatus> {
-    const response = await fetch(new URL('/v1/status', this.ready.admin));
-    return (await response.json()) as StoreStatus;
+  /** Asks through the socket. `serve` prints its directory, while `dev` only has it among its arguments. */
+  status(): Promise<StoreStatus> {
+    const { args } = this.#program;
+    return connectAdmin(this.ready.directory ?? args[args.lastIndexOf('--dir') + 1] ?? '').status();
   }
 
   /** Sends the signal and returns the exit code, or null if the signal ended the process. */

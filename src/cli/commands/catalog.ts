@@ -6,6 +6,7 @@ import { printCount } from '../../command/print.ts';
 import { catalogUrl, readValue } from '../../config/value.ts';
 import type { JournalLoss } from '../../storage/catalog/accepted-loss.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
+import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld } from './old-catalog.ts';
 import { catalogRestore } from './restore-catalog.ts';
@@ -17,6 +18,7 @@ const catalogVerify = defineCommand({
   options: ['dir', 'catalog', 'json'],
   run: async ({ options }, context) => {
     if (options.catalog !== undefined) {
+      refuseRemote(context, 'catalog verify --catalog');
       const { compareCatalogs } = await loadOffline(options.dir);
       return followProgress(compareCatalogs(resolve(options.dir), options.catalog), context);
     }
@@ -31,6 +33,7 @@ const catalogRebuild = defineCommand({
   arguments: [],
   options: ['dir', 'json'],
   run: async ({ options }, context) => {
+    refuseRemote(context, 'catalog rebuild');
     const catalog = await openCatalog(options.dir, context);
     return followProgress(catalog.rebuildCatalog({}), context);
   },
@@ -43,6 +46,7 @@ const catalogMigrate = defineCommand({
   options: ['dir', 'catalog', 'json'],
   fromServerFile: ['catalog'],
   run: async ({ args: [target = ''], options }, context) => {
+    refuseRemote(context, 'catalog migrate');
     const to = target === 'sqlite' ? undefined : readValue(catalogUrl, target, 'the target');
     const { migrateCatalog } = await loadOffline(options.dir);
     const targets = { from: options.catalog, to };
@@ -55,7 +59,9 @@ const catalogAcceptLoss = defineCommand({
   text: 'show what is lost with too many journals, and continue without them with --yes',
   arguments: [{ name: 'path', text: 'an empty directory on a new disk, if no disk is left', optional: true }],
   options: ['dir', 'yes', 'json'],
-  run: async ({ args: [newDisk], options }, { output }) => {
+  run: async ({ args: [newDisk], options }, context) => {
+    refuseRemote(context, 'catalog accept-loss');
+    const { output } = context;
     const { acceptJournalLoss, findJournalLoss } = await import('../../storage/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);
     await becomeOwner(directory);
@@ -105,8 +111,9 @@ The journals above will be outdated, even if their disks return.
 }
 
 /** Opens the catalog through the running server, or directly if no server is running. */
-async function openCatalog(directory: string, { connect }: CommandContext): Promise<CatalogService> {
+async function openCatalog(directory: string, { connect, adminUrls }: CommandContext): Promise<CatalogService> {
   const service = connect(directory);
+  if (adminUrls.length > 0) return service;
   try {
     await service.status({});
     return service;

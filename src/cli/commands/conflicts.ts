@@ -1,8 +1,10 @@
 /** Lists concurrent writes to multi-primary buckets, with the commands that resolve them. */
+
 import type { Conflict, ConflictingVersion } from '../../admin/conflict-service.ts';
 import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printLine, printTable, shellWord } from '../../command/print.ts';
+import { storeFlags } from '../connect-admin.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 
 export const conflicts = defineCommand({
@@ -15,7 +17,7 @@ export const conflicts = defineCommand({
   run: async ({ args: [where], options, origins }, { connect, output }) => {
     const location = where === undefined ? undefined : parseS3Location(where);
     const query = location === undefined ? {} : { bucket: location.bucket, prefix: location.key };
-    const dirFlag = origins.dir === '--dir' ? ` --dir ${shellWord(options.dir)}` : '';
+    const dirFlag = ['', ...storeFlags({ options, origins })].join(' ');
     let count = 0;
     for await (const conflict of connect(options.dir).listConflicts(query)) {
       const commands = commandsFor(conflict, dirFlag);

@@ -1,11 +1,12 @@
 /** The command that makes this site the home of buckets: a planned move if their home answers, or else a failover. */
+
 import type { AdminService } from '../../admin/contract.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
-import { shellWord } from '../../command/print.ts';
+import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
 import { type BucketOutcome, describeBucket, describeGroup, type GroupOutcome, nextSteps } from './failover-report.ts';
 
@@ -20,7 +21,7 @@ export const failover = defineCommand({
   arguments: [{ name: 'buckets...', text: 'names of the buckets, unless --from is given', optional: true }],
   options: ['fromSite', 'dryRun', 'forceFailover', 'dir', 'config', 'json'],
   run: async ({ args, options, origins }, { connect, output, terminal }) => {
-    const { fromSite, dryRun, forceFailover: force, dir, config } = options;
+    const { fromSite, dryRun, forceFailover: force, dir } = options;
     const mode = { dryRun, force };
     const service = connect(dir);
     const { buckets, movesGroup } = await choose(service, args.map(parseBucket), fromSite);
@@ -37,8 +38,7 @@ export const failover = defineCommand({
     const command = [
       'copyset failover',
       ...(fromSite === undefined ? args : ['--from', fromSite]),
-      ...(origins.dir === '--dir' ? ['--dir', shellWord(dir)] : []),
-      ...(origins.config === '--config' ? ['--config', shellWord(config ?? '')] : []),
+      ...storeFlags({ options, origins }),
     ].join(' ');
     const steps = nextSteps(outcomes, { group, command, fromSite });
     output.value({ buckets: outcomes, group }, () => (group === undefined ? '' : describeGroup(group)) + steps);

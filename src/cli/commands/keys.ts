@@ -1,9 +1,11 @@
 /** The `copyset key` commands, which manage access keys and their policies. */
+
 import { readFile } from 'node:fs/promises';
 import type { AccessKeyStatus } from '../../admin/contract.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
 import type { Column } from '../../command/print.ts';
+import type { Values } from '../../config/options.ts';
 import { readSecret } from '../../server/server-options.ts';
 import { reasonOf } from '../report-error.ts';
 
@@ -29,10 +31,9 @@ const create = defineCommand({
   name: 'key create',
   text: 'create an access key; its secret is shown only now',
   arguments: [{ name: 'name', text: 'user name; bucket policies refer to the key by it' }],
-  options: ['policy', 'parent', 'dir', 'json'],
-  run: async ({ args: [name = ''], options: { policy, parent, dir } }, { connect, output }) => {
-    if (policy === undefined) throw new CopysetError('request.invalid', needsPolicy);
-    const input = { name, policy: await readPolicy(policy), ...(parent && { parent }) };
+  options: ['policy', 'adminAccess', 'parent', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { parent, dir, ...choice } }, { connect, output }) => {
+    const input = { name, policy: await chosenPolicy(choice, needsPolicy), ...(parent && { parent }) };
     const key = await connect(dir).createKey(input);
     output.value(
       key,
@@ -60,10 +61,10 @@ const set = defineCommand({
   name: 'key set',
   text: 'replace the policy of an access key',
   arguments: [keyArgument],
-  options: ['policy', 'dir', 'json'],
-  run: async ({ args: [accessKeyId = ''], options: { policy, dir } }, { connect, output }) => {
-    if (policy === undefined) throw new CopysetError('request.invalid', 'Give the new policy: --policy FILE');
-    output.rows([await connect(dir).setKey({ accessKeyId, policy: await readPolicy(policy) })], columns);
+  options: ['policy', 'adminAccess', 'dir', 'json'],
+  run: async ({ args: [accessKeyId = ''], options: { dir, ...choice } }, { connect, output }) => {
+    const policy = await chosenPolicy(choice, 'Give the new policy: --policy FILE');
+    output.rows([await connect(dir).setKey({ accessKeyId, policy })], columns);
     return exitCodes.ok;
   },
 });
@@ -112,6 +113,18 @@ const replaceRoot = defineCommand({
     return exitCodes.ok;
   },
 });
+
+/** A full administrator can create any key, so withholding the S3 actions from it would protect nothing. */
+const adminActions = { 'read-only': ['admin:ReadOnly'], full: ['admin:*', 's3:*'] };
+
+async function chosenPolicy({ policy, adminAccess }: Values<'policy' | 'adminAccess'>, ifMissing: string) {
+  if (policy !== undefined && adminAccess !== undefined)
+    throw new CopysetError('request.invalid', '--policy and --admin exclude one another');
+  if (policy !== undefined) return await readPolicy(policy);
+  if (adminAccess === undefined) throw new CopysetError('request.invalid', ifMissing);
+  const statement = { Effect: 'Allow', Action: adminActions[adminAccess], Resource: '*' };
+  return JSON.stringify({ Version: '2012-10-17', Statement: [statement] });
+}
 
 async function readPolicy(path: string): Promise<string> {
   try {

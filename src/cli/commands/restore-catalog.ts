@@ -8,6 +8,7 @@ import type { RestoredCatalog } from '../../storage/catalog/restore-catalog.ts';
 import { makeDirectory } from '../../storage/directory/make-directory.ts';
 import { keyOfDirectory } from '../../storage/directory/root-key.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
+import { refuseRemote } from '../connect-admin.ts';
 
 const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
 
@@ -17,7 +18,9 @@ export const catalogRestore = defineCommand({
   arguments: [{ name: 'url', text: 'URL of the volume, as in --volumes' }],
   options: ['dir', ...settings, 'json'],
   fromServerFile: settings,
-  run: async ({ args: [url = ''], options }, { output }) => {
+  run: async ({ args: [url = ''], options }, context) => {
+    refuseRemote(context, 'catalog restore');
+    const { output } = context;
     const directory = resolve(options.dir);
     const key = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
     if (key === undefined) {

@@ -2,6 +2,7 @@ import type { AdminService, VolumeCondition, VolumeStatus } from '../../admin/co
 import { CopysetError } from '../../base/errors.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
 import { absoluteLocation } from '../../config/volume-location.ts';
+import { locationOnServer } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { volumeColumns } from './status.ts';
 
@@ -31,7 +32,7 @@ const volumeAdd = defineCommand({
   options: ['weight', 'domain', 'kind', 'allowUnbalanced', 'dir', 'json'],
   run: async ({ args: [path = ''], options: { dir, weight, domain, kind, allowUnbalanced } }, context) => {
     const input = {
-      path: absoluteLocation(path),
+      path: locationOnServer(path, context),
       ...(weight && { weight }),
       ...(domain && { domain }),
       ...(kind && { kind }),
@@ -100,7 +101,7 @@ const volumeReplace = defineCommand({
   run: async ({ args: [volume = '', path], options }, context) => {
     const service = context.connect(options.dir);
     const { id, volumes } = await findVolume(service, volume, { isLeaving: true });
-    const input = { volume: id, ...(path === undefined ? {} : { path: absoluteLocation(path) }) };
+    const input = { volume: id, ...(path === undefined ? {} : { path: locationOnServer(path, context) }) };
     return followProgress(service.replaceVolume(input), context, volumes);
   },
 });

@@ -72,9 +72,11 @@ export const warmup = defineCommand({
  * objects can only be read. The data directory's server is used only if it is the server at the endpoint.
  */
 async function findServer(endpoint: string, dir: string, context: CommandContext): Promise<AdminService | string> {
-  const status = await statusAt(endpoint, dir, context);
+  const status = await (context.adminUrls.length > 0
+    ? context.connect(dir).status({})
+    : statusAt(endpoint, dir, context));
   if (status === undefined)
-    return `To use the cache tiers of ${endpoint}, run this on that server, with the --dir or --config of its store.`;
+    return `To use the cache tiers of ${endpoint}, name its admin API with --admin-url, or its store with --dir.`;
   if ((status.cacheTiers ?? []).length > 0) return context.connect(dir);
   return 'This store has no cache tiers. To add Redis or Memcached, start the server with --cache URL.';
 }

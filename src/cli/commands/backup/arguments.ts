@@ -1,16 +1,25 @@
 /** Reads what the commands for backups have in common: the URL, the key and the choice of a snapshot. */
+
 import type { BackupLocation, SnapshotChoice } from '../../../admin/backup-service.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import type { CommandContext } from '../../../command/command.ts';
 import { duration } from '../../../config/value.ts';
 import { absoluteLocation } from '../../../config/volume-location.ts';
 import { readBackupKey } from '../../../server/server-options.ts';
+import { locationOnServer } from '../../connect-admin.ts';
 
 type KeyOption = { readonly backupKeyFile?: string | undefined };
 
-/** The server fills in what is missing from its own configuration. */
-export async function locationOf(url: string | undefined, { backupKeyFile }: KeyOption): Promise<BackupLocation> {
+/**
+ * The server fills in what is missing from its own configuration. Without `server`, this process opens the URL itself.
+ */
+export async function locationOf(
+  url: string | undefined,
+  { backupKeyFile }: KeyOption,
+  server?: CommandContext,
+): Promise<BackupLocation> {
   const secret = backupKeyFile === undefined ? undefined : await readBackupKey(backupKeyFile);
-  return { url: url && absoluteLocation(url), secret };
+  return { url: url && (server === undefined ? absoluteLocation(url) : locationOnServer(url, server)), secret };
 }
 
 /** For work without a server, which has no defaults. */

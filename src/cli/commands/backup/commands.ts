@@ -49,7 +49,7 @@ const create = defineCommand({
   arguments: [urlArgument],
   options: ['backupKeyFile', 'adopt', 'dir', 'json'],
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options)), adopt: options.adopt };
+    const request = { ...(await locationOf(url, options, context)), adopt: options.adopt };
     return followBackupJob(context.connect(options.dir).createBackup(request), context, ({ snapshot }) =>
       snapshot === undefined
         ? ''
@@ -101,7 +101,7 @@ const prune = defineCommand({
   arguments: [urlArgument],
   options: ['backupKeyFile', 'dryRun', 'dir', 'json'],
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options)), dryRun: options.dryRun };
+    const request = { ...(await locationOf(url, options, context)), dryRun: options.dryRun };
     return followBackupJob(
       context.connect(options.dir).pruneBackups(request),
       context,

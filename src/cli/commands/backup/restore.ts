@@ -47,7 +47,7 @@ export const backupRestore = defineCommand({
       options,
     } = call;
     const { overwrite, force } = options;
-    const location = await locationOf(url, options);
+    const location = await locationOf(url, options, context);
     const request = { ...location, ...choiceOf(options.at, systemClock.wallMs()), overwrite, force };
     const service = context.connect(options.dir);
     if (objects !== undefined) {
@@ -57,7 +57,8 @@ export const backupRestore = defineCommand({
     }
     if (options.into !== undefined)
       throw new CopysetError('request.invalid', '--into needs the bucket to restore: add s3://BUCKET after the URL');
-    if (await isRunning(service)) return followBackupJob(service.restoreBackup(request), context);
+    const hasServer = context.adminUrls.length > 0 || (await isRunning(service));
+    if (hasServer) return followBackupJob(service.restoreBackup(request), context);
     return restoreIntoDirectory(request, call, context);
   },
 });

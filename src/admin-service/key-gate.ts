@@ -1,0 +1,98 @@
+/**
+ * Admits calls of the admin API that arrive over the network. They are signed like S3 requests, so that any S3 signer
+ * works, but only in the strictest form: in the Authorization header, and with the hash of the body.
+ */
+import type { IncomingMessage } from 'node:http';
+import type { Credentials } from '../access/credentials.ts';
+import type { Authorize, Gate } from '../admin/caller.ts';
+import type { AccessKeyService } from '../admin/contract.ts';
+import { operations } from '../admin/operations.ts';
+import { isLoopback } from '../admin/wire.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import type { Clock } from '../base/clock.ts';
+import { CopysetError } from '../base/errors.ts';
+import { plainAddress } from '../base/ip-range.ts';
+import { HeaderFields, type RequestHead } from '../s3/request.ts';
+import { contextOf } from '../s3/sender-context.ts';
+import { Authenticator, claimedAccessKeyId } from '../s3/signature/authenticate.ts';
+import { type Client, TrustedProxies } from '../s3/trusted-proxies.ts';
+import { authorizeCall } from './authorize.ts';
+
+export type KeyGateOptions = {
+  readonly credentials: Credentials;
+  readonly accountId: () => string;
+  readonly keys: Pick<AccessKeyService, 'listKeys'>;
+  readonly trustedProxies: readonly string[];
+  readonly clock: Clock;
+};
+
+/** The number of signatures that are remembered for each key, and the number of such keys. */
+const remembered = { signatures: 1_000, keys: 100 };
+
+export function keyGate(options: KeyGateOptions): Gate {
+  const proxies = new TrustedProxies(options.trustedProxies);
+  const parts = { ...options, authenticator: new Authenticator(options), used: new Map<string, Set<string>>() };
+  return ({ method = '', url: target = '', rawHeaders, socket }: IncomingMessage) => {
+    const head = { method, target, headers: new HeaderFields(rawHeaders) };
+    const peer = { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket };
+    const client = proxies.clientOf(peer, head.headers);
+    return {
+      who: claimedAccessKeyId(head) ?? 'anonymous',
+      source: client.address,
+      authenticate: (call) => authenticate(parts, { head, client }, call),
+    };
+  };
+}
+
+type Parts = KeyGateOptions & {
+  readonly authenticator: Authenticator;
+  /** The signatures of the latest changes, by access key id. */
+  readonly used: Map<string, Set<string>>;
+};
+
+type Request = { readonly head: RequestHead; readonly client: Client };
+
+async function authenticate(parts: Parts, { head, client }: Request, options: CallOptions): Promise<Authorize> {
+  if (!client.isSecure && !isLoopback(client.address))
+    throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
+  if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');
+  const sender = await parts.authenticator.authenticate({ head, query: new Map() }, options);
+  const { identity, mode, seed } = sender;
+  if (identity.kind === 'anonymous' || seed === undefined)
+    throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
+  if (mode.kind !== 'hashed') throw denied('The body must be signed', 'send its SHA-256 in x-amz-content-sha256');
+  // The audit log and the limit of calls rely on the claimed id, so a header must not be able to name two keys.
+  if (claimedAccessKeyId(head) !== identity.accessKeyId)
+    throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
+  return async (call, callOptions) => {
+    if (call.bodySha256 !== mode.sha256)
+      throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');
+    const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
+    const input = await authorizeCall(call, { identity, context, keys: parts.keys }, callOptions);
+    if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
+    return input;
+  };
+}
+
+/**
+ * Refuses a change that this process has seen before. TLS is what keeps requests from being recorded; this only makes
+ * one that has leaked, for instance into the log of a proxy, harder to use during the 15 minutes that it is valid.
+ */
+function useOnce(used: Parts['used'], accessKeyId: string, signature: string): void {
+  const signatures = used.get(accessKeyId) ?? new Set();
+  if (signatures.has(signature))
+    throw denied('This signature was used before', 'sign each call anew, with a random header such as x-copyset-nonce');
+  used.delete(accessKeyId);
+  used.set(accessKeyId, signatures.add(signature));
+  dropOldest(signatures, remembered.signatures);
+  dropOldest(used, remembered.keys);
+}
+
+function dropOldest(entries: Set<string> | Map<string, unknown>, limit: number): void {
+  const [oldest = ''] = entries.keys();
+  if (entries.size > limit) entries.delete(oldest);
+}
+
+function denied(message: string, hint: string): CopysetError {
+  return new CopysetError('access.denied', message, { details: { hint } });
+}

@@ -1,0 +1,29 @@
+/** Who calls the admin API. The HTTP server asks these questions; `admin-service` answers them for access keys. */
+import type { IncomingMessage } from 'node:http';
+import type { CallOptions } from '../base/async/abort.ts';
+import type { Input, OperationName } from './operations.ts';
+
+/** Identifies the sender of a request, without trusting it yet. */
+export type Gate = (request: IncomingMessage) => Caller;
+
+export type Caller = {
+  /** For the audit log: the access key id that the request names, `anonymous`, or `operator` on the socket. */
+  readonly who: string;
+  /** For the audit log: the IP address of the client, or `socket`. */
+  readonly source: string;
+  /** Checks the credentials before the body is read. Rejects with `access.denied` or `request.invalid`. */
+  authenticate(options: CallOptions): Promise<Authorize>;
+};
+
+/** `bodySha256` is the hash of the input as it was sent, in hex. */
+export type AdminCall = { readonly name: OperationName; readonly input: Input; readonly bodySha256: string };
+
+/** Resolves with the input to use, which may be narrower than the given one. Rejects with `access.denied`. */
+export type Authorize = (call: AdminCall, options: CallOptions) => Promise<Input>;
+
+/** Whoever can open the Unix socket can also read the root key, and so may do everything. */
+export const operator: Caller = {
+  who: 'operator',
+  source: 'socket',
+  authenticate: async () => async (call) => call.input,
+};

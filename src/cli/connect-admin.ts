@@ -1,0 +1,70 @@
+/** Connects a command to the admin API: over the network with --admin-url, and otherwise through the data directory. */
+import { readFileSync } from 'node:fs';
+import { isAbsolute } from 'node:path';
+import { connectAdmin } from '../admin/client.ts';
+import { CopysetError } from '../base/errors.ts';
+import type { Command, CommandContext } from '../command/command.ts';
+import { shellWord } from '../command/print.ts';
+import type { Terminal } from '../command/terminal.ts';
+import type { OptionName } from '../config/options.ts';
+import { type Given, type Resolved, resolveOptions } from '../config/resolve.ts';
+import { absoluteLocation, isUrl } from '../config/volume-location.ts';
+import { environmentKey } from './environment-key.ts';
+
+type Connection = Pick<CommandContext, 'connect' | 'adminUrls'>;
+type Line = Resolved<OptionName> & { readonly given: Given };
+
+/**
+ * The flags --dir and --config take precedence over COPYSET_ADMIN_URL, as they do over the variables of an endpoint.
+ */
+export function adminConnection(command: Command, { values, origins, given }: Line, terminal: Terminal): Connection {
+  const adminUrls = command.options.includes('adminUrl') ? values.adminUrl : [];
+  const namesStore = origins.dir === '--dir' || origins.config === '--config';
+  if (namesStore && origins.adminUrl === '--admin-url')
+    throw new CopysetError('request.invalid', '--admin-url names the store, so leave out --dir and --config');
+  if (namesStore || adminUrls.length === 0) return { connect: connectAdmin, adminUrls: [] };
+  const connect = () => {
+    const credentials = environmentKey(terminal, adminUrls.join(', '));
+    return connectAdmin({ url: adminUrls, credentials, tls: clientCertificate(given, terminal) });
+  };
+  return { connect, adminUrls };
+}
+
+/** Only the S3 commands have flags for the certificate. All others take it from the environment. */
+function clientCertificate(given: Given, { environment }: Terminal) {
+  const { clientCert, clientKey } = resolveOptions(['clientCert', 'clientKey'], given, environment);
+  if (clientCert === undefined && clientKey === undefined) return undefined;
+  if (clientCert === undefined || clientKey === undefined)
+    throw new CopysetError('request.invalid', 'a client certificate needs both client-cert and client-key');
+  return { cert: readFileSync(clientCert, 'utf8'), key: readFileSync(clientKey, 'utf8') };
+}
+
+/** Stops a command that works on the files of a store if it was pointed at another machine. */
+export function refuseRemote({ adminUrls }: Connection, what: string): void {
+  if (adminUrls.length === 0) return;
+  throw new CopysetError(
+    'request.invalid',
+    `${what} works on the data directory, so it cannot use --admin-url or COPYSET_ADMIN_URL. ` +
+      'Run it on the server, with --dir or --config',
+  );
+}
+
+/** Returns a directory or URL in the form in which the server can open it. */
+export function locationOnServer(location: string, { adminUrls }: Connection): string {
+  if (adminUrls.length === 0 || isUrl(location)) return absoluteLocation(location);
+  if (adminUrls.length > 1)
+    throw new CopysetError('request.invalid', `${location} is on one node, so name only that node in --admin-url`);
+  if (isAbsolute(location)) return absoluteLocation(location);
+  throw new CopysetError('request.invalid', `${location} is a path on the server, so it must be absolute`);
+}
+
+type StoreName = 'dir' | 'config' | 'adminUrl';
+
+/** The flags with which the user has named the store, for the commands that a message suggests. */
+export function storeFlags(call: { readonly options: object; readonly origins: object }): readonly string[] {
+  const { options, origins } = call as Record<keyof typeof call, Partial<Record<StoreName, string | string[]>>>;
+  return (['dir', 'config', 'adminUrl'] as const).flatMap((name) => {
+    const origin = String(origins[name]);
+    return origin.startsWith('--') ? [origin, shellWord(String(options[name]))] : [];
+  });
+}

@@ -1,0 +1,63 @@
+/** Serves the admin API with this server's access keys, certificate and metrics. */
+import { type Credentials, storeCredentials } from '../access/credentials.ts';
+import type { AdminService } from '../admin/contract.ts';
+import { startAdmin } from '../admin/server.ts';
+import { isLoopback } from '../admin/wire.ts';
+import { keyGate } from '../admin-service/key-gate.ts';
+import { systemClock } from '../base/clock.ts';
+import { findKeyChain } from '../catalog/access-keys.ts';
+import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
+import { type Certificate, contextOptions, tlsOptions } from '../s3/http/http-server.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { ServerAccount } from './connect-sites.ts';
+import type { Monitoring } from './monitoring/monitoring.ts';
+import type { ServerOptions } from './running-server.ts';
+
+type Parts = {
+  readonly options: ServerOptions;
+  readonly monitoring: Monitoring;
+  readonly storage: Storage;
+  readonly account: ServerAccount;
+  readonly dataKey: Uint8Array | undefined;
+};
+
+/** Returns the URL of the TCP port. */
+export async function serveAdmin(stack: AsyncDisposableStack, service: AdminService, parts: Parts): Promise<string> {
+  const { options, account } = parts;
+  const { log, audit, metrics } = parts.monitoring;
+  const { directory, adminListen: listen, trustedProxies = [], adminTls: files = options.tls } = options;
+  const calls = metrics.counter('copyset_admin_calls_total', 'Calls of the admin API, by operation and result.');
+  calls.add(0, { op: 'status', result: 'denied' });
+  const current = files && (await readCertificate(files));
+  const accountId = () => account.current.accountId;
+  const admin = await startAdmin({
+    ...{ service, directory, listen, log, audit },
+    gate: keyGate({ credentials: credentialsOf(parts), accountId, keys: service, trustedProxies, clock: systemClock }),
+    tls: current && tlsOptions(current),
+    count: (op, result) => calls.add(1, { op, result }),
+  });
+  stack.defer(() => admin.close());
+  if (files !== undefined && current !== undefined) {
+    const stopping = new AbortController();
+    const onChange = (certificate: Certificate) => admin.setCertificate(contextOptions(certificate));
+    const watching = watchCertificate({ files, current, onChange, clock: systemClock, log }, stopping);
+    stack.defer(async () => {
+      stopping.abort();
+      await watching;
+    });
+  } else if (!isLoopback(listen.host) && trustedProxies.length === 0) {
+    log.warn('The admin API refuses other machines, because it has no TLS. Set admin-tls-cert and admin-tls-key.');
+  }
+  return admin.url;
+}
+
+/** The account is looked up for each call, because it changes when the site joins a group. */
+function credentialsOf({ account, dataKey, storage }: Parts): Credentials {
+  return {
+    find: (accessKeyId, options) => {
+      const { key: root, accountId } = account.current;
+      const store = { findKeyChain: (id: string) => findKeyChain(storage.context.kv, id, options) };
+      return storeCredentials({ root, accountId, dataKey, store }).find(accessKeyId, options);
+    },
+  };
+}
