@@ -7,6 +7,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
+import { countLocks } from '../catalog/app-locks.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { scanRecords } from '../catalog/stored.ts';
@@ -138,6 +139,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
+    heldLocks: await countLocks(storage.context.kv, options),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     jobs: siteJobs(parts, reports),
   };

@@ -4,8 +4,10 @@ import type { StoreStatus } from '../admin/contract.ts';
 import type { OldCatalogService } from '../admin/old-catalog.ts';
 import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import { systemClock } from '../base/clock.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { readNewestMark } from '../catalog/history.ts';
+import { raiseTokens } from '../catalog/lock-tokens.ts';
 import { enqueueLost } from '../maintenance/scrubber.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -15,6 +17,7 @@ export function oldCatalogService({ storage, history, wakeRepair }: ServiceParts
       if ((await history.check(options)).length === 0) return { wasOld: false };
       // The repair queue keeps the lost objects in `status` once the catalog no longer counts as old.
       await enqueueLost(storage, options);
+      await raiseTokens(storage.context.kv, { jump: 'oldCatalog', wallMs: systemClock.wallMs() }, options);
       await history.accept(options);
       wakeRepair();
       if (history.isOld) throw new CopysetError('conflict', 'A volume with later changes has appeared. Try again.');

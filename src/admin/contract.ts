@@ -152,6 +152,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** The data that has no intact copy. Undefined while `safety` is `unknown`. */
   readonly lost?: LostData | undefined;
   readonly openUploads: OpenUploads;
+  /** The locks that applications hold in this site. Older Copyset servers omit this field. */
+  readonly heldLocks?: number;
   readonly volumes: readonly VolumeStatus[];
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */

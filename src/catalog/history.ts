@@ -24,6 +24,7 @@ const lastingKinds: readonly RecordKind[] = [
   'store',
   'volume',
   'layout',
+  'lockLedger',
 ];
 const lastingPrefixes = new Set(lastingKinds.map((kind) => keyPrefixes[kind].charCodeAt(0)));
 const maxMissingMarks = 100;

@@ -88,7 +88,7 @@ export function requireWriter(bucket: BucketRecord): void {
 /** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */
 export function sharedSettings(bucket: BucketRecord) {
   const { versioning, tags, policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted, md5Etags } = bucket;
-  const { settingsCount, unknownFields = [] } = bucket;
+  const { settingsCount, lockTerm, unknownFields = [] } = bucket;
   return {
     versioning,
     tags,
@@ -100,6 +100,7 @@ export function sharedSettings(bucket: BucketRecord) {
     isOwnershipDeleted,
     md5Etags,
     settingsCount,
+    lockTerm,
     unknownFields,
   };
 }

@@ -4,10 +4,12 @@
  * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
  * version if it is suspended. In a replicated bucket, the commit that removes a version also writes its tombstone.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
+import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
 import { endPause, planUsage } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
@@ -25,7 +27,10 @@ export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Ar
 export type NewVersion = Omit<VersionRecord, 'stamp' | 'site' | 'modifiedAtMs' | 'isNull'>;
 
 /** Throws if the current version does not meet the conditions of the request. A delete marker counts as no version. */
-export type Condition = (current: VersionRecord | undefined) => void;
+export type Condition = ((current: VersionRecord | undefined) => void) & {
+  /** The write also needs these locks. */
+  readonly fences?: readonly Fence[];
+};
 
 /** Throws unless this site may make the write. Only the home decides conditions, so that they exclude each other. */
 export function requireSiteFor(bucket: BucketRecord, condition: Condition | undefined): void {
@@ -139,6 +144,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
     throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
       details: { hint: 'wait for the restore; if it was interrupted, run `copyset backup restore` again' },
     });
+  const held = request.condition?.fences && (await planFences(kv, bucket, request.condition.fences, options));
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
@@ -164,6 +170,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
     version,
     expect: [
       ...stillCurrent(bucket, found),
+      ...(held ?? []),
       ...replaced.filter((each) => each !== current).map(unchanged),
       ...usage.expect,
       ...tombstones.expect,
@@ -248,6 +255,7 @@ async function planRemoval(
     return planVersion(kv, { ...options, bucket, version: deleteMarker(key) }, options);
   }
   requireSiteFor(bucket.record, condition);
+  const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
   const found = await findCurrent(kv, bucket.record, key, options);
   condition?.(visibleObject(found.current));
   // Without versioning, the id `null` means the object. Otherwise it means one version, like every other id.
@@ -255,7 +263,7 @@ async function planRemoval(
     versionId === undefined || (versionId === 'null' && !keepsVersions(bucket.record))
       ? await findNullVersions(kv, bucket.record, found, options)
       : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
-  const isCurrent = stillCurrent(bucket.record, found);
+  const isCurrent = [...stillCurrent(bucket.record, found), ...(held ?? [])];
   const removed = versions.map(({ record }) => record);
   const [version] = removed;
   if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };

@@ -45,8 +45,12 @@ export async function connectS3(
   context: CommandContext,
   use: number | ConnectionUse = 16,
 ): Promise<Connection> {
-  const found = { ...(await findEndpoint(call, context)), ...(await clientCertificate(call)) };
-  return open(found, typeof use === 'number' ? { maxConnections: use } : use);
+  return open(await endpointOf(call, context), typeof use === 'number' ? { maxConnections: use } : use);
+}
+
+/** Returns the endpoint of a command, with its access key and certificates. */
+export async function endpointOf(call: EndpointCall, context: CommandContext): Promise<Endpoint> {
+  return { ...(await findEndpoint(call, context)), ...(await clientCertificate(call)) };
 }
 
 /**

@@ -22,6 +22,7 @@ import { exportCommand } from './commands/export.ts';
 import { failover } from './commands/failover.ts';
 import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
+import { lockCommands } from './commands/lock.ts';
 import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
 import { s3Commands } from './commands/s3.ts';
@@ -44,6 +45,7 @@ export const commands: readonly Command[] = [
   ...keyCommands,
   ...s3Commands,
   wait,
+  ...lockCommands,
   warmup,
   importCommand,
   exportCommand,

@@ -302,6 +302,10 @@ export const options = {
     ...optional(duration(1, 365 * day), 'fail after this time; by default there is no limit'),
     flag: 'timeout',
   },
+  lockTtlMs: {
+    ...option(duration(1_000, 60_000), 15_000, 'how long the lock outlives a holder that cannot renew it'),
+    flag: 'ttl',
+  },
   parallel: option(integer(1, 64), 8, 'number of parts to transfer in parallel'),
   partBytes: option(
     bytes(5 * MiB, 5 * 2 ** 30),

@@ -23,7 +23,7 @@ export const siteOptions = {
     oneOf('automatic', 'manual'),
     'whether the standby takes over by itself when the home is down; `automatic` needs an arbiter',
   ),
-  noWait: option(switchValue, false, 'do not wait until the standby is ready, or until all sites accept writes'),
+  noWait: option(switchValue, false, 'do not wait for a lock, for the standby, or until all sites accept writes'),
   fromSite: {
     ...optional(
       { ...nodeName, form: 'SITE' },

@@ -1,4 +1,5 @@
 /** Starts and stops all background jobs of a store. */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { toCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -6,6 +7,7 @@ import { trimChanges } from '../catalog/cursors.ts';
 import type { VolumeSpec } from '../config/initial-volumes.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
+import { LockExpiry } from '../object/app-locks.ts';
 import type { Log } from '../observe/log.ts';
 import type { Metrics } from '../observe/metrics/metrics.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
@@ -160,6 +162,8 @@ function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): C
   const start: StartJob = (name, pauseMs, round) =>
     startJob(name, pauseMs, async (signal) => (duties.isCoordinator() ? round(signal) : undefined));
   start('object mover', movePauseMs, (signal) => moveRound(storage, jobs, signal));
+  const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
+  start('expiry of locks', LockExpiry.pauseMs, (signal) => locks.round({ signal }));
   const collection = new Collection(options);
   start('collector', collection.checkMs, (signal) => collection.round(signal));
   start('log trimmer', trimPauseMs, (signal) =>

@@ -27,6 +27,8 @@ export type ObjectLimits = {
   /** Limits for a bucket's block size B. */
   readonly minBlockBytes: number;
   readonly maxBlockBytes: number;
+  /** The number of locks that one access key can hold in a site. */
+  readonly maxLocksPerKey: number;
 };
 
 export const defaultObjectLimits: ObjectLimits = {
@@ -37,6 +39,7 @@ export const defaultObjectLimits: ObjectLimits = {
   maxInlineBlocks: 16,
   minBlockBytes: 2 ** 20,
   maxBlockBytes: 128 * 2 ** 20,
+  maxLocksPerKey: 1_000,
 };
 
 /** The components that all operations use. The server creates them once. */

@@ -2,6 +2,7 @@
 
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, listBuckets, removeBucket } from '../catalog/buckets.ts';
+import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
 import type { ObjectContext } from './context.ts';
 import { copyObject, copyPart } from './copies.ts';
@@ -14,6 +15,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
     requester === undefined ? context : { ...context, memory: context.memory.forRequester(requester) };
   return {
+    ...appLocks(context),
     createBucket: (name, options = {}) => createBucket(context, name, options),
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),
     deleteBucket: (name, options) => removeBucket(context.kv, name, options),

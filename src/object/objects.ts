@@ -1,9 +1,11 @@
 /** Operations on objects: put, get, head, delete and tags. */
+
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { type Fence, planFences } from '../catalog/fences.ts';
 import {
   type Found,
   findCurrent,
@@ -308,12 +310,12 @@ export async function changeObject(
 /**
  * Converts the conditional headers of a write into a check of the current object (RFC 9110, section 13). The check runs
  * before the body is received, to reject the write early, and again in the commit, where the result is final. As in S3,
- * If-Match on a missing object fails with `not_found`.
+ * If-Match on a missing object fails with `not_found`. `ofUpload` is the fence with which an upload began.
  */
-export function toCondition(condition: WriteCondition | undefined): Condition | undefined {
-  if (condition === undefined) return undefined;
-  const { ifMatch, ifNoneMatch } = condition;
-  return (current) => {
+export function toCondition(condition: WriteCondition | undefined, ofUpload?: Fence): Condition | undefined {
+  if (condition === undefined && ofUpload === undefined) return undefined;
+  const { ifMatch, ifNoneMatch, fence } = condition ?? {};
+  const check = (current: VersionRecord | undefined) => {
     if (ifMatch !== undefined && current === undefined) {
       throw new CopysetError('not_found', 'If-Match needs an existing object', {
         details: { what: 'object' },
@@ -323,6 +325,7 @@ export function toCondition(condition: WriteCondition | undefined): Condition | 
     if (ifMatch !== undefined && !matches(ifMatch, etag)) throw preconditionFailed('If-Match');
     if (ifNoneMatch !== undefined && matches(ifNoneMatch, etag)) throw preconditionFailed('If-None-Match');
   };
+  return Object.assign(check, { fences: [fence, ofUpload].filter((each) => each !== undefined) });
 }
 
 function preconditionFailed(condition: string): CopysetError {
@@ -352,6 +355,10 @@ export async function checkPreconditions(
   { key, condition, bytes = 0 }: PlannedWrite,
   options: CallOptions,
 ): Promise<Found & { readonly checkSize?: ((bytes: number) => void) | undefined }> {
+  if (condition?.fences?.length) {
+    requireSiteFor(bucket, condition);
+    await planFences(kv, bucket, condition.fences, options);
+  }
   const found = await findReplaceable(kv, bucket, key, options);
   const current = found.current?.record;
   condition?.(current?.isDeleteMarker === true ? undefined : current);

@@ -20,12 +20,13 @@
  *     the last one is too small), `part_order`, `part` (no part has this number), `version_id` (malformed), `checksum`
  *     (its algorithm differs from that of the upload or its parts).
  *   - `request.digest_mismatch`: the MD5 of a body or the checksum of a multipart object is wrong.
- *   - `precondition_failed`: `details.condition` is `If-Match` or `If-None-Match`.
+ *   - `precondition_failed`: `details.condition` is `If-Match`, `If-None-Match` or the header of a fence.
  * - Versions: a new bucket has no versioning. When it is enabled, every put adds a version, and a delete without a
  *   version id adds a delete marker. While it is suspended, puts and deletes replace the version called `null`.
  *   Versions of a key are ordered by their stamps, which increase even if the clock is set back.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
+
 import type { CannedAcl, ObjectOwnership } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
@@ -35,6 +36,7 @@ import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checks
 import type { UploadId } from '../base/ids.ts';
 import type { FileSpan } from '../base/libc.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Forward } from './forwarded-request.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
@@ -169,6 +171,8 @@ export type WriteCondition = {
   readonly ifMatch?: readonly string[] | '*' | undefined;
   /** Fails the write with `precondition_failed` if an object exists and matches. */
   readonly ifNoneMatch?: readonly string[] | '*' | undefined;
+  /** Fails the write with `precondition_failed` unless this lock of the bucket is held with this token. */
+  readonly fence?: Fence | undefined;
 };
 
 /** The request's memory counts against this requester's fair share. Without a requester, no such limit applies. */
@@ -316,7 +320,7 @@ export type CopySource = ObjectPath & {
 /** Checks the source; if it throws or rejects, the copy fails with that error. */
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
-export type ObjectStore = {
+export type ObjectStore = AppLocks & {
   /** Sends a request to another site. The server adds this function to the store. */
   readonly forward?: Forward;
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
@@ -348,11 +352,7 @@ export type ObjectStore = {
   list(bucket: string, query: ListQuery, options?: CallOptions): Promise<ListPage>;
   listVersions(bucket: string, query: VersionQuery, options?: CallOptions): Promise<VersionPage>;
 
-  createUpload(
-    bucket: string,
-    key: string,
-    options: CallOptions & NewObject & { readonly checksum?: UploadChecksum | undefined },
-  ): Promise<UploadId>;
+  createUpload(bucket: string, key: string, options: CallOptions & NewUpload): Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
   putPart(upload: UploadPath, number: number, body: Body, options?: PartOptions): Promise<PartInfo>;
   /** Creates a part from the source or a range of it. */
@@ -379,6 +379,9 @@ export type NewObject = {
   /** The object's ACL. The default is `private`. */
   readonly acl?: CannedAcl | undefined;
 };
+
+/** The upload remembers the fence, and its completion checks it. */
+export type NewUpload = NewObject & Pick<WriteCondition, 'fence'> & { readonly checksum?: UploadChecksum | undefined };
 
 export type CopyOptions = WriteOptions &
   Charged &

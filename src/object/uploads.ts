@@ -1,6 +1,7 @@
 /**
  * Multipart uploads: creates them, stores their parts and completes them.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { concatBytes, equalBytes, hex, utf8 } from '../base/bytes.ts';
 import type { ChecksumValue } from '../base/checksum.ts';
@@ -9,6 +10,7 @@ import { sha256 } from '../base/hash.ts';
 import { newId, type UploadId } from '../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
+import { lockLost, planFences } from '../catalog/fences.ts';
 import { putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
@@ -16,7 +18,7 @@ import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts'
 import { tombstoneKey } from '../catalog/records/tombstone.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
-import { isReplicated, requireWriter } from '../catalog/replicated.ts';
+import { isReplica, isReplicated, requireHome, requireWriter } from '../catalog/replicated.ts';
 import { maxAttempts, readRecord, type Stored, unchanged } from '../catalog/stored.ts';
 import {
   addUpload,
@@ -42,12 +44,11 @@ import type {
   Body,
   CompletedPart,
   Completion,
-  NewObject,
+  NewUpload,
   ObjectInfo,
   ObjectPath,
   PartInfo,
   PartOptions,
-  UploadChecksum,
   UploadInfo,
   UploadPath,
   WriteOptions,
@@ -56,7 +57,7 @@ import type {
 export async function createUpload(
   context: ObjectContext,
   path: ObjectPath,
-  request: NewObject & { readonly checksum?: UploadChecksum | undefined },
+  request: NewUpload,
   options: CallOptions,
 ): Promise<UploadId> {
   checkKey(path.key);
@@ -69,10 +70,15 @@ export async function createUpload(
     acl: request.acl,
     checksumKind: request.checksum?.kind,
     checksumType: request.checksum?.type,
+    fence: request.fence,
   };
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
     requireWriter(bucket.record);
+    if (request.fence !== undefined) {
+      requireHome(bucket.record);
+      await planFences(context.kv, bucket.record, [request.fence], options);
+    }
     const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record) };
     if (await addUpload(context.kv, bucket, record, options)) return upload.id;
   }
@@ -207,7 +213,10 @@ export async function completeUpload(
     const finished = await findEarlierResult(context, { path, bucket: bucket.record, request }, options);
     if (finished !== undefined) return finished;
     const open = await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id });
-    const condition = toCondition(options.condition);
+    const { fence } = open.record;
+    // The home has moved, which ends all locks. The upload cannot follow it.
+    if (fence !== undefined && isReplica(bucket.record)) throw lockLost(fence);
+    const condition = toCondition(options.condition, fence);
     const write = { key: path.key, condition, bytes: undefined };
     if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
     const upload = await markCompleting(context.kv, open, options);
@@ -286,7 +295,7 @@ async function commitCompletion(
       const putWith = (committed: VersionRecord) => [
         finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
       ];
-      const condition = toCondition(options.condition);
+      const condition = toCondition(options.condition, record.fence);
       const commit = {
         session,
         bucket,

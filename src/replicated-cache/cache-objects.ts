@@ -58,7 +58,7 @@ export function cacheObjects({ cache, records, status, keys }: CacheObjectsOptio
     findKeyChain: (id, options) => keys.findKeyChain(id, options),
     headBucket: async (name) => bucketInfo(name),
     put: async (bucket, key, { body, headers }, { condition, attempt, signal } = {}) => {
-      if (condition?.ifMatch ?? condition?.ifNoneMatch) refuseCondition();
+      if (condition?.ifMatch ?? condition?.ifNoneMatch ?? condition?.fence) refuseCondition();
       const isHost = bucket === hostBucket;
       using _ = await (isHost ? hostMemory : memory).acquire(body.declaredBytes || maxValueBytes, { signal });
       const value = await readBody(body);
@@ -78,7 +78,7 @@ export function cacheObjects({ cache, records, status, keys }: CacheObjectsOptio
       return infoOf(key, await find(bucket, key, options));
     },
     delete: async (bucket, key, { condition, signal } = {}) => {
-      if (condition?.ifMatch !== undefined) refuseCondition();
+      if (condition?.ifMatch ?? condition?.fence) refuseCondition();
       if (bucket === hostBucket) await refuse();
       await cache.delete(cacheKey(bucket, key), { signal });
       return { versionId: undefined, isDeleteMarker: false };
@@ -117,6 +117,10 @@ const unsupported = {
   abortUpload: refuse,
   listParts: refuse,
   listUploads: refuse,
+  acquireLock: refuse,
+  renewLock: refuse,
+  releaseLock: refuse,
+  listLocks: refuse,
 };
 
 /** A bucket policy that admits only the root key, which the hosts use to call each other. */

@@ -50,6 +50,7 @@ export const s3Codes = {
   InvalidToken: { status: 400, text: 'Session tokens are not supported' },
   InvalidURI: { status: 400, text: 'The request target cannot be parsed' },
   KeyTooLongError: { status: 400, text: 'The key is longer than 1024 bytes' },
+  LockHeld: { status: 409, text: 'Another client holds the Copyset lock; try again' },
   MalformedPolicy: { status: 400, text: 'The policy is not valid' },
   MalformedXML: { status: 400, text: 'The XML is not well-formed or does not match the schema' },
   MaxMessageLengthExceeded: { status: 400, text: 'The request document is too large' },
@@ -86,6 +87,7 @@ export const s3Codes = {
     text: 'The signature does not match; check the secret access key',
   },
   SlowDown: { status: 503, text: 'Server overloaded; reduce the request rate and try again' },
+  TooManyLocks: { status: 403, text: 'The access key holds too many Copyset locks' },
   XAmzContentSHA256Mismatch: { status: 400, text: 'The body does not match x-amz-content-sha256' },
 } as const satisfies Record<string, Entry>;
 
@@ -161,6 +163,9 @@ const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set([
   'site.not_home',
 ]);
 
+/** The messages of errors with these values of `details.what` are safe, too. */
+const safeSubjects: ReadonlySet<unknown> = new Set(['replicated', 'lock']);
+
 /** Messages that replace the general text of the S3 code for these errors of the store. */
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {
   'block.unavailable': 'No intact copy of the data can be read at the moment',
@@ -169,6 +174,8 @@ const texts: Readonly<Partial<Record<ErrorCode, string>>> = {
 
 /** If one of the store's error codes has several meanings, `details.what` or `details.reason` selects the S3 code. */
 const subjects: Readonly<Record<string, S3Code>> = {
+  'conflict lock': 'LockHeld',
+  'request.too_large lock': 'TooManyLocks',
   'not_found bucket': 'NoSuchBucket',
   'not_found object': 'NoSuchKey',
   'not_found upload': 'NoSuchUpload',
@@ -194,7 +201,7 @@ export function toFailure(thrown: unknown): S3Failure {
   const own = ownCode(error);
   const code = own ?? subjectCode(error) ?? byCode[error.code] ?? byKind[error.kind];
   const { status, text } = s3Codes[code];
-  const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || error.details.what === 'replicated';
+  const isSafe = own !== undefined || codesWithSafeMessages.has(error.code) || safeSubjects.has(error.details.what);
   const message = isSafe ? error.message : (texts[error.code] ?? text);
   return { code, status, message, fields: fieldsOf(code, error.details), headers: headersOf(code, error.details) };
 }

@@ -3,8 +3,8 @@
  * signature. The other site receives the original request, and authorizes it like one of its own clients.
  *
  * - A replica serves reads, and forwards everything else to the bucket's home.
- * - A writer of a multi-primary bucket also serves ordinary writes. Conditional writes, tags, ACLs and settings still
- *   go to the home.
+ * - A writer of a multi-primary bucket also serves ordinary writes. Conditional writes, tags, ACLs, settings, locks
+ *   and writes with a fencing token still go to the home.
  * - A multipart upload stays in the site where it began. Its id names that site.
  *
  * A wrong choice is harmless, because the catalog rejects with `site.not_home` whatever this site may not commit.
@@ -80,7 +80,10 @@ export function chooseDestination(request: Request): Destination | undefined {
     const problem = `This copy to bucket ${bucket} is made in site ${site}, and ${source} is not replicated from there`;
     throw s3Error('InvalidRequest', `${problem}. Download the object and upload it instead of copying it`);
   }
-  return { site, isHome, changes: isRead(operation) || uploadOperations.has(operation.name) ? undefined : bucket };
+  // A grant counts as a change, so that the new holder of a lock reads here what the one before has written.
+  const isInvisible =
+    isRead(operation) || uploadOperations.has(operation.name) || operation.name === 'RenewCopysetLock';
+  return { site, isHome, changes: isInvisible ? undefined : bucket };
 }
 
 function isRead({ method }: AnyOperation): boolean {
@@ -93,6 +96,7 @@ function chooseHome({ operation, head, bucket, policies, needsHome }: Request): 
   if (replicaOf === undefined || localOperations.has(operation.name)) return undefined;
   const { home, isIncomplete, isWriter } = replicaOf;
   if (isIncomplete || needsHome === true || head.forwarded !== undefined) return home;
+  if (operation.name === 'ListCopysetLocks') return home;
   if (writerOperations.has(operation.name))
     return isWriter && (isRead(operation) || !head.headers.hasAny(writeConditions)) ? undefined : home;
   // The home may still lack a writer's latest writes, so a writer does not ask it.

@@ -66,6 +66,10 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   AbortMultipartUpload: ['AbortMultipartUpload'],
   ListParts: ['ListMultipartUploadParts'],
   ListMultipartUploads: ['ListBucketMultipartUploads'],
+  AcquireCopysetLock: ['PutObject'],
+  RenewCopysetLock: ['PutObject'],
+  ReleaseCopysetLock: ['PutObject'],
+  ListCopysetLocks: ['ListBucket'],
 };
 
 type Policy = { readonly statements: readonly object[]; readonly allows: (action: string) => boolean };

@@ -6,11 +6,13 @@
  * - on GET and HEAD, query parameters that are subresources, such as `?retention`
  * - on other methods, all query parameters, because `DELETE /bucket?lifecycle` must not delete the bucket
  */
+
 import { actions } from '../access/action.ts';
 import { assert } from '../base/assert.ts';
 import type { CopysetError } from '../base/errors.ts';
 import { s3Error } from './errors.ts';
 import { checksumKindOf } from './fields/checksums.ts';
+import { fenceHeader } from './fields/fence.ts';
 import type { AnyOperation } from './operation.ts';
 import type { ParsedTarget, RequestHead } from './request.ts';
 
@@ -214,6 +216,7 @@ export const refusedHeaders: readonly RefusedHeader[] = [
   { name: 'if-match', purpose: 'conditions', on: 'all requests' },
   { name: 'if-none-match', purpose: 'conditions', on: 'writes' },
   { name: 'if-unmodified-since', purpose: 'conditions', on: 'all requests' },
+  { name: fenceHeader, purpose: 'fencing tokens', on: 'writes' },
   { name: 'x-amz-if-match-', purpose: 'conditions', on: 'writes' },
   { name: 'x-amz-checksum-', purpose: 'checksums that the store cannot verify', on: 'writes' },
 ];
@@ -239,6 +242,8 @@ const checksumSettings = ['x-amz-checksum-algorithm', 'x-amz-checksum-mode', 'x-
 
 function reads(operation: AnyOperation, header: string): boolean {
   if (checksumKindOf(header) !== undefined || checksumSettings.includes(header)) return true;
+  // Parts and aborts change no object. They may carry a fence, so that a client can add it to all requests.
+  if (header === fenceHeader && operation.when?.query?.uploadId === true) return true;
   return (operation.headers ?? []).some((name) => covers(name, header));
 }
 

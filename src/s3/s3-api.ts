@@ -166,8 +166,12 @@ function limitedStore(store: ObjectStore, limits: AclLimits): ObjectStore {
   const noUploads = async () => {
     throw new CopysetError('access.denied', 'the ACL of the bucket does not allow multipart uploads');
   };
+  const noLocks = async () => {
+    throw new CopysetError('access.denied', 'an ACL does not allow locks');
+  };
   return {
     ...store,
+    ...{ acquireLock: noLocks, renewLock: noLocks, releaseLock: noLocks, listLocks: noLocks },
     ...(createsOnly ? { createUpload: noUploads, putPart: noUploads, completeUpload: noUploads } : {}),
     get: (bucket, key, options) => store.get(bucket, key, { ...options, acls }),
     head: (bucket, key, options) => store.head(bucket, key, { ...options, acls }),

@@ -48,11 +48,14 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
     completeUpload: (upload, completion, options) =>
       write(upload.bucket, options, () => store.completeUpload(upload, completion, options)),
     createUpload: async (bucket, key, options) => {
-      await admit(parts, { bucket, decides: false }, { signal: options.signal });
+      await admit(parts, { bucket, decides: options.fence !== undefined }, { signal: options.signal });
       return await store.createUpload(bucket, key, options);
     },
     changeObject: (bucket, key, change, options) =>
       decide(bucket, options, () => store.changeObject(bucket, key, change, options)),
+    acquireLock: (lock, options) => decide(lock.bucket, options, () => store.acquireLock(lock, options)),
+    renewLock: (lock, options) => decide(lock.bucket, options, () => store.renewLock(lock, options)),
+    releaseLock: (lock, options) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
       decide(bucket, options, () => store.changeBucket(bucket, change, options)),
   };

@@ -37,7 +37,7 @@ export async function rejoin(parts: SiteParts, name: string, options: CallOption
   const changedSettings = Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record))
     .filter(([setting, value]) => JSON.stringify(value) !== JSON.stringify(before.get(setting)))
     .map(([setting]) => setting)
-    .filter((setting) => setting !== 'settingsCount');
+    .filter((setting) => setting !== 'settingsCount' && setting !== 'lockTerm');
   return { setAside, setAsideIn: setAsideBucketName(name), undoneDeletes, changedSettings };
 }
 

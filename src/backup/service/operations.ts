@@ -1,8 +1,10 @@
 /** The work of the jobs that back up, prune and drill. They record their results in the catalog. */
+
 import type { SnapshotChoice } from '../../admin/backup-service.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { readStore } from '../../catalog/format-level.ts';
+import { readHighestToken } from '../../catalog/lock-tokens.ts';
 import type { BackupRun, RunKind } from '../../catalog/records/backup-run.ts';
 import { createSnapshot } from '../create-snapshot.ts';
 import { prune } from '../prune.ts';
@@ -18,7 +20,8 @@ import { checkSnapshot, chooseSnapshot, describeSnapshot, examplesOf, failIfDama
 
 async function sourceOf(parts: BackupParts, job: BackupJob): Promise<Source> {
   const { context, storeId, dataKey = new Uint8Array() } = parts;
-  const { hashAlgorithm, tokenBase } = (await readStore(context.kv, job)).record;
+  const { hashAlgorithm } = (await readStore(context.kv, job)).record;
+  const tokenBase = (await readHighestToken(context.kv, job)) || undefined;
   const { key, accountId } = parts.account.current;
   const keys = { rootKeyId: key.accessKeyId, rootSecret: key.secretAccessKey, dataKey };
   return { ...context, storeId, account: { accountId, ...keys, hashAlgorithm, tokenBase } };

@@ -2,7 +2,7 @@
  * Turns an empty store into a copy of the one that a snapshot was taken of. Objects alone are not enough for that:
  * policies name the account, and clients have access keys. Each step can be repeated, so a second call resumes.
  *
- * 1. One commit records that the restore has begun, takes over the account id, and raises all fencing tokens.
+ * 1. All fencing tokens are raised. One commit then records that the restore has begun, and takes over the account id.
  * 2. The caller restores buckets and objects.
  * 3. The access keys return, so clients cannot use the store before their objects are back. The root key follows.
  * 4. The restore is marked as finished.
@@ -18,6 +18,7 @@ import { nameHashOf } from '../../base/hash.ts';
 import { isRefused, listAccessKeys } from '../../catalog/access-keys.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { groupFormatLevel, raiseFormatLevel, readStore } from '../../catalog/format-level.ts';
+import { raiseTokens } from '../../catalog/lock-tokens.ts';
 import { accessKeyCodec } from '../../catalog/records/access-key.ts';
 import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from '../../catalog/records/backup-run.ts';
 import { groupKey } from '../../catalog/records/group.ts';
@@ -31,8 +32,6 @@ import type { BackupJob } from './backup-job.ts';
 import type { BackupParts } from './parts.ts';
 
 type Source = { readonly repository: Repository; readonly snapshot: Snapshot };
-
-const tokenJump = 2 ** 32;
 
 export async function readUnfinishedRestore(kv: Kv, options: CallOptions): Promise<StoreRestore | undefined> {
   const restore = (await readRecord(kv, storeRestoreCodec, storeRestoreKey, options))?.record;
@@ -74,14 +73,12 @@ export async function beginRestore(parts: BackupParts, source: Source, options: 
   const { kv } = parts.context;
   const { repository, snapshot } = source;
   await raiseFormatLevel(kv, groupFormatLevel, options);
+  await raiseTokens(kv, { jump: 'backup', wallMs: parts.clock.wallMs(), saved: snapshot.account?.tokenBase }, options);
   const attempt = async () => {
     const store = await readStore(kv, options);
-    // The time makes the tokens higher than those of other stores that were restored from these backups before.
-    const jumped = Math.max(snapshot.account?.tokenBase ?? 0, store.record.tokenBase ?? 0) + tokenJump;
-    const tokenBase = Math.max(jumped, Math.floor(parts.clock.wallMs()) * 1000);
     const accountId = snapshot.account?.accountId ?? store.record.accountId;
     const put = [
-      { key: storeKey, value: storeCodec.encode({ ...store.record, accountId, tokenBase }) },
+      { key: storeKey, value: storeCodec.encode({ ...store.record, accountId }) },
       { key: storeRestoreKey, value: storeRestoreCodec.encode({ url: repository.target.url, snapshot: snapshot.id }) },
     ];
     return { commit: { expect: [unchanged(store)], put }, value: undefined };

@@ -39,6 +39,8 @@ export const keyPrefixes = {
   link: 'l',
   linkReport: 'k',
   repository: 'r',
+  appLock: 'x',
+  lockLedger: 'y',
 } as const;
 
 export type RecordKind = keyof typeof keyPrefixes;

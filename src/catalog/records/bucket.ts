@@ -1,4 +1,5 @@
 /** A bucket and its settings. It is found by name; its content is stored under its id. */
+
 import { cannedAcls, objectOwnerships } from '../../base/acl.ts';
 import type { BucketId } from '../../base/ids.ts';
 import {
@@ -13,6 +14,7 @@ import {
 } from '../codec/fields.ts';
 import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
 
 /**
@@ -76,6 +78,8 @@ const fields = {
   restore: optional(22, recordField(defineRecord('restore of a bucket', 1, restoreFields))),
   /** The snapshot and the bucket from which this one was created, if it lacks some of their versions. */
   partlyRestoredFrom: optional(23, textField),
+  /** This field is set once an application has asked for a lock in the bucket. */
+  lockTerm: optional(30, lockTermField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

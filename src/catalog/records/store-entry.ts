@@ -16,7 +16,7 @@ const fields = {
   formatLevel: optional(5, uintField),
   /** The account id that the store took over when it joined a group. It needs format level 2. */
   accountId: optional(6, textField),
-  /** Only in a store that was restored from a backup: all fencing tokens are higher than this number. */
+  /** Only in a store that was restored: all fencing tokens are higher than this number. */
   tokenBase: optional(7, uintField),
 };
 

@@ -8,12 +8,15 @@ import {
   enumField,
   flagField,
   idField,
+  recordField,
   textField,
   textMapField,
   uintField,
 } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fenceFields = { name: required(1, textField), token: required(2, uintField) };
 
 const fields = {
   id: required(1, idField<UploadId>()),
@@ -46,6 +49,8 @@ const fields = {
   /** The placement class of all parts, which is the class that the bucket had when the upload began. */
   classId: optional(18, uintField),
   websiteRedirect: optional(19, textField),
+  /** The upload can be completed only while this lock is held. */
+  fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
 };
 
 export type UploadRecord = RecordOf<typeof fields>;

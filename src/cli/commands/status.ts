@@ -80,6 +80,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),
     describeUploads(store.openUploads),
+    store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',
     describeCatalogCopies(store),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,

@@ -2,15 +2,18 @@
  * Conditional requests (RFC 9110, section 13). Conditions of reads are checked here; those of writes are checked by the
  * store, in the transaction of the write.
  */
+
+import type { Fence } from '../../object/app-lock-contract.ts';
 import type { ObjectInfo, WriteCondition } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import type { HeaderFields } from '../request.ts';
+import { fenceHeader, readFence } from './fence.ts';
 import { unquoteEtag } from './object-headers.ts';
 import { parseHttpTime } from './values.ts';
 
 export const readConditions = ['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since'] as const;
 export const sourceConditions = readConditions.map((name) => `x-amz-copy-source-${name}`);
-export const writeConditions = ['if-match', 'if-none-match'] as const;
+export const writeConditions = ['if-match', 'if-none-match', fenceHeader] as const;
 
 /**
  * Evaluates the conditions of a read. Throws PreconditionFailed, or returns whether to send the object or status 304.
@@ -43,14 +46,18 @@ export function checkSourceConditions(headers: HeaderFields): (source: ObjectInf
   };
 }
 
-/** The condition on the object that a write replaces. */
+/** The conditions of a write: on the object that it replaces, and on a lock. */
 export function writeCondition(headers: HeaderFields): WriteCondition | undefined {
-  return conditionOf(headers.get('if-match'), headers.get('if-none-match'));
+  return conditionOf(headers.get('if-match'), headers.get('if-none-match'), readFence(headers));
 }
 
-export function conditionOf(match: string | undefined, noneMatch: string | undefined): WriteCondition | undefined {
-  if (match === undefined && noneMatch === undefined) return undefined;
-  return { ifMatch: strongTags(match), ifNoneMatch: strongTags(noneMatch) };
+export function conditionOf(
+  match: string | undefined,
+  noneMatch: string | undefined,
+  fence?: Fence,
+): WriteCondition | undefined {
+  if (match === undefined && noneMatch === undefined && fence === undefined) return undefined;
+  return { ifMatch: strongTags(match), ifNoneMatch: strongTags(noneMatch), ...(fence && { fence }) };
 }
 
 function strongTags(list: string | undefined): readonly string[] | '*' | undefined {

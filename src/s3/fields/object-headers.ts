@@ -1,10 +1,12 @@
 /** Headers that are stored with an object and returned with it. */
+
 import { decodeWords, encodeWords } from '../../base/encoded-words.ts';
 import { memoize } from '../../base/memoize.ts';
 import type { VersionReplication } from '../../object/replication-info.ts';
 import type { ObjectHeaders, ObjectInfo } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { type HeaderFields, headerText, headerValue } from '../request.ts';
+import { fenceHeader } from './fence.ts';
 import { httpTime, versionHeaders } from './values.ts';
 
 const metadataPrefix = 'x-amz-meta-';
@@ -37,7 +39,7 @@ export function readObjectHeaders(headers: HeaderFields): ObjectHeaders {
   for (const name of headers.names) {
     const field = systemFields.get(name);
     if (field !== undefined) system[field] = systemHeader(headers, name);
-    else if (name.startsWith(metadataPrefix) && !isInheritedOrigin(name, headers))
+    else if (name.startsWith(metadataPrefix) && name !== fenceHeader && !isInheritedOrigin(name, headers))
       metadata.push([name.slice(metadataPrefix.length), metadataText(headers, name)]);
   }
   const metadataBytes = metadata.reduce((sum, [name, text]) => sum + Buffer.byteLength(name + text), 0);

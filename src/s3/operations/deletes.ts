@@ -1,4 +1,5 @@
 /** Deletes objects and versions, one or many per request. */
+
 import { mapBounded } from '../../base/async/promises.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -6,6 +7,7 @@ import type { Deletion } from '../../object/store.ts';
 import { readDocument } from '../body.ts';
 import { accessDenied, s3Error, toFailure } from '../errors.ts';
 import { conditionOf, writeCondition } from '../fields/conditions.ts';
+import { fenceHeader, readFence } from '../fields/fence.ts';
 import { versionHeaders, versionIdField } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type ObjectResult, type Operation, xmlReply } from '../operation.ts';
 import { type BucketTarget, keyFromBytes, type ObjectTarget } from '../request.ts';
@@ -18,7 +20,7 @@ const deleteObject = {
   level: 'object',
   method: 'DELETE',
   query: ['versionId'],
-  headers: ['if-match'],
+  headers: ['if-match', fenceHeader],
   action: 's3:DeleteObject',
   versionAction: 's3:DeleteObjectVersion',
   additionalPermissions: conditionPermissions,
@@ -38,13 +40,15 @@ const maxParallelWithStandby = 128;
 
 /**
  * POST /bucket?delete. Every key is authorized, deleted and reported separately. If another site is needed and missing,
- * the whole request fails, because clients repeat a request with status 503 but not a key with an error.
+ * the whole request fails, because clients repeat a request with status 503 but not a key with an error. It also
+ * fails if its lock is lost, because few clients look at the result of each key.
  */
 const deleteObjects = {
   name: 'DeleteObjects',
   level: 'bucket',
   method: 'POST',
   when: { query: { delete: true } },
+  headers: [fenceHeader],
   action: 's3:DeleteObject',
   versionAction: 's3:DeleteObjectVersion',
   authorizesKeys: true,
@@ -57,7 +61,8 @@ const deleteObjects = {
       throw s3Error('MalformedXML', `<Delete> must contain 1 to ${maxKeys} objects`);
     }
     const { replicaOf, hasStandby } = await call.store.headBucket(call.target.bucket, call);
-    if (replicaOf !== undefined && objects.some((object) => object.all('ETag').length > 0)) {
+    const isFenced = readFence(call.headers) !== undefined;
+    if (replicaOf !== undefined && (isFenced || objects.some((object) => object.all('ETag').length > 0))) {
       // Nothing has been deleted yet, so the whole request can still be forwarded.
       const { home } = replicaOf;
       throw new CopysetError('site.not_home', `Only the home site ${home} decides conditions`, { details: { home } });
@@ -66,7 +71,7 @@ const deleteObjects = {
     const outcomes = await mapBounded(objects, hasStandby ? maxParallelWithStandby : maxParallel, async (object) => {
       if (failure !== undefined) return [];
       const outcome = await deleteOne(call, object);
-      if (isCopysetError(outcome.error, 'site.not_home', 'site.unreachable', 'site.refused')) failure ??= outcome.error;
+      if (endsRequest(outcome.error)) failure ??= outcome.error;
       return [outcome];
     });
     const results = outcomes.flat();
@@ -75,6 +80,11 @@ const deleteObjects = {
     return { ...xmlReply('DeleteResult', shown), objects: results.map(({ result }) => result), failure };
   },
 } as const satisfies Operation<BucketTarget>;
+
+function endsRequest(error: unknown): error is CopysetError {
+  if (!isCopysetError(error)) return false;
+  return error.details.what === 'lock' || ['site.not_home', 'site.unreachable', 'site.refused'].includes(error.code);
+}
 
 /** The result of deleting one key. `element` is the `<Deleted>` or `<Error>` element of the response. */
 type Outcome = { readonly element: XmlFields; readonly result: ObjectResult; readonly error?: unknown };
@@ -87,7 +97,7 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
   try {
     object.expectOnly('Key', 'VersionId', 'ETag');
     const key = keyFromBytes(utf8(requested.Key));
-    const condition = conditionOf(object.textOf('ETag'), undefined);
+    const condition = conditionOf(object.textOf('ETag'), undefined, readFence(call.headers));
     const denied = [{ action, values: { 's3:VersionId': versionId } }, ...etagPermissions(condition)].find(
       (permission) => !may({ ...permission, resource: { bucket: target.bucket, key } }),
     );

@@ -1,4 +1,5 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
+
 import { isCopysetError } from '../../base/errors.ts';
 import type {
   CompletedPart,
@@ -25,6 +26,7 @@ import {
   uploadChecksumHeaders,
 } from '../fields/checksums.ts';
 import { writeCondition, writeConditions } from '../fields/conditions.ts';
+import { readFence } from '../fields/fence.ts';
 import { checksEtags, objectHeaderNames, quoteEtag, readObjectHeaders, unquoteEtag } from '../fields/object-headers.ts';
 import {
   countField,
@@ -70,7 +72,7 @@ const createMultipartUpload = {
     const { bucket, key } = call.target;
     const checksum = requestedUploadChecksum(headers);
     const object = { headers: readObjectHeaders(headers), tags: headerTags(headers), acl: await newObjectAcl(call) };
-    const id = await store.createUpload(bucket, key, { signal, ...object, checksum });
+    const id = await store.createUpload(bucket, key, { signal, ...object, checksum, fence: readFence(headers) });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
     return xmlReply('InitiateMultipartUploadResult', document, uploadChecksumHeaders(checksum));
   },

@@ -2,8 +2,10 @@
  * All operations of the S3 API that the store implements. Each file in this directory ends with a list of the
  * operations that it defines.
  */
+
 import type { AnyOperation } from '../operation.ts';
 import { aclOperations } from './acl.ts';
+import { appLockOperations } from './app-locks.ts';
 import { bucketAccessOperations } from './bucket-access.ts';
 import { bucketOperations } from './buckets.ts';
 import { copyOperations } from './copies.ts';
@@ -23,4 +25,5 @@ export const operations: readonly AnyOperation[] = [
   ...bucketAccessOperations,
   ...aclOperations,
   ...taggingOperations,
+  ...appLockOperations,
 ];

@@ -128,9 +128,10 @@ const parametersV2 = ['AWSAccessKeyId', 'Expires', 'Signature'] as const;
  * `prefix`, are not signed.
  */
 const signedParameters: ReadonlySet<string> = new Set(
-  `accelerate acl analytics attributes cors delete encryption intelligent-tiering inventory legal-hold lifecycle
-  location logging metrics notification object-lock ownershipControls partNumber policy policyStatus
-  publicAccessBlock replication requestPayment response-cache-control response-content-disposition
+  `accelerate acl analytics attributes copyset-lock copyset-locks cors delete encryption
+  intelligent-tiering inventory legal-hold lifecycle location logging metrics notification object-lock
+  ownershipControls partNumber policy policyStatus publicAccessBlock replication requestPayment
+  response-cache-control response-content-disposition
   response-content-encoding response-content-language response-content-type response-expires restore retention select
   select-type storageClass tagging torrent uploadId uploads versionId versioning versions website`.split(/\s+/),
 );

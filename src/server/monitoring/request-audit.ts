@@ -29,6 +29,8 @@ export function auditEntries(record: RequestRecord, includesWrites: boolean): re
   const { requestId, accessKeyId, operation, method, action, versionId, code, error, objects } = record;
   // The home decides a forwarded request and records the result.
   if (record.forwardedTo !== undefined && code === undefined) return [];
+  // A client that waits for a lock asks for it several times a second.
+  if (code === 'LockHeld') return [];
   const isChange = operation !== undefined && !readMethods.includes(method);
   const recordsAll = isChange && (includesWrites || !dataActions.has(action));
   if (!recordsAll && code === undefined && objects === undefined) return [];

@@ -35,6 +35,9 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineWarnings(gauge);
   defineBackups(gauge);
   defineConflicts(gauge);
+  gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks = 0 }) => [
+    { value: heldLocks },
+  ]);
   defineRecovery(gauge);
   defineLinks(gauge, clock);
   defineRoles(gauge);

@@ -143,7 +143,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   changeObject: { args: 3, options: { versionId: true, acls: true } },
   list: { args: 2, options: {} },
   listVersions: { args: 2, options: {} },
-  createUpload: { args: 2, options: { headers: true, tags: true, acl: true, checksum: true } },
+  createUpload: { args: 2, options: { headers: true, tags: true, acl: true, checksum: true, fence: true } },
   putPart: { args: 3, options: { requester: true, md5Etag: true } },
   copyPart: { args: 2, options: { requester: true, range: true } },
   completeUpload: { args: 2, options: { condition: true } },
@@ -151,6 +151,10 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   listParts: { args: 2, options: { limit: true } },
   forward: { args: 2, options: { key: true, changes: true, body: true } },
   listUploads: { args: 2, options: {} },
+  acquireLock: { args: 1, options: { owner: true } },
+  renewLock: { args: 1, options: {} },
+  releaseLock: { args: 1, options: { owner: true } },
+  listLocks: { args: 2, options: {} },
 };
 
 /** Selects the options that the verb knows. Callers may pass other fields, which cannot always be sent. */

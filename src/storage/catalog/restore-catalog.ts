@@ -5,6 +5,7 @@
  * The records stay as they are, with two exceptions. Fencing tokens jump, because the copy has no leases. And the
  * catalog counts as old, because it may lack the last changes; so nothing is deleted until the operator accepts it.
  */
+
 import { join } from 'node:path';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock as clock, deadline } from '../../base/clock.ts';
@@ -15,6 +16,7 @@ import { copyCatalog } from '../../catalog/copy-catalog.ts';
 import { readStore, refuseNewerLevel } from '../../catalog/format-level.ts';
 import { missingMark } from '../../catalog/history.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
+import { raiseTokens } from '../../catalog/lock-tokens.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
 import { collectRecords, readRecord } from '../../catalog/stored.ts';
@@ -43,10 +45,6 @@ export type CatalogRestore = CallOptions & {
 
 /** `lostDisks` are the store's volumes outside storage engines. `newDisk` is the volume with SQLite's new journal. */
 export type RestoredCatalog = { readonly lostDisks: readonly string[]; readonly newDisk?: string };
-
-const tokenJump = 2 ** 32;
-/** Tokens also follow the time, so that a second restore of the same copy gets higher ones than the first. */
-const tokensPerMs = 1024;
 
 /** Rejects with `already_exists` if the database or the data directory has a store. */
 export async function restoreCatalog(restore: CatalogRestore): Promise<RestoredCatalog> {
@@ -104,11 +102,10 @@ async function load(kv: Kv, { storeId, atMs, records, onProgress, signal }: Cata
   if (other !== storeId)
     throw new CopysetError('already_exists', `the database has the catalog of store ${other}; choose another one`);
   await copyCatalog(asPages(records), kv, { signal, onProgress });
-  const store = (await readStore(kv, call)).record;
-  refuseNewerLevel(store);
-  const tokenBase = Math.max((store.tokenBase ?? 0) + tokenJump, Math.floor(clock.wallMs()) * tokensPerMs);
+  refuseNewerLevel((await readStore(kv, call)).record);
+  await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
   const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
-  await kv.commit({ put: [{ key: storeKey, value: storeCodec.encode({ ...store, tokenBase }) }, missing] }, call);
+  await kv.commit({ put: [missing] }, call);
   const volumes = await collectRecords(kv, volumeCodec, allVolumes, call);
   return {
     disks: volumes.filter(({ path }) => !isUrl(path)).map(({ id }) => id),
