@@ -2,6 +2,7 @@
 /** The action names of S3, as used in policies. */
 export const actions = [
   's3:AbortMultipartUpload',
+  's3:BypassGovernanceRetention',
   's3:CreateBucket',
   's3:DeleteBucket',
   's3:DeleteBucketPolicy',
@@ -29,6 +30,8 @@ export const actions = [
   's3:GetObject',
   's3:GetObjectAcl',
   's3:GetObjectAttributes',
+  's3:GetObjectLegalHold',
+  's3:GetObjectRetention',
   's3:GetObjectTagging',
   's3:GetObjectVersion',
   's3:GetObjectVersionAcl',
@@ -42,6 +45,7 @@ export const actions = [
   's3:ListMultipartUploadParts',
   's3:PutBucketAcl',
   's3:PutBucketCORS',
+  's3:PutBucketObjectLockConfiguration',
   's3:PutBucketOwnershipControls',
   's3:PutBucketPolicy',
   's3:PutBucketPublicAccessBlock',
@@ -49,6 +53,8 @@ export const actions = [
   's3:PutBucketVersioning',
   's3:PutObject',
   's3:PutObjectAcl',
+  's3:PutObjectLegalHold',
+  's3:PutObjectRetention',
   's3:PutObjectTagging',
   's3:PutObjectVersionAcl',
   's3:PutObjectVersionTagging',

@@ -2,10 +2,12 @@
  * Begins and ends the restore of one bucket. In between, the bucket's record names the snapshot. `status` can then show
  * an interrupted restore, and a second attempt continues with the same snapshot even if there are newer ones.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import { addBucket, changeBucket, findBucket } from '../catalog/buckets.ts';
+import { allowFeatures } from '../catalog/format-level.ts';
 import { setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { requireWriter, sharedSettings } from '../catalog/replicated.ts';
@@ -50,6 +52,7 @@ export async function openBucket(
   const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   if (found === undefined) {
+    if (saved.objectLock !== undefined) await allowFeatures(kv, options);
     await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
     return open('created');
   }
@@ -105,6 +108,13 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
     ...{ self: sites.self, selfNumber: sites.selfNumber, home: sites.self, replicas: [] },
     ...{ epoch: sites.epoch, changeCount: 0, lineage: newId<string>(random) },
   };
-  const settings = { ...sharedSettings(saved), createdAtMs, blockBytes, isRootOnly, ...privately };
+  const settings = {
+    ...sharedSettings(saved),
+    createdAtMs,
+    blockBytes,
+    isRootOnly,
+    lockPreparedAt: undefined,
+    ...privately,
+  };
   return { ...bucketDefaults, ...settings, id: newId<BucketId>(random), name, sites: independent };
 }

@@ -1,4 +1,5 @@
 /** Writes the versions of a snapshot, with their blocks, into the buckets of a running store. */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
@@ -6,6 +7,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';
 import { KiB, MiB } from '../base/units.ts';
 import { findNullVersions, findReplaceable, stillCurrent } from '../catalog/find-version.ts';
+import { bindingRetention } from '../catalog/object-lock.ts';
 import { planUsage } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { epochKey } from '../catalog/records/layout-entry.ts';
@@ -157,7 +159,8 @@ export class Restore {
     await this.#inSession(bucket, async (session) => {
       if (!(await this.#copyBlocks(session, saved))) return;
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
-      const version = { ...saved.version, ...unrelated, classId: session.classId };
+      const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.next().modifiedAtMs);
+      const version = { ...saved.version, ...unrelated, lock, classId: session.classId };
       const expect = overwrites ? [] : stillCurrent(bucket.record, found);
       const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
       if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
@@ -240,6 +243,12 @@ export class Restore {
 }
 
 const differsInStore = 'the store has another object with this name';
+
+/** A new version gets what is left of the saved one's lock, if its bucket has object lock. */
+function remainingLock({ objectLock }: BucketRecord, { lock }: VersionRecord, nowMs: number) {
+  if (objectLock === undefined || lock === undefined) return undefined;
+  return { retention: bindingRetention(lock, { nowMs }), hasLegalHold: lock.hasLegalHold };
+}
 
 function inParallel(atOnce: number) {
   return { atOnce, maxBytes: atOnce, bytesOf: () => 1 };

@@ -19,6 +19,10 @@ export const errorCodes = {
   not_empty: { kind: 'request', hint: 'choose an empty one, or delete the content first' },
   precondition_failed: { kind: 'request', hint: 'read the current state, then decide again' },
   'access.denied': { kind: 'request', hint: 'use credentials that allow this' },
+  'object.locked': {
+    kind: 'request',
+    hint: 'release the legal hold, or wait until the retention ends; only governance retention can be bypassed',
+  },
   conflict: { kind: 'retry', hint: 'another request changed the same record; try again' },
   busy: { kind: 'wait', hint: 'the server is overloaded; send fewer requests and try again' },
   timeout: { kind: 'retry', hint: 'the request may have succeeded; check before you repeat it' },

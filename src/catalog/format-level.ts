@@ -15,10 +15,19 @@ import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts'
 import { absent, readRecord, type Stored, unchanged } from './stored.ts';
 
 /** The highest level that this program can read and write. docs/formats/catalog.md says what each level allows. */
-export const supportedFormatLevel = 2;
+export const supportedFormatLevel = 3;
 
 /** The level that groups of sites and replicated buckets need. */
 export const groupFormatLevel = 2;
+
+/** The level that object lock needs. */
+export const featureFormatLevel = 3;
+
+/** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */
+export async function allowFeatures(kv: Kv, options: CallOptions = {}): Promise<void> {
+  // No program can open a catalog without this record, so it needs no protection from older ones.
+  if ((await kv.get(storeKey, options)) !== undefined) await raiseFormatLevel(kv, featureFormatLevel, options);
+}
 
 export async function readFormatLevel(kv: Kv, options: CallOptions = {}): Promise<number> {
   return (await readStore(kv, options)).record.formatLevel ?? 1;

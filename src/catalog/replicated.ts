@@ -99,6 +99,8 @@ export function sharedSettings(bucket: BucketRecord) {
     ownership,
     isOwnershipDeleted,
     md5Etags,
+    objectLock: bucket.objectLock,
+    lockPreparedAt: bucket.lockPreparedAt,
     settingsCount,
     lockTerm,
     unknownFields,

@@ -3,14 +3,17 @@
  * has changed since they were read, or if the version that was current then is no longer current. The bucket decides
  * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
  * version if it is suspended. In a replicated bucket, the commit that removes a version also writes its tombstone.
+ * No commit removes a version that object lock protects.
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { VersionLock } from '../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
 import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
+import { changedLock, type LockCheck, lockOfNew, refuseLocked, removesOnlyAtHome } from './object-lock.ts';
 import { endPause, planUsage } from './quotas.ts';
 import { type BucketRecord, classOf } from './records/bucket.ts';
 import { epochKey } from './records/layout-entry.ts';
@@ -148,9 +151,11 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
   const { current } = found;
   request.condition?.(visibleObject(current));
+  const stamp = stamps.next(current?.record.stamp);
   const version: VersionRecord = {
     ...request.version,
-    ...stamps.next(current?.record.stamp),
+    ...stamp,
+    lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: stamps.origin,
     isNull: bucket.versioning !== 'enabled',
     ...(isReplicated(bucket) && {
@@ -163,6 +168,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   // A new `null` version replaces the old one. Versions with an id replace nothing.
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
   const removed = replaced.map(({ record }) => record);
+  refuseProtected(bucket, removed, { stamps });
   const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0) };
   const usage = await planUsage(kv, bucket, change, options);
   const tombstones = isReplicated(bucket) ? await planTombstones(kv, bucket, { removed, stamps }, options) : nothing;
@@ -184,6 +190,19 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
     ],
     delete: replaced.map(({ key }) => key),
   };
+}
+
+/** Throws unless object lock allows this site to remove the versions. The commit must expect them to be unchanged. */
+function refuseProtected(
+  bucket: BucketRecord,
+  removed: readonly VersionRecord[],
+  { stamps, bypassesGovernance }: Pick<RemoveVersion, 'stamps' | 'bypassesGovernance'>,
+): void {
+  for (const version of removed) {
+    if (version.lock === undefined) continue;
+    requireHome(bucket);
+    refuseLocked(version, { nowMs: stamps.next().modifiedAtMs, bypassesGovernance });
+  }
 }
 
 const nothing: Pick<PlannedCommit, 'expect' | 'put'> = { expect: [], put: [] };
@@ -213,6 +232,7 @@ export type RemoveVersion = CallOptions & {
   readonly condition?: Condition | undefined;
   /** Default: the current version. */
   readonly versionId?: string | undefined;
+  readonly bypassesGovernance?: boolean | undefined;
 };
 
 export type Removal = {
@@ -224,7 +244,7 @@ export type Removal = {
 /**
  * Deletes a version permanently, or adds a delete marker if the bucket keeps versions. Even if there is nothing to
  * delete, a commit is still sent. It settles any earlier put with an unknown outcome, so that the put cannot appear
- * after the delete.
+ * after the delete. Rejects with `object.locked` if object lock protects the version.
  */
 export async function removeVersion(
   kv: Kv,
@@ -256,6 +276,7 @@ async function planRemoval(
   }
   requireSiteFor(bucket.record, condition);
   const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
+  if (removesOnlyAtHome(bucket.record)) requireHome(bucket.record);
   const found = await findCurrent(kv, bucket.record, key, options);
   condition?.(visibleObject(found.current));
   // Without versioning, the id `null` means the object. Otherwise it means one version, like every other id.
@@ -267,6 +288,7 @@ async function planRemoval(
   const removed = versions.map(({ record }) => record);
   const [version] = removed;
   if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };
+  refuseProtected(bucket.record, removed, options);
   let traces = nothing;
   if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
   else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
@@ -290,12 +312,17 @@ export function deleteMarker(key: string): NewVersion {
 
 type VersionChange = CallOptions & {
   readonly bucket: Stored<BucketRecord>;
-  readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>>;
+  readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>> & {
+    readonly lock?: (VersionLock & LockCheck) | undefined;
+  };
   /** Further conditions of the commit. */
   readonly expect?: readonly Expectation[];
 };
 
-/** Replaces the tags or the ACL of a version. Returns undefined if the version has changed or an expectation failed. */
+/**
+ * Replaces the tags or the ACL of a version, or those fields of its lock that the change has. Returns undefined if the
+ * version has changed or an expectation failed.
+ */
 export async function changeVersion(
   kv: Kv,
   version: Stored<VersionRecord>,
@@ -304,7 +331,9 @@ export async function changeVersion(
   requireHome(bucket.record);
   const { sites } = bucket.record;
   const counted = sites && { homeEpoch: sites.epoch, changeCount: (version.record.changeCount ?? 0) + 1 };
-  const record = { ...version.record, ...change, ...counted };
+  const lock =
+    change.lock === undefined ? version.record.lock : changedLock(bucket.record, version.record, change.lock);
+  const record = { ...version.record, ...change, lock, ...counted };
   const put = [{ key: version.key, value: versionCodec.encode(record) }];
   const result = await kv.commit({ expect: [unchanged(bucket), unchanged(version), ...expect], put }, { signal });
   return result.committed ? record : undefined;

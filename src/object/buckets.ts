@@ -1,13 +1,16 @@
 /**
  * Creates and changes buckets, and lists their content page by page: objects, versions and open uploads.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { mayHaveSeveralNulls } from '../catalog/find-version.ts';
+import { allowFeatures } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
+import { requireVersioning } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
@@ -41,8 +44,11 @@ export async function createBucket(
   const { modifiedAtMs: createdAtMs } = context.stamps.next();
   const { tags, acl, ownership } = request;
   const bucket = { id: newId<BucketId>(context.random), name, createdAtMs, tags, acl, ownership, ...options };
-  await addBucket(context.kv, bucket, request);
-  return bucketInfo(bucket);
+  if (request.hasObjectLock === true) await allowFeatures(context.kv, request);
+  const record =
+    request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;
+  await addBucket(context.kv, record, request);
+  return bucketInfo(record);
 }
 
 /**
@@ -55,14 +61,26 @@ export async function changeBucket(
 ): Promise<BucketInfo> {
   const { options: set, ...rest } = request.change;
   checkDocuments(rest);
+  if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
   const change = (bucket: BucketRecord) => {
-    const changed = { ...bucket, ...rest, ...set };
+    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set });
     const isShared = Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags;
     if (isShared) requireHome(bucket);
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
   return bucketInfo(await changeBucketRecord(context.kv, name, change, request));
+}
+
+/** Returns the record to store. Suspending versioning cancels an unfinished attempt to turn object lock on. */
+function checkObjectLock(before: BucketRecord, after: BucketRecord): BucketRecord {
+  if (after.objectLock === undefined)
+    return after.versioning === 'enabled' ? after : { ...after, lockPreparedAt: undefined };
+  requireVersioning(after);
+  // The sites of a replicated bucket must agree first, which site/enable-object-lock.ts does.
+  if (before.objectLock === undefined && isReplicated(before))
+    throw new CopysetError('conflict', `the sites of bucket ${before.name} have just changed`);
+  return { ...after, lockPreparedAt: undefined };
 }
 
 const maxDocumentBytes = 64 * 1024;

@@ -21,6 +21,7 @@ import type { ObjectContext } from './context.ts';
 import { headersOf, resolveRange } from './info.ts';
 import { checkKey } from './names.ts';
 import {
+  checkLock,
   checkPreconditions,
   type FoundObject,
   findObject,
@@ -73,6 +74,7 @@ async function tryCopy(
   const expect = isOntoItself ? objectStillCurrent(original) : [];
   const bucket = await findBucket(context.kv, to.bucket, options);
   const condition = toCondition(options.condition);
+  checkLock(context, bucket.record, options);
   const write = { key: to.key, condition, bytes: source.bytes };
   const found = await checkPreconditions(context, bucket.record, write, options);
   return withSession(
@@ -88,7 +90,7 @@ async function tryCopy(
           ? source.checksum
           : await checksumOfContent(context, { content, bytes, checksum: source.checksum }, checksumKind, call);
       const partDigests = checksum?.type === 'composite' ? source.partDigests : undefined;
-      const object = { headers, tags, acl };
+      const object = { headers, tags, acl, lock: options.lock };
       const ofParts = { parts, partBytes, partDigests };
       const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts };
       return tryCommitVersion(context, { session, bucket, version, condition, found, expect }, call);

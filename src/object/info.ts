@@ -2,6 +2,7 @@
 
 import { CopysetError } from '../base/errors.ts';
 import { memoize } from '../base/memoize.ts';
+import { removesOnlyAtHome } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { PartRecord } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
@@ -23,6 +24,8 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     ownership: bucket.isOwnershipDeleted && ownership === 'ObjectWriter' ? undefined : ownership,
     documents: { policy, cors, publicAccessBlock },
     isRootOnly: bucket.isRootOnly,
+    objectLock: bucket.objectLock,
+    removesOnlyAtHome: removesOnlyAtHome(bucket) || undefined,
     ...bucketSitesInfo(bucket),
   };
 }
@@ -51,6 +54,7 @@ function infoOf(version: VersionRecord, versionId: string | undefined): ObjectIn
     partDigests: version.partDigests,
     tags: version.tags ?? {},
     acl: version.acl ?? 'private',
+    lock: version.lock,
     versionId,
   };
 }
@@ -59,9 +63,11 @@ export function partInfo({ number, bytes, etag, modifiedAtMs, checksum }: PartRe
   return { number, bytes, etag, modifiedAtMs, checksum };
 }
 
-export function uploadInfo({ id, key, startedAtMs, checksumKind, checksumType, acl }: UploadRecord): UploadInfo {
+export function uploadInfo(upload: UploadRecord): UploadInfo {
+  const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock } = upload;
   const isAnnounced = checksumKind !== undefined && checksumType !== undefined;
-  return { id, key, startedAtMs, acl, checksum: isAnnounced ? { kind: checksumKind, type: checksumType } : undefined };
+  const checksum = isAnnounced ? { kind: checksumKind, type: checksumType } : undefined;
+  return { id, key, startedAtMs, acl, tags, lock, checksum };
 }
 
 /** The headers that a record stores. */

@@ -14,6 +14,7 @@ import {
   keepsVersions,
   stillCurrent,
 } from '../catalog/find-version.ts';
+import { checkNewLock } from '../catalog/object-lock.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { type VersionRecord, versionsOf } from '../catalog/records/version.ts';
@@ -40,6 +41,7 @@ import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
 import type {
   Body,
+  BypassOptions,
   Deletion,
   NewObject,
   ObjectChange,
@@ -81,6 +83,7 @@ export async function putObject(
   const bucket = await findBucket(context.kv, path.bucket, options);
   const condition = toCondition(options.condition);
   requireSiteFor(bucket.record, condition);
+  checkLock(context, bucket.record, object);
   const bytes = object.body.declaredBytes;
   const found = checkPreconditions(context, bucket.record, { key, condition, bytes }, options);
   // Without a condition or a quota, the current version is needed only for the commit, so it is read while the body
@@ -104,7 +107,12 @@ export async function putObject(
   );
 }
 
-export function newVersion(key: string, { headers, tags, acl }: NewObject, written: WrittenContent): NewVersion {
+/** Throws if the bucket cannot give a new object the lock that is requested for it. */
+export function checkLock({ stamps }: ObjectContext, bucket: BucketRecord, { lock }: Pick<NewObject, 'lock'>): void {
+  if (lock !== undefined) checkNewLock(bucket, lock, stamps.next().modifiedAtMs);
+}
+
+export function newVersion(key: string, { headers, tags, acl, lock }: NewObject, written: WrittenContent): NewVersion {
   return {
     ...headersOf(headers),
     key,
@@ -116,6 +124,7 @@ export function newVersion(key: string, { headers, tags, acl }: NewObject, writt
     ...written.content,
     ...(tags === undefined || Object.keys(tags).length === 0 ? {} : { tags }),
     ...(acl === undefined ? {} : { acl }),
+    lock,
   };
 }
 
@@ -271,12 +280,12 @@ async function replicatedInfo(
 export async function deleteObject(
   context: ObjectContext,
   path: ObjectPath,
-  options: WriteOptions & VersionOptions,
+  options: WriteOptions & BypassOptions,
 ): Promise<Deletion> {
   checkKey(path.key);
-  const { signal, versionId, condition } = options;
+  const { signal, versionId, condition, bypassesGovernance } = options;
   const found = await findBucket(context.kv, path.bucket, { signal });
-  const request = { signal, versionId, condition: toCondition(condition), stamps: context.stamps };
+  const request = { signal, versionId, bypassesGovernance, condition: toCondition(condition), stamps: context.stamps };
   const { bucket, version } = await removeVersion(context.kv, found, path.key, request);
   const hasId = keepsVersions(bucket) || (isRealId(versionId) && version !== undefined);
   if (!hasId) return { versionId: undefined, isDeleteMarker: false };
@@ -290,16 +299,18 @@ export async function changeObject(
   context: ObjectContext,
   path: ObjectPath,
   change: ObjectChange,
-  options: VersionOptions,
+  options: BypassOptions,
 ): Promise<ObjectInfo> {
   const { kv } = context;
   for (let tries = 0; tries < maxAttempts; tries++) {
     const found = await findObject(context, path, options);
     const expect = options.versionId === undefined ? objectStillCurrent(found) : [];
+    const { bypassesGovernance } = options;
+    const lock = change.lock && { ...change.lock, bypassesGovernance, nowMs: context.stamps.next().modifiedAtMs };
     const changed = await changeVersion(kv, found.version, {
       signal: options.signal,
       bucket: found.bucket,
-      change,
+      change: { ...change, lock },
       expect,
     });
     if (changed !== undefined) return foundInfo({ ...found, version: { ...found.version, record: changed } }, options);

@@ -24,6 +24,7 @@
  * - Versions: a new bucket has no versioning. When it is enabled, every put adds a version, and a delete without a
  *   version id adds a delete marker. While it is suspended, puts and deletes replace the version called `null`.
  *   Versions of a key are ordered by their stamps, which increase even if the clock is set back.
+ * - Object lock: removing a protected version, or weakening its retention, rejects with `object.locked`.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
 
@@ -34,54 +35,14 @@ import type { Awaitable } from '../base/async/promises.ts';
 import type { Attempt } from '../base/attempt.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checksum.ts';
 import type { UploadId } from '../base/ids.ts';
-import type { FileSpan } from '../base/libc.ts';
+import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
+import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
 import type { Forward } from './forwarded-request.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
-/**
- * A piece of a body in pooled memory. The receiver owns the buffer and must call `release` exactly once. If something
- * may still be reading the memory, call `abandon` instead, so that the memory is never reused.
- */
-export type PooledBuffer = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
-
-/**
- * A verified piece of a body in the page cache, which the kernel can send directly from its file. The receiver owns it
- * and must call `release` exactly once; the file stays open and unchanged until then.
- */
-export type FileRange = {
-  readonly span: FileSpan;
-  /** Reads and verifies everything after the first `sent` bytes. Use it if the unsent data has left the page cache. */
-  rest(sent: number): AsyncIterable<PooledBuffer>;
-  release(): void;
-};
-
-export type Piece = PooledBuffer | FileRange;
-
-export type BodySource = AsyncIterable<PooledBuffer> & {
-  /**
-   * Allows the source to fetch this many more bytes before they are read. A negative number revokes that many bytes of
-   * the last grant. If this function is never called, the source decides how far to fetch ahead.
-   */
-  readonly grant?: ((bytes: number) => void) | undefined;
-};
-
-export type Body = {
-  readonly buffers: BodySource;
-  /** Size of the decoded body, if the client sent it. */
-  readonly declaredBytes: number | undefined;
-  /** The MD5 that the client sent (Content-MD5). It is verified before the commit. */
-  readonly md5: Uint8Array | undefined;
-  /** Verifies signature and checksums of the body. Call it once, after the last buffer. */
-  seal(): Promise<BodySeal>;
-};
-
-/** What is known after the whole body was received. */
-export type BodySeal = {
-  /** The verified checksum that the client sent. It is stored with the object. */
-  readonly checksum: ObjectChecksum | undefined;
-};
+export type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer };
 
 export type ObjectHeaders = {
   readonly contentType?: string | undefined;
@@ -109,6 +70,7 @@ export type ObjectInfo = {
   readonly partDigests?: Uint8Array | undefined;
   readonly tags: Tags;
   readonly acl: CannedAcl;
+  readonly lock?: VersionLock | undefined;
   /** Undefined if the bucket never had versioning. A version written while versioning was off has the id `null`. */
   readonly versionId: VersionId | undefined;
   /** Only `get` and `head` set this field, and only in a replicated bucket. */
@@ -135,6 +97,9 @@ export type BucketInfo = BucketSitesInfo & {
   readonly documents: BucketDocuments;
   /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
   readonly isRootOnly?: boolean | undefined;
+  readonly objectLock?: ObjectLockSetting | undefined;
+  /** Whether only the bucket's home may delete versions by their ids, because of object lock. */
+  readonly removesOnlyAtHome?: boolean | undefined;
 };
 
 /** Each document has at most 64 KiB of UTF-8. */
@@ -149,6 +114,8 @@ export type NewBucket = {
   readonly tags?: Tags | undefined;
   readonly acl?: CannedAcl | undefined;
   readonly ownership?: ObjectOwnership | undefined;
+  /** A bucket with object lock has versioning from the start. */
+  readonly hasObjectLock?: boolean | undefined;
 };
 
 /** The bucket settings to change. Setting a document to undefined deletes it. */
@@ -162,6 +129,8 @@ export type BucketChange = {
   readonly policy?: string | undefined;
   readonly cors?: string | undefined;
   readonly publicAccessBlock?: string | undefined;
+  /** Turns object lock on, or replaces its default retention. Versioning must be enabled, and then stays so. */
+  readonly objectLock?: ObjectLockSetting;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 
@@ -193,6 +162,9 @@ export type VersionOptions = CallOptions & {
   /** If set, the call fails with `access.denied` if the version has another ACL or `versionId` does not exist. */
   readonly acls?: readonly CannedAcl[] | undefined;
 };
+
+/** With `bypassesGovernance`, governance retention does not keep a version from being removed or changed. */
+export type BypassOptions = VersionOptions & { readonly bypassesGovernance?: boolean | undefined };
 
 export type BucketOptions = {
   /** The number of replicas (M), from 1 to 5. */
@@ -280,6 +252,8 @@ export type UploadInfo = {
   readonly checksum: UploadChecksum | undefined;
   /** The ACL that was requested for the object, if any. */
   readonly acl: CannedAcl | undefined;
+  readonly tags?: Tags | undefined;
+  readonly lock?: VersionLock | undefined;
 };
 
 export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
@@ -344,11 +318,11 @@ export type ObjectStore = AppLocks & {
   ): Promise<ObjectReader>;
   head(bucket: string, key: string, options?: VersionOptions): Promise<ObjectInfo>;
   /** Deletes an object or a version. Deleting something that does not exist is not an error. */
-  delete(bucket: string, key: string, options?: WriteOptions & VersionOptions): Promise<Deletion>;
+  delete(bucket: string, key: string, options?: WriteOptions & BypassOptions): Promise<Deletion>;
   /** Copies `headers` and `tags` from the source unless they are given. */
   copy(from: CopySource, to: ObjectPath, options?: CopyOptions): Promise<ObjectInfo>;
-  /** Replaces the tags or the ACL of a version; resolves with the version. */
-  changeObject(bucket: string, key: string, change: ObjectChange, options?: VersionOptions): Promise<ObjectInfo>;
+  /** Replaces the tags, the ACL or the lock of a version; resolves with the version. */
+  changeObject(bucket: string, key: string, change: ObjectChange, options?: BypassOptions): Promise<ObjectInfo>;
   list(bucket: string, query: ListQuery, options?: CallOptions): Promise<ListPage>;
   listVersions(bucket: string, query: VersionQuery, options?: CallOptions): Promise<VersionPage>;
 
@@ -378,6 +352,8 @@ export type NewObject = {
   readonly tags?: Tags | undefined;
   /** The object's ACL. The default is `private`. */
   readonly acl?: CannedAcl | undefined;
+  /** Without a retention, the bucket's default applies. A copy never inherits the lock of its source. */
+  readonly lock?: VersionLock | undefined;
 };
 
 /** The upload remembers the fence, and its completion checks it. */
@@ -392,7 +368,8 @@ export type CopyOptions = WriteOptions &
     readonly websiteRedirect?: string | undefined;
   };
 
-export type ObjectChange = { readonly tags?: Tags; readonly acl?: CannedAcl };
+/** Only the fields that `lock` has are changed. A `retention` that is undefined removes the retention. */
+export type ObjectChange = { readonly tags?: Tags; readonly acl?: CannedAcl; readonly lock?: VersionLock };
 
 export type ObjectPath = { readonly bucket: string; readonly key: string };
 export type UploadPath = ObjectPath & { readonly id: UploadId };

@@ -39,7 +39,7 @@ import type { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { headersOf, objectInfo, partInfo, uploadInfo } from './info.ts';
 import { checkKey } from './names.ts';
-import { checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
+import { checkLock, checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
 import type {
   Body,
   CompletedPart,
@@ -68,6 +68,7 @@ export async function createUpload(
     ...headersOf(request.headers),
     tags: request.tags,
     acl: request.acl,
+    lock: request.lock,
     checksumKind: request.checksum?.kind,
     checksumType: request.checksum?.type,
     fence: request.fence,
@@ -79,6 +80,7 @@ export async function createUpload(
       requireHome(bucket.record);
       await planFences(context.kv, bucket.record, [request.fence], options);
     }
+    checkLock(context, bucket.record, request);
     const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record) };
     if (await addUpload(context.kv, bucket, record, options)) return upload.id;
   }
@@ -285,7 +287,7 @@ async function commitCompletion(
       const content = await toContent(session, await joinParts(context, parts, call), { ...call, maxInlineBlocks });
       const partBytes = parts.map((part) => part.bytes);
       const bytes = totalPartBytes(parts);
-      const object = { headers: record, tags: record.tags, acl: record.acl };
+      const object = { headers: record, tags: record.tags, acl: record.acl, lock: record.lock };
       const version = {
         ...newVersion(record.key, object, { content, bytes, etag, checksum }),
         parts: parts.length,

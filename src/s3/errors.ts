@@ -39,6 +39,7 @@ export const s3Codes = {
     text: 'BucketOwnerEnforced needs a private bucket ACL',
   },
   InvalidBucketName: { status: 400, text: 'The bucket name is not valid' },
+  InvalidBucketState: { status: 409, text: 'The request is not valid in the current state of the bucket' },
   InvalidDigest: { status: 400, text: 'The Content-MD5 is not valid' },
   InvalidPart: { status: 400, text: 'A part does not exist or has a different ETag' },
   InvalidPartOrder: { status: 400, text: 'The parts are not in ascending order' },
@@ -46,6 +47,7 @@ export const s3Codes = {
   InvalidRange: { status: 416, text: 'The range cannot be satisfied' },
   InvalidRedirectLocation: { status: 400, text: 'A redirect location must begin with /, http:// or https://' },
   InvalidRequest: { status: 400, text: 'The request is not valid' },
+  InvalidRetentionPeriod: { status: 400, text: 'The default retention period is not valid' },
   InvalidTag: { status: 400, text: 'A tag is not valid' },
   InvalidToken: { status: 400, text: 'Session tokens are not supported' },
   InvalidURI: { status: 400, text: 'The request target cannot be parsed' },
@@ -62,6 +64,7 @@ export const s3Codes = {
   NoSuchCORSConfiguration: { status: 404, text: 'The bucket has no CORS configuration' },
   NoSuchKey: { status: 404, text: 'The key does not exist' },
   NoSuchLifecycleConfiguration: { status: 404, text: 'The bucket has no lifecycle configuration' },
+  NoSuchObjectLockConfiguration: { status: 404, text: 'The version has no such object lock setting' },
   NoSuchPublicAccessBlockConfiguration: { status: 404, text: 'The bucket has no public access block' },
   NoSuchTagSet: { status: 404, text: 'The bucket has no tags' },
   NoSuchUpload: { status: 404, text: 'The upload does not exist; it may have been completed or aborted' },
@@ -148,6 +151,7 @@ const byCode: Readonly<Partial<Record<ErrorCode, S3Code>>> = {
   not_empty: 'BucketNotEmpty',
   precondition_failed: 'PreconditionFailed',
   'access.denied': 'AccessDenied',
+  'object.locked': 'AccessDenied',
   conflict: 'OperationAborted',
   busy: 'SlowDown',
   'disk.full': 'InsufficientStorage',
@@ -161,6 +165,7 @@ const codesWithSafeMessages: ReadonlySet<ErrorCode> = new Set([
   'request.too_large',
   'unsupported',
   'site.not_home',
+  'object.locked',
 ]);
 
 /** The messages of errors with these values of `details.what` are safe, too. */
@@ -186,6 +191,8 @@ const subjects: Readonly<Record<string, S3Code>> = {
   'request.invalid part_order': 'InvalidPartOrder',
   'request.invalid checksum': 'InvalidRequest',
   'request.invalid part_size': 'EntityTooSmall',
+  'request.invalid object_lock': 'InvalidRequest',
+  'request.invalid bucket_state': 'InvalidBucketState',
   'request.invalid policy': 'MalformedPolicy',
   'request.invalid range': 'InvalidRange',
   'request.invalid upload_size': 'InvalidRequest',

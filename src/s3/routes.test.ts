@@ -70,12 +70,10 @@ test.each([
 });
 
 test.each([
-  ['GET', '/bucket/key?retention', 'GetObjectRetention'],
   ['GET', '/bucket/key?torrent', 'GetObjectTorrent'],
   ['GET', '/bucket?analytics&id=1', 'GetBucketAnalyticsConfiguration'],
   ['GET', '/bucket?analytics', 'ListBucketAnalyticsConfigurations'],
   ['PUT', '/bucket?lifecycle', 'PutBucketLifecycleConfiguration'],
-  ['PUT', '/bucket/key?legal-hold', 'PutObjectLegalHold'],
   ['DELETE', '/bucket?lifecycle', 'DeleteBucketLifecycle'],
   ['POST', '/bucket', 'PostObject'],
   ['POST', '/WriteGetObjectResponse', 'WriteGetObjectResponse'],
@@ -126,8 +124,8 @@ describe('headers', () => {
     ['PUT', '/bucket/key', { 'x-amz-grant-read': 'id=somebody' }],
     ['PUT', '/bucket/key', { 'x-amz-server-side-encryption': 'AES256' }],
     ['GET', '/bucket/key', { 'x-amz-server-side-encryption-customer-algorithm': 'AES256' }],
-    ['PUT', '/bucket/key', { 'x-amz-object-lock-mode': 'GOVERNANCE' }],
-    ['PUT', '/bucket', { 'x-amz-bucket-object-lock-enabled': 'true' }],
+    ['PUT', '/bucket/key?tagging', { 'x-amz-object-lock-mode': 'GOVERNANCE' }],
+    ['PUT', '/bucket?versioning', { 'x-amz-bucket-object-lock-enabled': 'true' }],
     ['PUT', '/bucket/key', { 'x-amz-write-offset-bytes': '5' }],
     ['PUT', '/bucket/key', { 'content-range': 'bytes 0-1/2' }],
     ['PUT', '/bucket/key', { 'x-amz-checksum-crc16': 'AA==' }],

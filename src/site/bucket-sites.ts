@@ -3,10 +3,12 @@
  * A replica that is left out, or whose home has left the group, becomes an independent bucket. No change of the sites
  * ever deletes an object.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { newId } from '../base/ids.ts';
 import { isEmpty } from '../catalog/buckets.ts';
+import { removesOnlyAtHome } from '../catalog/object-lock.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import { linkKey, linkReportKey } from '../catalog/records/link.ts';
@@ -26,6 +28,7 @@ import { checkBucketName } from '../object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles } from './core/change-roles.ts';
 import { haveSameRoles, independent, onlyRoles, playsSamePart, ticketOf } from './core/roles.ts';
+import { raiseLevels } from './enable-object-lock.ts';
 import { type BucketName, offerBucket } from './link/messages.ts';
 import { independentCopy, replicatedElsewhere, rolesChanged, stopsRestoredHome } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -71,10 +74,12 @@ async function trySetRoles(
       ),
     );
   await offerToAll({ ...record, sites: planned }, true);
+  if (removesOnlyAtHome(record)) await raiseLevels(parts, added, options);
   const drained = force === true ? undefined : await collectWrites(parts, record, planned, options);
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
+    if (removesOnlyAtHome(bucket) && !removesOnlyAtHome(record)) throw rolesChanged(bucket.name);
     // A site may have become a writer since the bucket was read, and its writes have not been collected.
     const isCollected = drained !== undefined && playsSamePart(drained, bucket.sites);
     if (force !== true && !isCollected && leavingWriters(bucket, sites).length > 0) throw rolesChanged(bucket.name);

@@ -6,15 +6,18 @@
  *   because its answer reveals a state that the standby may lack.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { isReplicated, isWriter, type ReplicatedBucket, requireWriter, sourcesOf } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
-import type { ObjectStore, WriteOptions } from '../object/store.ts';
+import { bucketInfo } from '../object/info.ts';
+import type { BucketChange, BucketInfo, ObjectStore, WriteOptions } from '../object/store.ts';
 import type { CatchUp } from './catch-up.ts';
 import { hasKeptHistory } from './core/roles.ts';
+import { enableObjectLock } from './enable-object-lock.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
@@ -57,8 +60,25 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
     renewLock: (lock, options) => decide(lock.bucket, options, () => store.renewLock(lock, options)),
     releaseLock: (lock, options) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
-      decide(bucket, options, () => store.changeBucket(bucket, change, options)),
+      decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, { signal: options?.signal })),
   };
+}
+
+/** Turning object lock on needs the other sites. */
+async function changeBucket(
+  parts: GuardParts,
+  store: ObjectStore,
+  { name, change }: { readonly name: string; readonly change: BucketChange },
+  options: CallOptions,
+): Promise<BucketInfo> {
+  const { objectLock, ...rest } = change;
+  if (objectLock === undefined) return await store.changeBucket(name, change, options);
+  if (Object.keys(rest).length > 0) await store.changeBucket(name, rest, options);
+  const enable = async (bucket: BucketRecord) =>
+    isReplicated(bucket) && bucket.objectLock === undefined
+      ? bucketInfo(await enableObjectLock(parts, bucket, objectLock, options))
+      : await store.changeBucket(name, { objectLock }, options);
+  return await withCurrentRoles(parts, name, enable, options);
 }
 
 async function findReplicated({ context }: SiteParts, name: string, options: CallOptions) {
@@ -125,7 +145,8 @@ type Request = { readonly name: string; readonly before: ReplicatedBucket | unde
 /** Runs the work, and holds back its result until that can be trusted. */
 async function settled<T>(parts: GuardParts, request: Request, work: () => Promise<T>, options: CallOptions) {
   const result = await work().catch(async (error: unknown) => {
-    if (isCopysetError(error, 'not_found', 'precondition_failed')) await confirm(parts, request, options);
+    if (isCopysetError(error, 'not_found', 'precondition_failed', 'object.locked'))
+      await confirm(parts, request, options);
     throw error;
   });
   await confirm(parts, request, options);

@@ -1,4 +1,5 @@
 /** Starts the jobs of bucket replication, and implements the contract in replication.ts. */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
@@ -19,6 +20,7 @@ import { BackgroundJob } from '../jobs/background-job.ts';
 import { acceptOffer, detach, outliveHome, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { dropTombstones } from './drop-tombstones.ts';
+import { serveLevels } from './enable-object-lock.ts';
 import { type GuardParts, guardStore } from './guard.ts';
 import { deleteLeftovers, hasLog } from './housekeeping.ts';
 import { LinkSignals } from './link/link-signals.ts';
@@ -117,7 +119,7 @@ function methodsOf(parts: Parts): PeerMethod[] {
     await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
     return {};
   });
-  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers];
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, serveLevels];
   return [...serveLinks(parts), serveBlocks(parts.context.blocks), accept, ...roles.map((serve) => serve(parts))];
 }
 

@@ -16,6 +16,7 @@ import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
+import { objectLockField } from './object-lock.ts';
 
 /**
  * The stored value that turns MD5 ETags off. Version 0.1.0 stored 0 in every bucket and had no way to change it, so 0
@@ -80,6 +81,10 @@ const fields = {
   partlyRestoredFrom: optional(23, textField),
   /** This field is set once an application has asked for a lock in the bucket. */
   lockTerm: optional(30, lockTermField),
+  /** This field is set if the bucket has object lock, which cannot be turned off. */
+  objectLock: optional(33, objectLockField),
+  /** The `settingsCount` at which the home began to turn object lock on. See site/enable-object-lock.ts. */
+  lockPreparedAt: optional(34, uintField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -1,4 +1,5 @@
 /** A multipart upload that is neither completed nor aborted. */
+
 import { cannedAcls } from '../../base/acl.ts';
 import { utf8 } from '../../base/bytes.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
@@ -15,6 +16,7 @@ import {
 } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { versionLockField } from './object-lock.ts';
 
 const fenceFields = { name: required(1, textField), token: required(2, uintField) };
 
@@ -51,6 +53,8 @@ const fields = {
   websiteRedirect: optional(19, textField),
   /** The upload can be completed only while this lock is held. */
   fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
+  /** The retention and the legal hold of the resulting object. */
+  lock: optional(45, versionLockField),
 };
 
 export type UploadRecord = RecordOf<typeof fields>;

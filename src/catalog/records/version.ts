@@ -2,6 +2,7 @@
  * A version of an object: its metadata and its blocks. A small object lists its blocks in the record, a large one
  * refers to a manifest (a tree of references, stored as blocks). The versions of a key are sorted newest first.
  */
+
 import { cannedAcls } from '../../base/acl.ts';
 import { hex, successor } from '../../base/bytes.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -19,6 +20,7 @@ import {
 } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { versionLockField } from './object-lock.ts';
 
 /** The fields that identify a version in its bucket, in every site. */
 export const versionNameFields = {
@@ -74,11 +76,13 @@ const fields = {
   /** The canned ACL of the version. The default is `private`. */
   acl: optional(29, enumField(cannedAcls)),
   websiteRedirect: optional(30, textField),
-  /** How often the tags or the ACL have changed. Between sites, the record with the higher count wins. */
+  /** How often the tags, the ACL or the lock have changed. Between sites, the record with the higher count wins. */
   changeCount: optional(31, uintField),
   /** In a replicated bucket, the next two fields name the version that was current when this one was written. */
   parentStamp: optional(32, uintField),
   parentSite: optional(33, uintField),
+  /** The retention and the legal hold. */
+  lock: optional(45, versionLockField),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;

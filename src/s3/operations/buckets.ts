@@ -12,7 +12,7 @@ import { isPublic } from '../bucket-rules.ts';
 import { accessDenied, type S3Code, s3Error } from '../errors.ts';
 import { countField, isoTime, owner } from '../fields/values.ts';
 import { type AnyOperation, defaultRegion, emptyReply, type Operation, type Reply, xmlReply } from '../operation.ts';
-import type { BucketTarget, ServiceTarget } from '../request.ts';
+import type { BucketTarget, HeaderFields, ServiceTarget } from '../request.ts';
 import { readXml, type XmlElement } from '../xml.ts';
 import { aclValues, headerAcl, parseOwnership } from './acl.ts';
 import { decodeToken, encodeToken } from './listings.ts';
@@ -25,11 +25,12 @@ const createBucket = {
   name: 'CreateBucket',
   level: 'bucket',
   method: 'PUT',
-  headers: ['x-amz-acl', 'x-amz-object-ownership'],
+  headers: ['x-amz-acl', 'x-amz-bucket-object-lock-enabled', 'x-amz-object-ownership'],
   action: 's3:CreateBucket',
   additionalPermissions: (headers) => [
     ...(isPublicAcl(headerAcl(headers) ?? 'private') ? [{ action: 's3:PutBucketAcl' } as const] : []),
     ...(headers.has('x-amz-object-ownership') ? [{ action: 's3:PutBucketOwnershipControls' } as const] : []),
+    ...(wantsObjectLock(headers) ? objectLockPermissions : []),
   ],
   conditionValues: aclValues,
   body: 'document',
@@ -42,15 +43,27 @@ const createBucket = {
     const ownership = wanted === undefined ? undefined : parseOwnership(wanted);
     if (ownership === 'BucketOwnerEnforced' && isPublicAcl(acl ?? 'private'))
       throw s3Error('InvalidBucketAclWithObjectOwnership');
+    const settings = { tags, acl, ownership, hasObjectLock: wantsObjectLock(headers) };
     try {
-      await store.createBucket(target.bucket, { signal, tags, acl, ownership });
+      await store.createBucket(target.bucket, { signal, ...settings });
     } catch (error) {
       if (!isCopysetError(error, 'already_exists')) throw error;
-      requireSameSettings(await store.headBucket(target.bucket, { signal }), { tags, acl, ownership });
+      requireSameSettings(await store.headBucket(target.bucket, { signal }), settings);
     }
     return emptyReply(200, { location: `/${target.bucket}` });
   },
 } as const satisfies Operation<BucketTarget>;
+
+const objectLockPermissions = [
+  { action: 's3:PutBucketObjectLockConfiguration' },
+  { action: 's3:PutBucketVersioning' },
+] as const;
+
+function wantsObjectLock(headers: HeaderFields): boolean {
+  const value = headers.get('x-amz-bucket-object-lock-enabled')?.toLowerCase() ?? 'false';
+  if (value === 'true' || value === 'false') return value === 'true';
+  throw s3Error('InvalidArgument', 'x-amz-bucket-object-lock-enabled must be true or false');
+}
 
 /**
  * Throws if an existing bucket differs from the settings that CreateBucket requested. In this case, Amazon S3 resets
@@ -58,7 +71,7 @@ const createBucket = {
  * the bucket with the ACL `private` before it uploads, and that must not revoke public access that the owner has set
  * up.
  */
-function requireSameSettings(bucket: BucketInfo, { acl, ownership, tags = {} }: NewBucket): void {
+function requireSameSettings(bucket: BucketInfo, { acl, ownership, tags = {}, hasObjectLock }: NewBucket): void {
   const { policy } = bucket.documents;
   const grants = (each: CannedAcl) => (isPublicAcl(each) ? each : 'private');
   const hasPublicPolicy = () => policy !== undefined && isPublic(parsePolicy(policy, bucket.name, { isStored: true }));
@@ -66,6 +79,7 @@ function requireSameSettings(bucket: BucketInfo, { acl, ownership, tags = {} }: 
     (grants(acl ?? 'private') !== grants(bucket.acl) && 'another ACL') ||
     (acl === 'private' && hasPublicPolicy() && 'a public policy') ||
     (ownership !== undefined && ownership !== bucket.ownership && 'other ownership controls') ||
+    (hasObjectLock === true && bucket.objectLock === undefined && 'no object lock') ||
     (Object.entries(tags).some(([key, value]) => bucket.tags[key] !== value) && 'other tags');
   if (!difference) return;
   throw s3Error('BucketAlreadyOwnedByYou', `The bucket already exists with ${difference}; nothing was changed`);
@@ -216,10 +230,6 @@ const absentConfigurations: readonly Operation<BucketTarget>[] = [
   missing(
     { name: 'GetBucketLifecycleConfiguration', query: 'lifecycle', action: 's3:GetLifecycleConfiguration' },
     'NoSuchLifecycleConfiguration',
-  ),
-  missing(
-    { name: 'GetObjectLockConfiguration', query: 'object-lock', action: 's3:GetBucketObjectLockConfiguration' },
-    'ObjectLockConfigurationNotFoundError',
   ),
   missing(
     { name: 'GetBucketReplication', query: 'replication', action: 's3:GetReplicationConfiguration' },

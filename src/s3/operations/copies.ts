@@ -1,4 +1,5 @@
 /** Copies objects and parts. A copy refers to the same blocks as its source. */
+
 import type { Action, ConditionValues } from '../../access/action.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../object/store.ts';
@@ -6,6 +7,7 @@ import { s3Error } from '../errors.ts';
 import { checksumElements, partChecksumElements, requestedKind } from '../fields/checksums.ts';
 import { checkSourceConditions, sourceConditions, writeCondition, writeConditions } from '../fields/conditions.ts';
 import { objectHeaderNames, quoteEtag, readObjectHeaders, websiteRedirect } from '../fields/object-headers.ts';
+import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import { isoTime, newVersionHeaders, partNumberField, uploadPath } from '../fields/values.ts';
 import {
   type AnyOperation,
@@ -29,6 +31,7 @@ const copyObject = {
   when: { header: 'x-amz-copy-source' },
   headers: [
     ...objectHeaderNames,
+    ...lockHeaderNames,
     ...sourceConditions,
     ...writeConditions,
     'x-amz-acl',
@@ -42,6 +45,7 @@ const copyObject = {
     ...sourcePermissions(headers),
     ...tagPermissions(headers),
     ...aclPermissions(headers),
+    ...lockPermissions(headers),
     ...conditionPermissions(headers),
   ],
   conditionValues: ({ headers }) => ({
@@ -57,7 +61,7 @@ const copyObject = {
     const replaced = replacedBy(call.headers);
     if (!call.headers.has('x-amz-storage-class')) refuseNoChange(call.target, from, replaced);
     const acl = await newObjectAcl(call);
-    return lateReply(copy(call, from, { ...replaced, acl }).catch(refuseDeleteMarker));
+    return lateReply(copy(call, from, { ...replaced, acl, lock: headerLock(call.headers) }).catch(refuseDeleteMarker));
   },
 } as const satisfies Operation<ObjectTarget>;
 

@@ -8,6 +8,7 @@ import { readDocument } from '../body.ts';
 import { accessDenied, s3Error, toFailure } from '../errors.ts';
 import { conditionOf, writeCondition } from '../fields/conditions.ts';
 import { fenceHeader, readFence } from '../fields/fence.ts';
+import { bypasses, bypassHeader } from '../fields/object-lock.ts';
 import { versionHeaders, versionIdField } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type ObjectResult, type Operation, xmlReply } from '../operation.ts';
 import { type BucketTarget, keyFromBytes, type ObjectTarget } from '../request.ts';
@@ -20,14 +21,15 @@ const deleteObject = {
   level: 'object',
   method: 'DELETE',
   query: ['versionId'],
-  headers: ['if-match', fenceHeader],
+  headers: ['if-match', fenceHeader, bypassHeader],
   action: 's3:DeleteObject',
   versionAction: 's3:DeleteObjectVersion',
   additionalPermissions: conditionPermissions,
   body: 'none',
-  async handle({ target, query, headers, store, signal }) {
+  async handle({ target, query, headers, store, may, signal }) {
     const options = { signal, versionId: versionIdField(query), condition: writeCondition(headers) };
-    const deletion = await store.delete(target.bucket, target.key, options);
+    const bypassesGovernance = bypasses({ headers, may });
+    const deletion = await store.delete(target.bucket, target.key, { ...options, bypassesGovernance });
     const marker: Readonly<Record<string, string>> = deletion.isDeleteMarker ? { 'x-amz-delete-marker': 'true' } : {};
     return emptyReply(204, { ...marker, ...versionHeaders(deletion) });
   },
@@ -48,7 +50,7 @@ const deleteObjects = {
   level: 'bucket',
   method: 'POST',
   when: { query: { delete: true } },
-  headers: [fenceHeader],
+  headers: [fenceHeader, bypassHeader],
   action: 's3:DeleteObject',
   versionAction: 's3:DeleteObjectVersion',
   authorizesKeys: true,
@@ -60,12 +62,16 @@ const deleteObjects = {
     if (objects.length === 0 || objects.length > maxKeys) {
       throw s3Error('MalformedXML', `<Delete> must contain 1 to ${maxKeys} objects`);
     }
-    const { replicaOf, hasStandby } = await call.store.headBucket(call.target.bucket, call);
     const isFenced = readFence(call.headers) !== undefined;
-    if (replicaOf !== undefined && (isFenced || objects.some((object) => object.all('ETag').length > 0))) {
+    const { replicaOf, hasStandby, removesOnlyAtHome } = await call.store.headBucket(call.target.bucket, call);
+    const needsHome = (object: XmlElement) =>
+      object.all('ETag').length > 0 || (removesOnlyAtHome === true && object.all('VersionId').length > 0);
+    if (replicaOf !== undefined && (isFenced || objects.some(needsHome))) {
       // Nothing has been deleted yet, so the whole request can still be forwarded.
       const { home } = replicaOf;
-      throw new CopysetError('site.not_home', `Only the home site ${home} decides conditions`, { details: { home } });
+      throw new CopysetError('site.not_home', `Only the home site ${home} decides these deletes`, {
+        details: { home },
+      });
     }
     let failure: CopysetError | undefined;
     const outcomes = await mapBounded(objects, hasStandby ? maxParallelWithStandby : maxParallel, async (object) => {
@@ -102,7 +108,9 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
       (permission) => !may({ ...permission, resource: { bucket: target.bucket, key } }),
     );
     if (denied !== undefined) throw accessDenied(denied.action);
-    const deletion = await store.delete(target.bucket, key, { signal, versionId, condition });
+    const scope = { resource: { bucket: target.bucket, key }, values: { 's3:VersionId': versionId } };
+    const options = { signal, versionId, condition, bypassesGovernance: bypasses(call, scope) };
+    const deletion = await store.delete(target.bucket, key, options);
     const element = { Deleted: { ...requested, ...marker(deletion) } };
     return { element, result: { key, action, versionId: versionId ?? deletion.versionId } };
   } catch (error) {

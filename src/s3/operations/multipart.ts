@@ -28,6 +28,7 @@ import {
 import { writeCondition, writeConditions } from '../fields/conditions.ts';
 import { readFence } from '../fields/fence.ts';
 import { checksEtags, objectHeaderNames, quoteEtag, readObjectHeaders, unquoteEtag } from '../fields/object-headers.ts';
+import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import {
   countField,
   isoTime,
@@ -62,9 +63,20 @@ const createMultipartUpload = {
   level: 'object',
   method: 'POST',
   when: { query: { uploads: true } },
-  headers: [...objectHeaderNames, 'x-amz-acl', 'x-amz-checksum-algorithm', 'x-amz-checksum-type', 'x-amz-tagging'],
+  headers: [
+    ...objectHeaderNames,
+    ...lockHeaderNames,
+    'x-amz-acl',
+    'x-amz-checksum-algorithm',
+    'x-amz-checksum-type',
+    'x-amz-tagging',
+  ],
   action: 's3:PutObject',
-  additionalPermissions: (headers) => [...tagPermissions(headers), ...aclPermissions(headers)],
+  additionalPermissions: (headers) => [
+    ...tagPermissions(headers),
+    ...aclPermissions(headers),
+    ...lockPermissions(headers),
+  ],
   conditionValues: newObjectValues,
   body: 'none',
   async handle(call) {
@@ -72,7 +84,8 @@ const createMultipartUpload = {
     const { bucket, key } = call.target;
     const checksum = requestedUploadChecksum(headers);
     const object = { headers: readObjectHeaders(headers), tags: headerTags(headers), acl: await newObjectAcl(call) };
-    const id = await store.createUpload(bucket, key, { signal, ...object, checksum, fence: readFence(headers) });
+    const [lock, fence] = [headerLock(headers), readFence(headers)];
+    const id = await store.createUpload(bucket, key, { signal, ...object, checksum, lock, fence });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
     return xmlReply('InitiateMultipartUploadResult', document, uploadChecksumHeaders(checksum));
   },

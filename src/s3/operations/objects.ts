@@ -1,4 +1,5 @@
 /** Writes and reads objects. */
+
 import { readAttempt } from '../../base/attempt.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { resolveReadRange } from '../../object/info.ts';
@@ -28,6 +29,7 @@ import {
   readObjectHeaders,
   replicationHeaders,
 } from '../fields/object-headers.ts';
+import { headerLock, lockHeaderNames, lockHeaders, lockPermissions, requireChecksum } from '../fields/object-lock.ts';
 import {
   httpTime,
   newVersionHeaders,
@@ -48,11 +50,12 @@ const putObject = {
   name: 'PutObject',
   level: 'object',
   method: 'PUT',
-  headers: [...objectHeaderNames, ...writeConditions, 'x-amz-acl', 'x-amz-tagging'],
+  headers: [...objectHeaderNames, ...lockHeaderNames, ...writeConditions, 'x-amz-acl', 'x-amz-tagging'],
   action: 's3:PutObject',
   additionalPermissions: (headers) => [
     ...tagPermissions(headers),
     ...aclPermissions(headers),
+    ...lockPermissions(headers),
     ...conditionPermissions(headers),
   ],
   conditionValues: newObjectValues,
@@ -60,7 +63,9 @@ const putObject = {
   async handle(call) {
     const { target, headers, store, body, signal } = call;
     const acl = await newObjectAcl(call);
-    const object = { body, headers: readObjectHeaders(headers), tags: headerTags(headers), acl };
+    const lock = headerLock(headers);
+    if (lock !== undefined) requireChecksum(headers);
+    const object = { body, headers: readObjectHeaders(headers), tags: headerTags(headers), acl, lock };
     const options = {
       signal,
       requester: call.requester,
@@ -202,7 +207,8 @@ function objectReply(call: Call, info: ObjectInfo, responseRange: ResponseRange)
  * `x-amz-tagging-count`).
  */
 function visibleHeaders({ query, may }: Call, info: ObjectInfo): Readonly<Record<string, string>> {
-  const stored = objectReplyHeaders(info);
+  const plain = objectReplyHeaders(info);
+  const stored = info.lock === undefined ? plain : { ...plain, ...lockHeaders(info.lock, may) };
   const headers = info.replication === undefined ? stored : { ...stored, ...replicationHeaders(info.replication) };
   if (headers['x-amz-tagging-count'] === undefined) return headers;
   if (may({ action: query.has('versionId') ? 's3:GetObjectVersionTagging' : 's3:GetObjectTagging' })) return headers;

@@ -12,6 +12,7 @@ import { copyOperations } from './copies.ts';
 import { deleteOperations } from './deletes.ts';
 import { listingOperations } from './listings.ts';
 import { multipartOperations } from './multipart.ts';
+import { objectLockOperations } from './object-lock.ts';
 import { objectOperations } from './objects.ts';
 import { taggingOperations } from './tagging.ts';
 
@@ -26,4 +27,5 @@ export const operations: readonly AnyOperation[] = [
   ...aclOperations,
   ...taggingOperations,
   ...appLockOperations,
+  ...objectLockOperations,
 ];

@@ -118,7 +118,7 @@ type VerbSignature<V extends Verb> =
  * For each verb, the number of arguments and the names of all options. The compiler compares both with `ObjectStore`.
  */
 export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
-  createBucket: { args: 1, options: { set: true, tags: true, acl: true, ownership: true } },
+  createBucket: { args: 1, options: { set: true, tags: true, acl: true, ownership: true, hasObjectLock: true } },
   changeBucket: { args: 2, options: {} },
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
@@ -127,7 +127,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   put: { args: 3, options: { requester: true, condition: true, md5Etag: true } },
   get: { args: 2, options: { requester: true, versionId: true, acls: true, range: true } },
   head: { args: 2, options: { versionId: true, acls: true } },
-  delete: { args: 2, options: { versionId: true, acls: true, condition: true } },
+  delete: { args: 2, options: { versionId: true, acls: true, condition: true, bypassesGovernance: true } },
   copy: {
     args: 2,
     options: {
@@ -136,14 +136,15 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
       websiteRedirect: true,
       tags: true,
       acl: true,
+      lock: true,
       condition: true,
       checksumKind: true,
     },
   },
-  changeObject: { args: 3, options: { versionId: true, acls: true } },
+  changeObject: { args: 3, options: { versionId: true, acls: true, bypassesGovernance: true } },
   list: { args: 2, options: {} },
   listVersions: { args: 2, options: {} },
-  createUpload: { args: 2, options: { headers: true, tags: true, acl: true, checksum: true, fence: true } },
+  createUpload: { args: 2, options: { headers: true, tags: true, acl: true, lock: true, checksum: true, fence: true } },
   putPart: { args: 3, options: { requester: true, md5Etag: true } },
   copyPart: { args: 2, options: { requester: true, range: true } },
   completeUpload: { args: 2, options: { condition: true } },

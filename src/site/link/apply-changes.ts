@@ -1,7 +1,9 @@
 /** Plans the commit that merges received changes into this site's bucket. */
+
 import { assert } from '../../base/assert.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { breaksCompliance } from '../../catalog/object-lock.ts';
 import { planUsage } from '../../catalog/quotas.ts';
 import { type BucketRecord, bucketCodec } from '../../catalog/records/bucket.ts';
 import type { BucketChange } from '../../catalog/records/bucket-log.ts';
@@ -18,6 +20,7 @@ import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
+import { wouldBreakRetention } from './problems.ts';
 
 /** The most operations that one change adds to a commit: two expectations, a put and a delete. */
 export function operationsOf({ removed }: BucketChange): number {
@@ -69,6 +72,8 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const reserved =
     ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;
   const { modifiedAtMs: nowMs } = context.stamps.next();
+  const retained = changed.find(({ local, record }) => breaksCompliance(local.record?.lock, record?.lock, nowMs));
+  if (retained !== undefined) throw wouldBreakRetention(run.ends, retained.local.name.key);
   return {
     expect: [
       ...changed.flatMap(({ local: { name, stored } }) => [

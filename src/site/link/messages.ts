@@ -99,6 +99,9 @@ export const offerBucket = question(
   {},
 );
 
+/** Makes the site raise its format level to the one that object lock needs. An older release does not know the call. */
+export const raiseLevel = question('raise-level', {}, {});
+
 /**
  * Returns a position that covers everything that was committed before the call, the bucket's record there, and the
  * source's own position in the caller's log. With `beginsScan`, the source keeps its log after that position for the

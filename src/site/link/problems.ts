@@ -44,6 +44,15 @@ export function diverged(link: LinkEnds, what: string): CopysetError {
   );
 }
 
+export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
+  return stop(
+    `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${key}, but by the clock`,
+    `of site ${link.replica} it still lasts. Check the clocks of both sites. The link continues when the retention has`,
+    `ended. If site ${link.replica} accepts no writes, \`copyset bucket rejoin ${link.bucket}\` there sets the version`,
+    'aside instead',
+  );
+}
+
 export function independentCopy(bucket: string, site: string): CopysetError {
   const { message } = stop(
     `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,

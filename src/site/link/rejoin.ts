@@ -23,7 +23,7 @@ import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { reserveRemoved, versionIdOf } from '../../catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import { deleteMarker } from '../../catalog/versions.ts';
-import type { Commit } from '../../kv/kv.ts';
+import type { Commit, Put } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
 import { isSameWrite } from '../core/merge.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
@@ -61,15 +61,16 @@ export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
     if (stored === undefined) return {};
     const from = await planUsage(kv, run.bucket, { removed: [stored.record] }, run.call);
     const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
-    const moved = await withFreeId(run, target.record, { ...stored.record, isNull: false });
+    const { moved, isFree } = await withFreeId(run, target.record, { ...stored.record, isNull: false });
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
     const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;
     if (isOwn) stamps.next(name.stamp);
     const reserved = isOwn ? await reserveRemoved(kv, name.stamp, run.call) : { expect: [], put: [] };
     return {
-      expect: [unchanged(stored), unchanged(target), ...from.expect, ...to.expect, ...reserved.expect],
+      expect: [unchanged(stored), unchanged(target), isFree, ...from.expect, ...to.expect, ...reserved.expect],
       put: [
         { key: versionKey(target.record.id, moved), value: versionCodec.encode(moved) },
+        ...(moved.lock === undefined ? [] : [lockedBucketPut(target)]),
         ...from.put,
         ...to.put,
         ...reserved.put,
@@ -80,16 +81,27 @@ export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
   });
 }
 
-/** A site that was restored can use an id twice. The second write must not replace the first one that was set aside. */
-async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord): Promise<VersionRecord> {
+/** A locked version stays locked. Its new bucket needs object lock, so that the root key can release a legal hold. */
+function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
+  return { key, value: bucketCodec.encode({ ...record, versioning: 'enabled', objectLock: record.objectLock ?? {} }) };
+}
+
+/**
+ * A site that was restored can use an id twice. The second write must not replace the first one that was set aside, and
+ * nothing may replace a locked version.
+ */
+async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord) {
   for (let { stamp } = version; ; stamp++) {
     const key = versionKey(target.id, { ...version, stamp });
     const other = await readRecord(run.parts.context.kv, versionCodec, key, run.call);
-    if (other === undefined || isSameWrite(other.record, version)) return { ...version, stamp };
+    if (other === undefined || (isSameWrite(other.record, version) && other.record.lock === undefined))
+      return { moved: { ...version, stamp }, isFree: asRead(key, other) };
   }
 }
 
-/** Drops a tombstone, or tags and an ACL, that the home does not know. The home's record can then be received. */
+/**
+ * Drops a tombstone, or attributes of a version, that the home does not know. The home's record can then be received.
+ */
 export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
   const { id, name } = run.bucket;
   if (local.isRemoved) {
@@ -104,8 +116,8 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
   return run.transact(async () => {
     const { stored } = await readLocal(run, home);
     if (stored === undefined) return {};
-    const { tags, acl, changeCount, homeEpoch } = home;
-    const value = versionCodec.encode({ ...stored.record, tags, acl, changeCount, homeEpoch });
+    const { tags, acl, lock, changeCount, homeEpoch } = home;
+    const value = versionCodec.encode({ ...stored.record, tags, acl, lock, changeCount, homeEpoch });
     return { expect: [unchanged(stored)], put: [{ key: stored.key, value }] };
   });
 }

@@ -22,6 +22,8 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
+import type { VersionLock } from '../../base/object-lock.ts';
+import { breaksCompliance, weakens } from '../../catalog/object-lock.ts';
 import type { ScanState } from '../../catalog/records/link.ts';
 import { tombstoneKey, tombstonesIn } from '../../catalog/records/tombstone.ts';
 import {
@@ -135,12 +137,15 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     const range = rangeAfter(versionsIn(bucket.id), scan.after);
     const { entries } = await context.kv.range({ ...range, limit: lookupsPerPage }, run.call);
     if (entries.length === 0) return;
-    const versions = entries.map(({ value }) => nameOf(versionCodec.decode(value)));
+    const records = entries.map(({ value }) => versionCodec.decode(value));
+    const versions = records.map(nameOf);
     const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a version of "${version.key}"`);
       await setAside(run, version);
     }
+    for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
+      await keepLocked(run, record);
     const removed = scan.phase === 'remove' ? versions.filter((_, at) => states[at] === 'removed') : [];
     await receive(run, async function* () {
       yield removed.map((version) => ({ change: { removed: version }, link: { scan: { ...scan, seen } } }));
@@ -148,6 +153,22 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     await run.transact(() => ({ link: { scan: { ...scan, seen, after: entries.at(-1)?.key } } }));
     run.parts.onProgress();
   }
+}
+
+/**
+ * Whether the home's state of a version would take away protection that the home may never have known. A lock that is
+ * from the current epoch and lineage came from the home, so the home has released it on purpose.
+ */
+function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, home: VersionLock | undefined): boolean {
+  if (own.lock === undefined) return false;
+  const { modifiedAtMs: nowMs } = parts.context.stamps.next();
+  const isFromHome = own.homeEpoch === sites.epoch && (own.lock.lineage ?? sites.lineage) === sites.lineage;
+  return isFromHome ? breaksCompliance(own.lock, home, nowMs) : weakens(own.lock, home, nowMs);
+}
+
+async function keepLocked(run: LinkRun, version: VersionRecord): Promise<void> {
+  if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a lock on a version of "${version.key}"`);
+  await setAside(run, version);
 }
 
 function nameOf({ key, stamp, site }: VersionName): VersionName {
@@ -205,6 +226,10 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
     await setAside(run, version);
     return true;
   }
+  if (!run.merges && local.record !== undefined && losesLock(run, local.record, version.lock)) {
+    await keepLocked(run, local.record);
+    return true;
+  }
   if (!local.isRemoved && (local.record === undefined || isNewer(version, local.record))) return true;
   if (run.merges) return false;
   if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
@@ -215,7 +240,9 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
 }
 
 function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {
-  return left.acl === right.acl && JSON.stringify(left.tags ?? {}) === JSON.stringify(right.tags ?? {});
+  const describe = ({ acl, tags = {}, lock }: VersionRecord) =>
+    JSON.stringify([acl, tags, lock?.retention, lock?.hasLegalHold]);
+  return describe(left) === describe(right);
 }
 
 /**
