@@ -18,6 +18,7 @@ export type ResultSection =
   | 'sites'
   | 'failover'
   | 'backup'
+  | 'lifecycle'
   | 'baseline'
   | 'start';
 

@@ -214,6 +214,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetOldCatalog"}', value: 1 }
 
+  - name: the lifecycle passes of one bucket fail
+    interval: 1m
+    input_series:
+      - { series: 'copyset_lifecycle_behind{job="copyset", bucket="m"}', values: "1x60" }
+      - { series: 'copyset_lifecycle_behind{job="copyset", bucket="n"}', values: "0x60" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="CopysetLifecycleBehind"}', value: 1 }
+
   - name: two sites report the same conflicts
     interval: 1m
     input_series:

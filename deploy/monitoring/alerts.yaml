@@ -177,6 +177,14 @@ groups:
           summary: The catalog is older than the volumes. No blocks are deleted until you decide.
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetoldcatalog
 
+      - alert: CopysetLifecycleBehind
+        expr: max by (job, bucket) (copyset_lifecycle_behind) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lifecycle rules of bucket {{ $labels.bucket }} are not being applied"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlifecyclebehind
+
       - alert: CopysetConflicts
         expr: max by (bucket) (copyset_conflicts) > 0
         for: 10m

@@ -51,6 +51,7 @@ export const actions = [
   's3:PutBucketPublicAccessBlock',
   's3:PutBucketTagging',
   's3:PutBucketVersioning',
+  's3:PutLifecycleConfiguration',
   's3:PutObject',
   's3:PutObjectAcl',
   's3:PutObjectLegalHold',

@@ -83,7 +83,7 @@ describe('what a policy allows', () => {
   });
 
   test('actions of S3 that the store lacks are valid, and grant nothing', () => {
-    const lacking = ['s3:PutLifecycleConfiguration', 's3:bypassgovernanceretention', 's3:Replicate*'];
+    const lacking = ['s3:PutMetricsConfiguration', 's3:bypassgovernanceretention', 's3:Replicate*'];
     expect(isAllowed(policyText({ ...publicRead, Action: lacking }), 's3:GetObject', object)).toBe(false);
     const others = { ...publicRead, Action: undefined, NotAction: lacking };
     expect(isAllowed(policyText(others), 's3:GetObject', object)).toBe(true);

@@ -27,6 +27,7 @@ import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts'
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
 import { groupHealth } from './group-health.ts';
+import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
@@ -76,6 +77,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
     ...bucketService(parts),
     ...conflictService(parts),
+    ...lifecycleService(storage.context),
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...parts.backups.service,
@@ -117,6 +119,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const sites = await groupHealth(parts, buckets, options);
   const early = await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options);
   const { backups, problems: backupProblems } = await parts.backups.report(options);
+  const lifecycle = await lifecycleHealth(storage.context, buckets, options);
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -133,9 +136,10 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...sites.fields,
     ...facts,
     ...early,
-    warnings: [...early.warnings, ...sites.warnings],
+    warnings: [...early.warnings, ...sites.warnings, ...lifecycle.warnings],
     problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...sites.problems, ...backupProblems],
     backups,
+    lifecycle: lifecycle.statuses,
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),

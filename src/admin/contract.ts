@@ -16,6 +16,7 @@ import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
+import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
@@ -166,6 +167,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly replication?: readonly BucketReplicationStatus[];
   /** One entry for each multi-primary bucket. Older Copyset servers omit this field. */
   readonly conflicts?: readonly ConflictCount[];
+  /** The buckets that have enabled lifecycle rules. */
+  readonly lifecycle?: readonly LifecycleStatus[];
   /** Undefined if this site is in no group. */
   readonly group?: GroupStatus | undefined;
   /** Undefined if no arbiter is configured. */
@@ -296,6 +299,7 @@ export type AdminService = CatalogService &
   BackupService &
   BucketService &
   ConflictService &
+  LifecycleService &
   NodeService &
   OldCatalogService &
   GroupService &

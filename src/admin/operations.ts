@@ -109,6 +109,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { bucket, placement: text, copies },
   },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
+  explainLifecycle: {
+    ...list,
+    summary: 'List what lifecycle rules would delete',
+    input: { bucket, configuration: maybeText, withinMs: whole(0) },
+  },
   removeBucket: { ...change, summary: 'Delete an empty bucket', input: { bucket } },
 
   replicateBucket: {

@@ -64,6 +64,7 @@ function farEnd(): FarEnd {
     restoreBackup: async function* () {},
     listBackups: async () => ({ snapshots: [], damaged: [] }),
     listConflicts: async function* () {},
+    explainLifecycle: async function* () {},
     lostObjects: async function* () {},
     objectLocations: async function* () {
       yield* [];

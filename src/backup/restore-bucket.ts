@@ -8,6 +8,7 @@ import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import { addBucket, changeBucket, findBucket } from '../catalog/buckets.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
+import { withRulesDisabled } from '../catalog/lifecycle/rules.ts';
 import { setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { requireWriter, sharedSettings } from '../catalog/replicated.ts';
@@ -113,6 +114,8 @@ function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: B
     createdAtMs,
     blockBytes,
     isRootOnly,
+    // The versions keep their dates, so lifecycle rules could at once delete what was restored.
+    lifecycle: saved.lifecycle && withRulesDisabled(saved.lifecycle),
     lockPreparedAt: undefined,
     ...privately,
   };

@@ -95,6 +95,7 @@ export function sharedSettings(bucket: BucketRecord) {
     policy,
     cors,
     publicAccessBlock,
+    lifecycle: bucket.lifecycle,
     acl,
     ownership,
     isOwnershipDeleted,

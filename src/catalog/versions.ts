@@ -136,7 +136,8 @@ type PlannedCommit<V = VersionRecord> = {
   readonly delete: readonly Uint8Array[];
 };
 
-type PlanRequest = Pick<PutVersion, 'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes'>;
+type PlanRequest = Pick<PutVersion, 'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes'> &
+  Pick<RemoveVersion, 'stamp'>;
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
 async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
@@ -155,6 +156,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const version: VersionRecord = {
     ...request.version,
     ...stamp,
+    ...(request.stamp !== undefined && { stamp: request.stamp }),
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: stamps.origin,
     isNull: bucket.versioning !== 'enabled',
@@ -233,6 +235,8 @@ export type RemoveVersion = CallOptions & {
   /** Default: the current version. */
   readonly versionId?: string | undefined;
   readonly bypassesGovernance?: boolean | undefined;
+  /** The stamp of the delete marker, if one is added. It must be greater than that of the current version. */
+  readonly stamp?: number | undefined;
 };
 
 export type Removal = {

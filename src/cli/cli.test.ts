@@ -60,6 +60,7 @@ const service: AdminService = {
   restoreBackup: () => each([]),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
   listConflicts: () => each([]),
+  explainLifecycle: () => each([]),
   lostObjects: () => each([]),
   objectLocations: () => each([copies('present', 'missing')]),
   verifyObject: ({ key }) => each(key === 'good' ? [copies('good', 'good')] : [copies('good', 'damaged')]),

@@ -22,6 +22,7 @@ import { exportCommand } from './commands/export.ts';
 import { failover } from './commands/failover.ts';
 import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
+import { lifecycleExplain } from './commands/lifecycle.ts';
 import { lockCommands } from './commands/lock.ts';
 import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
@@ -42,6 +43,7 @@ export const commands: readonly Command[] = [
   doctor,
   status,
   ...bucketCommands,
+  lifecycleExplain,
   ...keyCommands,
   ...s3Commands,
   wait,
@@ -66,6 +68,7 @@ export const commands: readonly Command[] = [
 const groupTexts: Readonly<Record<string, string>> = {
   config: 'show the configuration',
   bucket: 'create buckets and change their settings',
+  lifecycle: 'check the rules that expire old data',
   backup: 'create, verify and restore backups',
   cache: 'a small replicated cache for applications',
   key: 'create access keys and say what each is allowed',

@@ -338,6 +338,7 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
+  withinMs: optional(duration(0, 36_500 * day), 'also show what becomes due within this time'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
   exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),
   include: option(patterns, [], 'copy names that match, although an earlier --exclude leaves them out'),

@@ -18,6 +18,7 @@ import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
 import type { ObjectContext } from './context.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
+import { checkLifecycleSize } from './lifecycle-info.ts';
 import { checkBucketName } from './names.ts';
 import type {
   BucketChange,
@@ -61,6 +62,7 @@ export async function changeBucket(
 ): Promise<BucketInfo> {
   const { options: set, ...rest } = request.change;
   checkDocuments(rest);
+  checkLifecycleSize(rest);
   if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
   const change = (bucket: BucketRecord) => {
     const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set });

@@ -8,6 +8,7 @@ import type { PartRecord } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
+import { withExpiration } from './lifecycle-info.ts';
 import { bucketSitesInfo } from './replication-info.ts';
 import type { BucketInfo, ObjectHeaders, ObjectInfo, PartInfo, RangeRequest, ReadRange, UploadInfo } from './store.ts';
 
@@ -23,6 +24,7 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     acl: bucket.acl ?? 'private',
     ownership: bucket.isOwnershipDeleted && ownership === 'ObjectWriter' ? undefined : ownership,
     documents: { policy, cors, publicAccessBlock },
+    lifecycle: bucket.lifecycle,
     isRootOnly: bucket.isRootOnly,
     objectLock: bucket.objectLock,
     removesOnlyAtHome: removesOnlyAtHome(bucket) || undefined,
@@ -34,9 +36,10 @@ export function objectInfo(bucket: BucketRecord, version: VersionRecord): Object
   return (bucket.versioning ?? 'never') === 'never' ? infoOfOnly(version) : infoOfVersion(version);
 }
 
-/** Works like `objectInfo` but does not cache the result. Use it for a record that is converted only once. */
+/** Describes a version that was just written. Unlike `objectInfo`, it does not cache the result. */
 export function newObjectInfo(bucket: BucketRecord, version: VersionRecord): ObjectInfo {
-  return infoOf(version, (bucket.versioning ?? 'never') === 'never' ? undefined : versionIdOf(version));
+  const info = infoOf(version, (bucket.versioning ?? 'never') === 'never' ? undefined : versionIdOf(version));
+  return withExpiration(info, bucket, version);
 }
 
 const infoOfOnly = memoize((version: VersionRecord) => infoOf(version, undefined));

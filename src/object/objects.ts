@@ -37,6 +37,7 @@ import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
 import { headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
+import { withExpiration } from './lifecycle-info.ts';
 import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
 import type {
@@ -173,6 +174,7 @@ export async function findObject(
 /** Describes a version. A `null` version that was requested by its real id has that id in the result. */
 export function foundInfo({ bucket, version }: FoundObject, { versionId }: VersionOptions): ObjectInfo {
   const info = objectInfo(bucket.record, version.record);
+  if (versionId === undefined) return withExpiration(info, bucket.record, version.record);
   return isRealId(versionId) && version.record.isNull ? { ...info, versionId } : info;
 }
 

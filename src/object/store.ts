@@ -40,6 +40,7 @@ import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
 import type { Forward } from './forwarded-request.ts';
+import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
 export type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer };
@@ -57,7 +58,7 @@ export type ObjectHeaders = {
   readonly metadata: Readonly<Record<string, string>>;
 };
 
-export type ObjectInfo = {
+export type ObjectInfo = Expiring & {
   readonly key: string;
   readonly bytes: number;
   readonly etag: string;
@@ -95,6 +96,7 @@ export type BucketInfo = BucketSitesInfo & {
   readonly ownership: ObjectOwnership | undefined;
   /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
   readonly documents: BucketDocuments;
+  readonly lifecycle?: WithLifecycle['lifecycle'];
   /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
   readonly isRootOnly?: boolean | undefined;
   readonly objectLock?: ObjectLockSetting | undefined;
@@ -119,7 +121,7 @@ export type NewBucket = {
 };
 
 /** The bucket settings to change. Setting a document to undefined deletes it. */
-export type BucketChange = {
+export type BucketChange = WithLifecycle & {
   readonly versioning?: 'enabled' | 'suspended';
   readonly tags?: Tags;
   readonly acl?: CannedAcl;
@@ -244,7 +246,7 @@ export type PartInfo = {
   readonly checksum: ObjectChecksum | undefined;
 };
 
-export type UploadInfo = {
+export type UploadInfo = Expiring & {
   readonly id: UploadId;
   readonly key: string;
   readonly startedAtMs: number;

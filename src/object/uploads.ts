@@ -11,6 +11,7 @@ import { newId, type UploadId } from '../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { lockLost, planFences } from '../catalog/fences.ts';
+import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
 import { putPart, removeUpload } from '../catalog/parts.ts';
 import { quotaCheck } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
@@ -193,9 +194,11 @@ export async function listUploadParts(
   after: number,
   options: CallOptions & { readonly limit: number },
 ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }> {
-  const { upload } = await findOpenUpload(context, path, options);
+  const { upload, bucket } = await findOpenUpload(context, path, options);
+  const { lifecycle } = bucket.record;
+  const expiration = lifecycle && uploadExpiration(lifecycle, upload.record);
   const parts = (await listParts(context.kv, path.id, options)).filter(({ number }) => number > after);
-  return { upload: uploadInfo(upload.record), parts: parts.slice(0, options.limit).map(partInfo) };
+  return { upload: { ...uploadInfo(upload.record), expiration }, parts: parts.slice(0, options.limit).map(partInfo) };
 }
 
 /**

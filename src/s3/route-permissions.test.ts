@@ -41,6 +41,8 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   DeleteBucketOwnershipControls: ['PutBucketOwnershipControls'],
   GetBucketEncryption: ['GetEncryptionConfiguration'],
   GetBucketLifecycleConfiguration: ['GetLifecycleConfiguration'],
+  PutBucketLifecycleConfiguration: ['PutLifecycleConfiguration'],
+  DeleteBucketLifecycle: ['PutLifecycleConfiguration'],
   GetObjectLockConfiguration: ['GetBucketObjectLockConfiguration'],
   PutObjectLockConfiguration: ['PutBucketObjectLockConfiguration'],
   GetObjectRetention: ['GetObjectRetention'],

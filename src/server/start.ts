@@ -25,6 +25,7 @@ import { CatalogHistory } from '../maintenance/catalog-history.ts';
 import { DiskErrors } from '../maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../maintenance/early-warnings.ts';
+import { startLifecycle } from '../maintenance/lifecycle.ts';
 import { defaultQuorum } from '../object/buckets.ts';
 import { defaultS3Limits } from '../s3/limits.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../storage/cache-tiers.ts';
@@ -114,6 +115,7 @@ async function startInto(
   const parts = { ...opened, ...started, account, arbiter, options, log: monitoring.log };
   const sites = await connectSites(parts, call);
   stack.defer(() => sites.stop());
+  stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));

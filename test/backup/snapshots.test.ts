@@ -1,10 +1,12 @@
 /** Creating, restoring and pruning backups. */
+
 import { describe, expect, test } from 'vitest';
 import { createSnapshot } from '../../src/backup/create-snapshot.ts';
 import { restoreObjects } from '../../src/backup/restore-objects.ts';
 import { chooseKept } from '../../src/backup/retention.ts';
 import { setQuota } from '../../src/catalog/quotas.ts';
 import { bodyOf, readAll } from '../support/bodies.ts';
+import { lifecycleOf, passesOf } from '../support/lifecycle.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
 const sum = (files: Map<string, number>) => [...files.values()].reduce((left, right) => left + right, 0);
@@ -31,6 +33,16 @@ describe('a backup', () => {
     expect(state).toEqual(await stateOf(store));
     const tooMuch = { headers: { metadata: {} }, body: bodyOf(new Uint8Array(200)) };
     await expect(storage.store.put('limited', 'more', tooMuch)).rejects.toThrow('quota');
+  });
+
+  test('is restored with its lifecycle rules disabled, so that they do not delete what was restored', async () => {
+    const backups = await Backups.start();
+    await backups.storage.store.changeBucket('runs', { lifecycle: lifecycleOf({ expireAtMs: 0 }) });
+    await backups.put('key');
+    const { store, context } = (await backups.restore(await backups.backUp())).storage;
+    await passesOf(context).round();
+    expect((await store.head('runs', 'key')).bytes).toBe(300);
+    expect((await store.headBucket('runs')).lifecycle).toEqual(lifecycleOf({ expireAtMs: 0, isEnabled: false }));
   });
 
   test('is one moment, although objects are replaced and collected while it runs', async () => {

@@ -1,4 +1,5 @@
 /** Many clients collide on a few objects of one server, in buckets with random settings. */
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Random, seededRandom } from '../../src/base/random.ts';
@@ -6,6 +7,7 @@ import { type Kv, withCommit } from '../../src/kv/kv.ts';
 import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
 import { createBucketWith, randomBucketSettings } from '../support/bucket-settings.ts';
 import { S3Client } from '../support/client.ts';
+import { passesOf } from '../support/lifecycle.ts';
 import { startTestS3Api, testKey } from '../support/s3-api.ts';
 import { RecordedClients, recordedBuckets } from './recorded-clients.ts';
 
@@ -26,7 +28,9 @@ export async function expectLinearizable(seed: number): Promise<void> {
   const servers = { clients: [client], ready: async () => [0], logs: () => '' };
   const clients = new RecordedClients(servers, random, { clients: 6, maxPauseMs: 0 });
   await clients.start();
-  await clients.progress(400, 100_000);
+  await clients.progress(100, 100_000);
+  await passesOf(api.storage.context).round();
+  await clients.progress(300, 100_000);
   expect((await clients.end()).violations).toEqual([]);
   const failures = api.records.filter(({ status }) => ![200, 204, 412].includes(status));
   expect(failures.filter(({ code }) => code !== 'NoSuchKey')).toEqual([]);

@@ -1,5 +1,7 @@
 /** Runs a sequence on a new store and on the model, and stops at the first difference. */
+
 import { type BucketSettings, createBucketWith } from '../support/bucket-settings.ts';
+import { passesOf } from '../support/lifecycle.ts';
 import type { MemoryStorage } from '../support/memory-storage.ts';
 import { startTestS3Api } from '../support/s3-api.ts';
 import { type Answer, ServerValues, type Tree } from './answer.ts';
@@ -30,6 +32,7 @@ export async function runSequence(sequence: readonly Op[], outcomes: Outcomes): 
       if (op.kind === 'deleteObjects' && op.isQuiet)
         await step(allVersions(op.bucket), { session, before, outcomes, name: `after step ${at + 1}` });
     }
+    await passesOf(s3Api.storage.context).round();
     for (const op of closing(before.state)) await step(op, { session, before, outcomes, name: 'at the end' });
   } finally {
     session.end();

@@ -35,6 +35,7 @@ export const keyPrefixes = {
   staged: 'Z',
   catalogCopy: 'c',
   history: 'h',
+  lifecyclePass: 'z',
   logHead: 'j',
   link: 'l',
   linkReport: 'k',

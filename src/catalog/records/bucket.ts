@@ -16,6 +16,7 @@ import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
+import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
 
 /**
@@ -57,6 +58,7 @@ const fields = {
   policy: optional(10, textField),
   cors: optional(11, textField),
   publicAccessBlock: optional(12, textField),
+  lifecycle: optional(36, recordField(lifecycleCodec)),
   /** The canned ACL of the bucket. The default is `private`. */
   acl: optional(13, enumField(cannedAcls)),
   /** The object ownership setting. The default is BucketOwnerPreferred. */

@@ -7,6 +7,7 @@ import { type Column, printBytes, printCount, printLine, printTable } from '../.
 import { describeProgress, followProgress } from '../progress.ts';
 import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
+import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
@@ -86,6 +87,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
     ...section('Replication', describeReplication(store, showsDetails)),
+    ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),

@@ -35,7 +35,6 @@ const unsupported = [
 ] as const;
 
 export const changedInTarget = 'changed in the target, and kept there (--overwrite takes the setting of the source)';
-const noLifecycle = 'Copyset does not delete objects by rules';
 
 /**
  * Copies the settings of a bucket. A setting that was changed in the target since the last import is not overwritten.
@@ -81,19 +80,17 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
   }
   if (canonical(present) !== canonical(before) && !overwrite)
     return { setting, result: 'not copied', reason: changedInTarget };
-  if (dryRun)
-    return name === 'lifecycle'
-      ? { setting, result: 'not copied', reason: noLifecycle }
-      : { setting, result: 'copied' };
+  if (dryRun) return { setting, result: 'copied' };
   try {
     await to.client.putBucketSetting(to.bucket, name, wanted);
-    await writeRecord(copy, file, wanted ?? '');
-    return { setting, result: 'copied' };
+    // The target may return the document in another form, for example with ids for its rules.
+    const stored = await readSetting(to, name);
+    await writeRecord(copy, file, stored ?? '');
+    return canonical(stored) === canonical(present) ? undefined : { setting, result: 'copied' };
   } catch (error) {
     if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
     const path = await writeRecord(copy, `not-copied-${file}`, wanted ?? '');
-    const problem = name === 'lifecycle' ? noLifecycle : error.message;
-    return { setting, result: 'not copied', reason: `${problem}; the document is in ${path}` };
+    return { setting, result: 'not copied', reason: `${error.message}; the document is in ${path}` };
   }
 }
 

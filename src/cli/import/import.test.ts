@@ -247,10 +247,13 @@ test('settings of the bucket are copied; those that the store does not have are 
   await source.putBucketSetting(bucket, 'policy', policy(bucket));
   const tags = '<Tagging><TagSet><Tag><Key>team</Key><Value>vision</Value></Tag></TagSet></Tagging>';
   await source.putBucketSetting(bucket, 'tagging', tags);
+  const rule = '<Rule><Filter/><Status>Enabled</Status><Expiration><Days>9</Days></Expiration></Rule>';
+  await source.putBucketSetting(bucket, 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
   const { last } = await run(`s3://${bucket}`, 's3://renamed');
   expect(last.settings).toEqual([
     { setting: 'tags', result: 'copied' },
     { setting: 'bucket policy', result: 'copied' },
+    { setting: 'lifecycle rules', result: 'copied' },
   ]);
   expect(JSON.parse((await target.getBucketSetting('renamed', 'policy')) ?? '')).toEqual(JSON.parse(policy('renamed')));
   await target.putBucketSetting('renamed', 'policy', policy('renamed').replace('GetObject', 'PutObject'));

@@ -6,6 +6,7 @@ import type { VersionReplication } from '../../object/replication-info.ts';
 import type { ObjectHeaders, ObjectInfo } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { type HeaderFields, headerText, headerValue } from '../request.ts';
+import { expirationHeaders } from './expiration.ts';
 import { fenceHeader } from './fence.ts';
 import { httpTime, versionHeaders } from './values.ts';
 
@@ -92,7 +93,13 @@ function textOf(name: string, value: string): string {
 
 /** The response headers of GET and HEAD, except those for the length, range, checksum and replication. */
 export const objectReplyHeaders = memoize((info: ObjectInfo): Readonly<Record<string, string>> => {
-  return { ...validators(info), ...tagCount(info), 'accept-ranges': 'bytes', ...storedHeaders(info.headers) };
+  return {
+    ...validators(info),
+    ...tagCount(info),
+    ...expirationHeaders(info),
+    'accept-ranges': 'bytes',
+    ...storedHeaders(info.headers),
+  };
 });
 
 /** These headers change while the version stays the same, so they must not be cached with it. */

@@ -13,7 +13,6 @@ afterAll(async () => {
 
 test.each([
   ['encryption', 'ServerSideEncryptionConfigurationNotFoundError'],
-  ['lifecycle', 'NoSuchLifecycleConfiguration'],
   ['object-lock', 'ObjectLockConfigurationNotFoundError'],
   ['replication', 'ReplicationConfigurationNotFoundError'],
   ['website', 'NoSuchWebsiteConfiguration'],

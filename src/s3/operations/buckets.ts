@@ -228,10 +228,6 @@ const absentConfigurations: readonly Operation<BucketTarget>[] = [
     'ServerSideEncryptionConfigurationNotFoundError',
   ),
   missing(
-    { name: 'GetBucketLifecycleConfiguration', query: 'lifecycle', action: 's3:GetLifecycleConfiguration' },
-    'NoSuchLifecycleConfiguration',
-  ),
-  missing(
     { name: 'GetBucketReplication', query: 'replication', action: 's3:GetReplicationConfiguration' },
     'ReplicationConfigurationNotFoundError',
   ),

@@ -6,6 +6,7 @@ import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../ob
 import { s3Error } from '../errors.ts';
 import { checksumElements, partChecksumElements, requestedKind } from '../fields/checksums.ts';
 import { checkSourceConditions, sourceConditions, writeCondition, writeConditions } from '../fields/conditions.ts';
+import { expirationHeaders } from '../fields/expiration.ts';
 import { objectHeaderNames, quoteEtag, readObjectHeaders, websiteRedirect } from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import { isoTime, newVersionHeaders, partNumberField, uploadPath } from '../fields/values.ts';
@@ -81,6 +82,7 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOp
     { LastModified: isoTime(info.modifiedAtMs), ETag: quoteEtag(info.etag), ...checksumElements(info) },
     {
       ...newVersionHeaders(info),
+      ...expirationHeaders(info),
       ...(sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion }),
     },
   );

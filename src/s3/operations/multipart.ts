@@ -26,6 +26,7 @@ import {
   uploadChecksumHeaders,
 } from '../fields/checksums.ts';
 import { writeCondition, writeConditions } from '../fields/conditions.ts';
+import { abortHeaders, expirationHeaders } from '../fields/expiration.ts';
 import { readFence } from '../fields/fence.ts';
 import { checksEtags, objectHeaderNames, quoteEtag, readObjectHeaders, unquoteEtag } from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
@@ -87,7 +88,11 @@ const createMultipartUpload = {
     const [lock, fence] = [headerLock(headers), readFence(headers)];
     const id = await store.createUpload(bucket, key, { signal, ...object, checksum, lock, fence });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
-    return xmlReply('InitiateMultipartUploadResult', document, uploadChecksumHeaders(checksum));
+    const { upload } = await store.listParts({ bucket, key, id }, 0, { signal, limit: 0 });
+    return xmlReply('InitiateMultipartUploadResult', document, {
+      ...uploadChecksumHeaders(checksum),
+      ...abortHeaders(upload),
+    });
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -141,7 +146,10 @@ async function complete(call: Call<ObjectTarget>, completion: Completion): Promi
     ETag: quoteEtag(info.etag),
     ...checksumElements(info),
   };
-  return xmlReply('CompleteMultipartUploadResult', document, newVersionHeaders(info));
+  return xmlReply('CompleteMultipartUploadResult', document, {
+    ...newVersionHeaders(info),
+    ...expirationHeaders(info),
+  });
 }
 
 function namedParts(document: XmlElement): readonly CompletedPart[] {
@@ -222,7 +230,7 @@ const listParts = {
     const after = countField(query, 'part-number-marker', { min: 0, max: 10_000, default: 0 });
     const found = await store.listParts(path, after, { signal, limit: limit + 1 });
     const parts = found.parts.slice(0, limit);
-    return xmlReply('ListPartsResult', {
+    const document = {
       Bucket: target.bucket,
       Key: nameEncoding(query)(target.key),
       EncodingType: query.get('encoding-type'),
@@ -236,7 +244,8 @@ const listParts = {
       MaxParts: limit,
       IsTruncated: limit > 0 && found.parts.length > limit,
       Part: parts.map(partElements),
-    });
+    };
+    return xmlReply('ListPartsResult', document, abortHeaders(found.upload));
   },
 } as const satisfies Operation<ObjectTarget>;
 

@@ -20,6 +20,7 @@ import {
   writeCondition,
   writeConditions,
 } from '../fields/conditions.ts';
+import { expirationHeaders } from '../fields/expiration.ts';
 import {
   checksObjectEtag,
   notModifiedHeaders,
@@ -74,7 +75,12 @@ const putObject = {
       attempt: readAttempt(headers),
     };
     const info = await store.put(target.bucket, target.key, object, options);
-    return emptyReply(200, { etag: quoteEtag(info.etag), ...checksumHeaders(info), ...newVersionHeaders(info) });
+    return emptyReply(200, {
+      etag: quoteEtag(info.etag),
+      ...checksumHeaders(info),
+      ...newVersionHeaders(info),
+      ...expirationHeaders(info),
+    });
   },
 } as const satisfies Operation<ObjectTarget>;
 

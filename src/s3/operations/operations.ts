@@ -10,6 +10,7 @@ import { bucketAccessOperations } from './bucket-access.ts';
 import { bucketOperations } from './buckets.ts';
 import { copyOperations } from './copies.ts';
 import { deleteOperations } from './deletes.ts';
+import { lifecycleOperations } from './lifecycle.ts';
 import { listingOperations } from './listings.ts';
 import { multipartOperations } from './multipart.ts';
 import { objectLockOperations } from './object-lock.ts';
@@ -22,6 +23,7 @@ export const operations: readonly AnyOperation[] = [
   ...copyOperations,
   ...multipartOperations,
   ...listingOperations,
+  ...lifecycleOperations,
   ...bucketOperations,
   ...bucketAccessOperations,
   ...aclOperations,

@@ -46,7 +46,7 @@ test('an entry says who, what, why and from where, with the bucket of a virtual-
 });
 
 test.each<[string, Ask]>([
-  ['NotImplemented', { method: 'PUT', target: '/bucket?lifecycle' }],
+  ['NotImplemented', { method: 'PUT', target: '/bucket?website' }],
   ['MalformedPolicy', { method: 'PUT', target: '/bucket?policy', body: '{' }],
   ['BadDigest', { method: 'PUT', target: '/bucket/key', body: 'a', headers: [['x-amz-checksum-crc32', 'AAAAAA==']] }],
   ['KeyTooLongError', { method: 'GET', target: `/bucket/${'x'.repeat(5_000)}` }],

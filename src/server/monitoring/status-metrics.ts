@@ -10,6 +10,7 @@ import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineBackups } from './backup-metrics.ts';
 import { defineConflicts } from './conflict-metrics.ts';
+import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
@@ -38,6 +39,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks = 0 }) => [
     { value: heldLocks },
   ]);
+  defineLifecycle(gauge);
   defineRecovery(gauge);
   defineLinks(gauge, clock);
   defineRoles(gauge);
