@@ -93,7 +93,7 @@ test('replies say when an object expires and when an upload is aborted', async (
   await s3Api.put(target, document(`<ID>für "tmp"</ID><Prefix>tmp/</Prefix>${enabled}${date}${abort}`));
   const begun = await s3Api.post('/bucket/tmp/parts?uploads');
   const upload = `/bucket/tmp/parts?uploadId=${elementTexts(begun.text, 'UploadId')[0]}`;
-  const etag = (await s3Api.put(`${upload}&partNumber=1`, 'x')).headers.get('etag');
+  const etag = (await s3Api.put(upload.replace('?', '?partNumber=1&'), 'x')).headers.get('etag');
   const id = 'f%C3%BCr%20%22tmp%22';
   for (const { headers } of [begun, await s3Api.get(upload)]) {
     expect(headers.get('x-amz-abort-rule-id')).toBe(id);
