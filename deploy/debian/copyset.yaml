@@ -20,3 +20,8 @@ metrics-listen: 127.0.0.1:9101
 # Other sites call this port once this site is in a group. Without the option, the server chooses a free one.
 # See /usr/share/doc/copyset/docs/operating/sites.md.
 # site-listen: 0.0.0.0:9002
+
+# The admin API for commands on other machines. See /usr/share/doc/copyset/docs/operating/remote-administration.md.
+# admin-listen: 0.0.0.0:9003
+# admin-tls-cert: /etc/copyset/tls/fullchain.pem
+# admin-tls-key: /etc/copyset/tls/privkey.pem

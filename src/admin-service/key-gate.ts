@@ -10,7 +10,7 @@ import { operations } from '../admin/operations.ts';
 import { isLoopback } from '../admin/wire.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
@@ -56,7 +56,7 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
   if (!client.isSecure && !isLoopback(client.address))
     throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
   if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');
-  const sender = await parts.authenticator.authenticate({ head, query: new Map() }, options);
+  const sender = await parts.authenticator.authenticate({ head, query: new Map() }, options).catch(hideInternals);
   const { identity, mode, seed } = sender;
   if (identity.kind === 'anonymous' || seed === undefined)
     throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
@@ -72,6 +72,13 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
     if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
     return input;
   };
+}
+
+/** The sender is still unknown, so it must not learn the paths and addresses that errors of the catalog contain. */
+function hideInternals(cause: unknown): never {
+  if (toCopysetError(cause).kind === 'request') throw cause;
+  const details = { hint: 'the log of the server says why; the root key also works without the catalog' };
+  throw new CopysetError('kv.unreachable', 'The access key cannot be checked now', { cause, details });
 }
 
 /**

@@ -133,6 +133,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** One sentence for each problem; empty if the store is healthy. */
   readonly problems: readonly string[];
   readonly endpoint: string;
+  /** URL of the admin API's port. Older Copyset servers omit this field. */
+  readonly admin?: string | undefined;
   /** URL of the listener that serves /metrics. */
   readonly metrics?: string;
   /** The HTTP server of the S3 API, and why it was chosen. */

@@ -1,4 +1,4 @@
-/** Checks the certificate of the S3 API: whether it matches its key, and when it expires. */
+/** Checks a certificate of the server: whether it matches its key, and when it expires. */
 import { X509Certificate } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { systemClock } from '../base/clock.ts';

@@ -29,6 +29,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
     { name: 'modules', run: async () => checkModules() },
     { name: 'disks', run: () => checkDisks(options) },
     { name: 'certificate', run: () => checkCertificate(options) },
+    { name: 'certificate', run: () => checkCertificate({ tls: options.adminTls }) },
     { name: 'catalog', run: () => checkCatalog(options) },
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },

@@ -16,7 +16,8 @@ import type { Diagnosis } from './diagnosis.ts';
 const timeoutMs = 5_000;
 const enoughFiles = 65_536;
 
-type Options = Pick<ServerOptions, 'directory' | 'listen' | 'metricsListen' | 'catalog' | 'nodeListen'>;
+type Options = Pick<ServerOptions, 'directory' | 'listen' | 'metricsListen' | 'catalog' | 'nodeListen'> &
+  Partial<Pick<ServerOptions, 'adminListen'>>;
 
 /** `status` is undefined if the server is stopped or starting. */
 export async function checkServer(options: Options, status: StoreStatus | undefined): Promise<readonly Diagnosis[]> {
@@ -73,10 +74,11 @@ function checkVersion(status: StoreStatus): Diagnosis {
   return { check: 'version', state: 'warning', message, fix: 'Restart the server.' };
 }
 
-async function checkStopped({ listen, metricsListen, catalog, nodeListen }: Options): Promise<readonly Diagnosis[]> {
+async function checkStopped(options: Options): Promise<readonly Diagnosis[]> {
+  const { listen, metricsListen, adminListen = [], catalog, nodeListen } = options;
   const limit = await openFilesLimit();
   const nodePort = catalog === undefined || nodeListen === undefined ? [] : [nodeListen];
-  const ports = await Promise.all([listen, metricsListen, ...nodePort].map(checkPort));
+  const ports = await Promise.all([listen, metricsListen, adminListen, nodePort].flat().map(checkPort));
   const stopped: Diagnosis = { check: 'server', state: 'ok', message: 'No server is running.' };
   return [stopped, ...ports.flat(), ...(limit === undefined ? [] : [checkFiles(limit)])];
 }

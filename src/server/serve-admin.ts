@@ -30,12 +30,18 @@ export async function serveAdmin(stack: AsyncDisposableStack, service: AdminServ
   calls.add(0, { op: 'status', result: 'denied' });
   const current = files && (await readCertificate(files));
   const accountId = () => account.current.accountId;
+  let url: string | undefined;
+  const status: AdminService['status'] = async (input, call) => ({
+    ...(await service.status(input, call)),
+    admin: url,
+  });
   const admin = await startAdmin({
-    ...{ service, directory, listen, log, audit },
+    ...{ service: { ...service, status }, directory, listen, log, audit },
     gate: keyGate({ credentials: credentialsOf(parts), accountId, keys: service, trustedProxies, clock: systemClock }),
     tls: current && tlsOptions(current),
     count: (op, result) => calls.add(1, { op, result }),
   });
+  url = admin.url;
   stack.defer(() => admin.close());
   if (files !== undefined && current !== undefined) {
     const stopping = new AbortController();

@@ -11,6 +11,8 @@ import type { AccessKey } from '../../src/access/credentials.ts';
 import { connectAdmin } from '../../src/admin/client.ts';
 import type { WireError } from '../../src/base/errors.ts';
 import { type StartOptions, startServer } from '../../src/library/index.ts';
+// On a busy machine, compiling the server takes too long for a hook, which has a time limit.
+import '../../src/server/start.ts';
 import { freePort } from '../../tools/engines/child.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 

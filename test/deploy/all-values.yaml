@@ -9,6 +9,7 @@ storage:
 topology: {zoneLabel: topology.kubernetes.io/zone, rackLabel: example.com/rack}
 config: {memory-bytes: 4GiB, site-address: "sites.example.com:9002"}
 siteService: {enabled: true, type: NodePort, nodePort: 30902, annotations: {a: b}}
+adminService: {enabled: true, tlsSecret: admin-tls, type: NodePort, nodePort: 30903, annotations: {a: b}}
 service: {type: NodePort, nodePort: 30900, annotations: {a: b}}
 ingress: {enabled: true, className: nginx, hosts: [s3.example.com], tls: [{secretName: s, hosts: [s3.example.com]}]}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}

@@ -60,6 +60,7 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
     ['a shared catalog without a root key', ['catalog.existingSecret=x'], 'set rootKey.existingSecret'],
     ['an ingress without a name', ['ingress.enabled=true'], 'set ingress.hosts'],
     ['a Service for sites without its address', ['siteService.enabled=true'], 'set config.site-address'],
+    ['the admin API without TLS', ['adminService.enabled=true'], 'set adminService.tlsSecret'],
     ['an unknown value', ['replicas=3'], "additional properties 'replicas' not allowed"],
     ['an option that the chart sets', ['config.listen=x'], "invalid propertyName 'listen'"],
   ])('rejects %s', async (_, values, message) => {

@@ -4,6 +4,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { planCommands } from '../../planner/commands.ts';
+import { operationNames, operationOf } from '../../src/admin/operations.ts';
 import { errorCodes } from '../../src/base/errors.ts';
 import { commands } from '../../src/cli/program.ts';
 import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/config/options.ts';
@@ -24,6 +25,7 @@ type GeneratedPart = { readonly path: string; readonly name: string; readonly pr
 export const generatedParts: readonly GeneratedPart[] = [
   { path: 'ARCHITECTURE.md', name: 'diagram', print: printDiagram },
   { path: 'ARCHITECTURE.md', name: 'modules', print: printModules },
+  { path: 'docs/reference/admin-api.md', name: 'operations', print: printAdminOperations },
   { path: 'docs/reference/errors.md', name: 'errors', print: printErrors },
   { path: 'docs/reference/commands.md', name: 'commands', print: printCommands },
   { path: 'docs/reference/options.md', name: 'options', print: printOptions },
@@ -51,6 +53,19 @@ function printModules(): string {
 function describeImports(imports: readonly string[]): string {
   if (imports.length === 0) return 'nothing';
   return imports.join(', ');
+}
+
+function printAdminOperations(): string {
+  const code = (names: readonly string[], separator: string) => names.map((name) => `\`${name}\``).join(separator);
+  const rows = operationNames.map((name) => {
+    const { summary, input, changes, needsAdministrator = [] } = operationOf(name);
+    const fields = Object.entries(input).map(([field, { type }]) => (type === 'optional' ? `${field}?` : field));
+    const usual = changes ? 'its action' : 'read-only';
+    const exception = needsAdministrator === true ? '' : code(needsAdministrator, ' or ');
+    const needs = needsAdministrator === true ? 'full' : usual + (exception && `; full with ${exception}`);
+    return [`\`${name}\``, summary, code(fields, ' '), needs];
+  });
+  return markdownTable(['operation', 'description', 'input', 'needs'], rows);
 }
 
 function printErrors(): string {

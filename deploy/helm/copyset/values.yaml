@@ -63,6 +63,17 @@ siteService:
   nodePort: null
   annotations: {}
 
+# The admin API for commands outside the pods, as the Service NAME-admin. It needs TLS and an access key.
+# See docs/operating/remote-administration.md.
+adminService:
+  enabled: false
+  # A Secret of the type kubernetes.io/tls. By default `tls.existingSecret`.
+  tlsSecret: ""
+  type: ClusterIP
+  port: 9003
+  nodePort: null
+  annotations: {}
+
 # Set config.trusted-proxies to the addresses of the ingress controller, so that policies see the real client.
 ingress:
   enabled: false

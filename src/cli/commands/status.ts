@@ -77,6 +77,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
   return [
     `${summary}\n`,
     `Copyset ${version} is ${state} at ${endpoint}\n`,
+    store.admin?.startsWith('https:') ? `The admin API is at ${store.admin}\n` : '',
     `${describeVolumes(volumes)}\n`,
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),

@@ -1,12 +1,12 @@
 /**
- * Loads objects into the server's caches. If the endpoint is the server of the local data directory, the command uses
+ * Loads objects into the server's caches. With --admin-url, or at the server of the data directory, the command uses
  * the admin API to load, show, pin or evict objects in the cache tiers. With any other endpoint, it simply reads every
  * object once, so that the server caches the data as it reads its volumes.
  */
 import type { AdminService } from '../../admin/contract.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
-import { CopysetError, fromWire } from '../../base/errors.ts';
+import { CopysetError, fromWire, isCopysetError } from '../../base/errors.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes } from '../../command/print.ts';
 import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
@@ -72,9 +72,12 @@ export const warmup = defineCommand({
  * objects can only be read. The data directory's server is used only if it is the server at the endpoint.
  */
 async function findServer(endpoint: string, dir: string, context: CommandContext): Promise<AdminService | string> {
-  const status = await (context.adminUrls.length > 0
-    ? context.connect(dir).status({})
-    : statusAt(endpoint, dir, context));
+  const asking = context.adminUrls.length > 0 ? context.connect(dir).status({}) : statusAt(endpoint, dir, context);
+  const status = await asking.catch((error: unknown) => {
+    if (isCopysetError(error, 'access.denied')) return error.message;
+    throw error;
+  });
+  if (typeof status === 'string') return status;
   if (status === undefined)
     return `To use the cache tiers of ${endpoint}, name its admin API with --admin-url, or its store with --dir.`;
   if ((status.cacheTiers ?? []).length > 0) return context.connect(dir);

@@ -37,6 +37,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if and .Values.catalog.existingSecret (not .Values.rootKey.existingSecret) -}}
 {{- fail "the nodes of a site need the same root key: set rootKey.existingSecret" -}}
 {{- end -}}
+{{- if and (.Values.adminService).enabled (not (or .Values.adminService.tlsSecret .Values.tls.existingSecret)) -}}
+{{- fail "the admin API needs a certificate: set adminService.tlsSecret or tls.existingSecret" -}}
+{{- end -}}
 {{- if and (.Values.siteService).enabled (not (index (.Values.config | default dict) "site-address")) -}}
 {{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}
 {{- end -}}

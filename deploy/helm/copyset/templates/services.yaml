@@ -39,6 +39,28 @@ spec:
       nodePort: {{ . }}
       {{- end }}
 {{- end }}
+{{- if (.Values.adminService).enabled }}
+---
+# The admin API of any pod. The pods end the TLS connections themselves.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-admin
+  labels: {{- include "copyset.labels" . | nindent 4 }}
+  {{- with .Values.adminService.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ .Values.adminService.type }}
+  selector: {{- include "copyset.selector" . | nindent 4 }}
+  ports:
+    - name: admin
+      port: {{ .Values.adminService.port }}
+      targetPort: admin
+      {{- with .Values.adminService.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
+{{- end }}
 ---
 # The names of the pods, and the targets of the ServiceMonitor.
 apiVersion: v1

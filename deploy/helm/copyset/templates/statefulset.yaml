@@ -2,6 +2,7 @@
 {{- $hasSeveralPods := gt (int .Values.replicaCount) 1 -}}
 {{- $hasClaims := not .Values.storage.urls -}}
 {{- $readsTopology := or (.Values.topology).zoneLabel (.Values.topology).rackLabel -}}
+{{- $adminTlsSecret := and (.Values.adminService).enabled .Values.adminService.tlsSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -85,10 +86,20 @@ spec:
             - name: COPYSET_ROOT_SECRET_KEY
               valueFrom: { secretKeyRef: { name: {{ . }}, key: secretAccessKey } }
             {{- end }}
+            {{- if (.Values.adminService).enabled }}
+            - { name: COPYSET_ADMIN_LISTEN, value: "0.0.0.0:9003" }
+            {{- end }}
+            {{- if $adminTlsSecret }}
+            - { name: COPYSET_ADMIN_TLS_CERT, value: /etc/copyset/admin-tls/tls.crt }
+            - { name: COPYSET_ADMIN_TLS_KEY, value: /etc/copyset/admin-tls/tls.key }
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: s3, containerPort: 9000 }
             - { name: metrics, containerPort: 9101 }
+            {{- if (.Values.adminService).enabled }}
+            - { name: admin, containerPort: 9003 }
+            {{- end }}
             {{- if (.Values.siteService).enabled }}
             - { name: sites, containerPort: 9002 }
             {{- end }}
@@ -128,6 +139,9 @@ spec:
             {{- if .Values.tls.existingSecret }}
             - { name: tls, mountPath: /etc/copyset/tls, readOnly: true }
             {{- end }}
+            {{- if $adminTlsSecret }}
+            - { name: admin-tls, mountPath: /etc/copyset/admin-tls, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: config
@@ -148,6 +162,10 @@ spec:
         {{- end }}
         {{- with .Values.tls.existingSecret }}
         - name: tls
+          secret: { secretName: {{ . }} }
+        {{- end }}
+        {{- with $adminTlsSecret }}
+        - name: admin-tls
           secret: { secretName: {{ . }} }
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
