@@ -1,4 +1,6 @@
 /** The actions that policies allow or deny, and the condition keys that policies can test. */
+import { type TagKey, type TagValues, tagKeyOf } from './tag-keys.ts';
+
 /** The action names of S3, as used in policies. */
 export const actions = [
   's3:AbortMultipartUpload',
@@ -96,6 +98,10 @@ const senderKeys = [
 const operationKeys = [
   's3:delimiter',
   's3:max-keys',
+  's3:object-lock-legal-hold',
+  's3:object-lock-mode',
+  's3:object-lock-remaining-retention-days',
+  's3:object-lock-retain-until-date',
   's3:prefix',
   's3:VersionId',
   's3:x-amz-acl',
@@ -106,13 +112,17 @@ const operationKeys = [
 ] as const;
 
 export type SenderKey = (typeof senderKeys)[number];
-export type ContextKey = SenderKey | (typeof operationKeys)[number];
+type OperationKey = (typeof operationKeys)[number];
+export type ContextKey = SenderKey | OperationKey | TagKey;
 
 /** The values of the operation's condition keys, exactly as the operation has parsed them and will use them. */
-export type ConditionValues = { readonly [Key in (typeof operationKeys)[number]]?: string | undefined };
+export type ConditionValues = { readonly [Key in OperationKey]?: string | undefined } & TagValues;
+
+/** The value of a key that is in the request's body, while that has not been read. */
+export const unread = Symbol('unread');
 
 /** Returns the value of a condition key for one request, or undefined if the request has no such value. */
-export type RequestContext = (key: ContextKey) => string | undefined;
+export type RequestContext = (key: ContextKey) => string | readonly string[] | typeof unread | undefined;
 
 export const emptyContext: RequestContext = () => undefined;
 
@@ -120,5 +130,5 @@ export const emptyContext: RequestContext = () => undefined;
 const byLowerCase = new Map([...senderKeys, ...operationKeys].map((key) => [key.toLowerCase(), key]));
 
 export function contextKeyOf(name: string): ContextKey | undefined {
-  return byLowerCase.get(name.toLowerCase());
+  return byLowerCase.get(name.toLowerCase()) ?? tagKeyOf(name);
 }

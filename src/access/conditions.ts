@@ -3,10 +3,13 @@
  * of the values must match, or none if the operator is negated. Source: "IAM JSON policy elements: Condition
  * operators", AWS IAM User Guide.
  */
-import { ipRange } from '../base/ip-range.ts';
-import { type ContextKey, contextKeyOf, type RequestContext } from './action.ts';
 
-export type Condition = (context: RequestContext) => boolean;
+import { ipRange } from '../base/ip-range.ts';
+import { type ContextKey, contextKeyOf, type RequestContext, unread } from './action.ts';
+import { isTagKey } from './tag-keys.ts';
+
+/** `holds` returns undefined if the result depends on the request's body, and that has not been read. */
+export type Condition = { readonly key: ContextKey; readonly holds: (context: RequestContext) => boolean | undefined };
 
 /** Prepares the comparison with one value of the policy. Undefined if the value is not valid for the operator. */
 type Comparison = (wanted: string) => ((given: string, context: RequestContext) => boolean) | undefined;
@@ -106,10 +109,17 @@ export function parseCondition(
     return compare;
   });
   const ifMissing = isOptional || set === 'ForAllValues' || (isNegated && set !== 'ForAnyValue');
-  return (context) => {
+  // Without a set operator, a negated operator means that none of several values matches.
+  const needsAll = set === 'ForAllValues' || (set === undefined && isNegated);
+  const holds = (context: RequestContext) => {
     const given = context(key);
-    return given === undefined ? ifMissing : tests.some((matches) => matches(given, context)) !== isNegated;
+    if (given === unread) return undefined;
+    if (given === undefined) return ifMissing;
+    const passes = (value: string) => tests.some((matches) => matches(value, context)) !== isNegated;
+    if (typeof given === 'string') return passes(given);
+    return needsAll ? given.every(passes) : given.some(passes);
   };
+  return { key, holds };
 }
 
 /** A policy may write a copy source as `bucket/key` or `/bucket/key`. Requests are always compared as `bucket/key`. */
@@ -121,7 +131,11 @@ function withoutLeadingSlash(source: string): string {
 function nullCondition(key: ContextKey, values: readonly string[], refuse: (reason: string) => Error): Condition {
   const wanted = new Set(values.map((value) => value.toLowerCase()));
   if (wanted.difference(new Set(['true', 'false'])).size > 0) throw refuse('Null must be true or false');
-  return (context) => wanted.has(String(context(key) === undefined));
+  const holds = (context: RequestContext) => {
+    const given = context(key);
+    return given === unread ? undefined : wanted.has(String(given === undefined));
+  };
+  return { key, holds };
 }
 
 const anyText = -1;
@@ -133,9 +147,10 @@ const variables = /\$\{([^}]*)\}/;
 
 /** Returns the condition key of each variable in the text, with undefined for each unsupported variable. */
 export function variablesIn(text: string): readonly (ContextKey | undefined)[] {
-  return [...text.matchAll(new RegExp(variables, 'g'))].map(([, name = '']) =>
-    escapedLiterals.includes(name) ? 'aws:username' : contextKeyOf(name),
-  );
+  return [...text.matchAll(new RegExp(variables, 'g'))].map(([, name = '']) => {
+    const key = escapedLiterals.includes(name) ? 'aws:username' : contextKeyOf(name);
+    return key === undefined || isTagKey(key) ? undefined : key;
+  });
 }
 
 /** `${*}`, `${?}` and `${$}` stand for the character itself. */
@@ -163,7 +178,7 @@ function partsOf(text: string, context: RequestContext): readonly Part[] | undef
   for (const [at, piece] of text.split(variables).entries()) {
     const isPattern = at % 2 === 0; // names of variables are at odd positions
     const value = isPattern || escapedLiterals.includes(piece) ? piece : context(contextKeyOf(piece) as ContextKey);
-    if (value === undefined) return undefined;
+    if (typeof value !== 'string') return undefined;
     parts.push({ value, isPattern });
   }
   return parts;

@@ -34,7 +34,8 @@ export function decide(
 ): Decision {
   if (identity.kind === 'root') {
     if (policy === undefined || alwaysAllowsRoot(action)) return 'allow';
-    const principal = context('aws:PrincipalArn');
+    const arn = context('aws:PrincipalArn');
+    const principal = typeof arn === 'string' ? arn : undefined;
     return effectOf(policy, { action, resource, principal, context }) === 'Deny' ? 'deny' : 'allow';
   }
   return allowIfAllUsers(identity, context, (user, ownContext) => {

@@ -9,6 +9,7 @@ import { CopysetError } from '../base/errors.ts';
 import { type Action, actions, emptyContext, type RequestContext, type Resource } from './action.ts';
 import { type AdminAction, adminActions, readOnlyActions, readOnlyGroup } from './admin-actions.ts';
 import { type Condition, matchesPattern, parseCondition, substitute, variablesIn } from './conditions.ts';
+import { isExistingTagKey } from './tag-keys.ts';
 import { unsupportedActions } from './unsupported-actions.ts';
 
 export type AnyAction = Action | AdminAction;
@@ -206,10 +207,14 @@ export function effectOf(policy: Policy, request: AccessRequest): Statement['eff
 
 /** Whether the statements whose conditions hold allow every action of the admin API on `*`, and deny nothing at all. */
 export function allowsAllAdministration({ statements }: Policy, context: RequestContext): boolean {
-  const applying = statements.filter(({ conditions }) => conditions.every((holds) => holds(context)));
+  const applying = statements.filter(({ conditions }) => conditions.every(({ holds }) => holds(context)));
   if (applying.some(({ effect }) => effect === 'Deny')) return false;
   const general = applying.filter(({ resources, isNotResource }) => !isNotResource && resources.includes('*'));
   return adminActions.every((action) => general.some((statement) => statement.actions.has(action)));
+}
+
+export function testsExistingTags(policy: Policy | undefined): boolean {
+  return policy?.statements.some(({ conditions }) => conditions.some(({ key }) => isExistingTagKey(key))) === true;
 }
 
 /** Whether the policy could allow the action on any object of the bucket. */
@@ -236,7 +241,9 @@ function applies(statement: Statement, { action, resource: { bucket, key }, prin
   const text = key === undefined ? (bucket ?? '') : `${bucket}/${key}`;
   const isNamed = statement.resources.some((pattern) => matchesPattern(pattern, text, context));
   if (statement.effect === 'Allow' && statement.isNotResource && hasUnknownVariable(statement, context)) return false;
-  return isNamed !== statement.isNotResource && statement.conditions.every((holds) => holds(context));
+  // While a condition is undecided, the request is refused only if no body could make it allowed.
+  const isMet = ({ holds }: Condition) => holds(context) ?? statement.effect === 'Allow';
+  return isNamed !== statement.isNotResource && statement.conditions.every(isMet);
 }
 
 /**

@@ -105,8 +105,8 @@ async function findSource(
   { condition, ...from }: CopySource,
   { signal }: CallOptions,
 ): Promise<FoundObject> {
-  const { versionId, acls } = from;
-  const found = await findObject(context, from, { signal, versionId, acls });
+  const { versionId, acls, expectedTags } = from;
+  const found = await findObject(context, from, { signal, versionId, acls, expectedTags });
   await condition?.(foundInfo(found, from));
   return found;
 }

@@ -1,5 +1,6 @@
 /** Operations on objects: put, get, head, delete and tags. */
 
+import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
@@ -168,6 +169,8 @@ export async function findObject(
   if (acls !== undefined && isHidden)
     throw new CopysetError('access.denied', 'the ACL of the object does not allow this, or there is no such version');
   if (isMissing) throw noObject(version?.record, options);
+  if (options.expectedTags !== undefined && !isDeepStrictEqual(version.record.tags ?? {}, options.expectedTags))
+    throw new CopysetError('busy', 'the tags of the object have changed since the request was authorized');
   return { bucket, version };
 }
 

@@ -163,6 +163,8 @@ export type VersionOptions = CallOptions & {
   readonly versionId?: VersionId | undefined;
   /** If set, the call fails with `access.denied` if the version has another ACL or `versionId` does not exist. */
   readonly acls?: readonly CannedAcl[] | undefined;
+  /** If set, reading or changing a version that has other tags fails with `busy`, so that the client tries again. */
+  readonly expectedTags?: Tags | undefined;
 };
 
 /** With `bypassesGovernance`, governance retention does not keep a version from being removed or changed. */
@@ -290,6 +292,7 @@ export type Completion = {
 export type CopySource = ObjectPath & {
   readonly versionId?: VersionId | undefined;
   readonly acls?: VersionOptions['acls'];
+  readonly expectedTags?: Tags | undefined;
   readonly condition?: ReadCondition;
 };
 

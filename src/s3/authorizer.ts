@@ -17,9 +17,10 @@ import type { CannedAcl } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { throwIfBug } from '../base/errors.ts';
-import type { ObjectStore } from '../object/store.ts';
+import type { ObjectStore, Tags } from '../object/store.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { accessDenied, s3Error } from './errors.ts';
+import { ExistingTags } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
 import { chooseDestination, type Destination, requireCompleteSources } from './forwarding.ts';
 import { type AnyOperation, actionOf, type Permission, type RequestInput } from './operation.ts';
@@ -48,6 +49,8 @@ export type AclLimits = {
   /** The object that is read must have one of these ACLs. The list is undefined if a policy allows the read. */
   readonly acls: readonly CannedAcl[] | undefined;
   readonly createsOnly: boolean;
+  /** The tags on which a policy's decision rests. The object that is read or changed must still have them. */
+  readonly expectedTags?: Tags | undefined;
 };
 
 export const unlimited: AclLimits = { acls: undefined, createsOnly: false };
@@ -130,10 +133,14 @@ export class Authorizer {
       this.#checkExpectedOwner(headers);
       return { ...request, target, client, operation, ownSite, limits: unlimited, may: always, mayList: always };
     }
-    const input = { target, query: request.query, headers, store: this.#store, signal: options.signal };
-    const sender = { ...request, client, nowMs: this.#clock.wallMs(), accountId: this.#accountId() };
-    const rights = new Rights(sender, policies, { resource, values: await conditionValuesOf(operation, input) });
-    const limits = rights.require(permissions);
+    const nowMs = this.#clock.wallMs();
+    const input = { target, query: request.query, headers, store: this.#store, signal: options.signal, nowMs };
+    const sender = { ...request, client, nowMs, accountId: this.#accountId() };
+    const scope = { resource, values: await conditionValuesOf(operation, input) };
+    const rights = new Rights(sender, policies, scope);
+    const scoped = permissions.map((permission) => ({ ...scope, ...permission }));
+    for (const each of ExistingTags.neededBy(scoped, identity, policies)) await rights.existingTags.read(each, input);
+    const limits = rights.require(permissions, operation.hasValuesInBody === true);
     // A write that may only create an object is conditional.
     const home =
       limits.createsOnly && sites !== undefined ? chooseDestination({ ...sites, needsHome: true }) : undefined;
@@ -223,6 +230,7 @@ type Scope = { readonly resource: Resource; readonly values: ConditionValues };
 
 /** What the policies and ACLs allow the sender of one request. */
 class Rights {
+  readonly existingTags = new ExistingTags();
   readonly #sender: Sender;
   readonly #policies: Policies;
   /** The resource and condition values that apply if a permission does not specify its own. */
@@ -235,10 +243,11 @@ class Rights {
   }
 
   /** Throws unless policies or ACLs grant all permissions. */
-  require(permissions: readonly Permission[]): AclLimits {
-    let limits = unlimited;
+  require(permissions: readonly Permission[], awaitsBody: boolean): AclLimits {
+    const expectedTags = this.existingTags.expected;
+    let limits = expectedTags === undefined ? unlimited : { ...unlimited, expectedTags };
     for (const permission of permissions) {
-      if (this.#isAllowed(permission, undefined)) continue;
+      if (this.#isAllowed(permission, undefined, awaitsBody)) continue;
       if (this.may(permission)) {
         limits = { ...limits, createsOnly: limits.createsOnly || permission.action === 's3:PutObject' };
         continue;
@@ -279,10 +288,12 @@ class Rights {
     return this.#policies.get(resource.bucket);
   }
 
-  #isAllowed(permission: Permission, grants: Policy | undefined): boolean {
-    const { action, resource, values } = { ...this.#defaults, ...permission };
+  #isAllowed(permission: Permission, grants: Policy | undefined, awaitsBody = false): boolean {
+    const scoped = { ...this.#defaults, ...permission };
+    const { action, resource } = scoped;
+    const values = { ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
     const policy = joinPolicies(this.#accessTo(permission).policy, grants);
-    const context = contextOf(this.#sender, values);
+    const context = contextOf(this.#sender, values, awaitsBody);
     return decide(this.#sender.identity, action, { resource, policy, context }) === 'allow';
   }
 }

@@ -34,6 +34,8 @@ export type Call<T extends Target = Target> = {
   readonly ownSite: string | undefined;
   /** The URL that the client used, without its query. */
   readonly url: () => string;
+  /** Returns the time in milliseconds since 1970. */
+  readonly now: () => number;
   /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
   readonly may: (permission: Permission) => boolean;
   readonly signal: AbortSignal;
@@ -45,6 +47,8 @@ export type Permission = {
   readonly resource?: Resource;
   /** The values for policy conditions. The default is the operation's `conditionValues` and the query's version id. */
   readonly values?: ConditionValues;
+  /** Further values, which the handler has found in the body or in the object. */
+  readonly moreValues?: ConditionValues;
   /** Set if only a policy can grant the permission, because the operation does not check the object's ACL. */
   readonly needsPolicy?: true;
 };
@@ -52,6 +56,8 @@ export type Permission = {
 /** What is known about a request before it is authorized. */
 export type RequestInput<T extends Target = Target> = Pick<Call<T>, 'target' | 'query' | 'headers' | 'store'> & {
   readonly signal?: AbortSignal | undefined;
+  /** The time of the request. */
+  readonly nowMs: number;
 };
 
 export type Operation<T extends Target> = {
@@ -68,6 +74,11 @@ export type Operation<T extends Target> = {
    * allowed, the request is refused before its body is read.
    */
   readonly authorizesKeys?: true;
+  /**
+   * Set if the body has tags or a lock that conditions can test. The handler must then call `may` with them as
+   * `moreValues`. The request is refused before its body is read only if no body could be allowed.
+   */
+  readonly hasValuesInBody?: true;
   /** Returns the permissions that the sender needs in addition to `action`. */
   readonly additionalPermissions?: (headers: HeaderFields, query: ReadonlyMap<string, string>) => readonly Permission[];
   /**

@@ -4,6 +4,7 @@ import { assert } from '../base/assert.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import { MemoryBudget } from '../base/async/memory-budget.ts';
 import type { Permit } from '../base/async/semaphore.ts';
+import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { BodySource, ObjectStore, WriteOptions } from '../object/store.ts';
 import { canonicalPath, splitTarget } from '../sigv4/canonical.ts';
@@ -43,6 +44,7 @@ export class S3Api {
   readonly proxies: TrustedProxies;
   readonly #store: ObjectStore;
   readonly #limits: S3Limits;
+  readonly #clock: Clock;
   readonly #region: string;
   readonly #domains: readonly string[];
   readonly #chunks: MemoryBudget;
@@ -52,6 +54,7 @@ export class S3Api {
     const { store, limits } = options;
     this.#store = store;
     this.#limits = limits;
+    this.#clock = options.clock;
     this.#region = options.region ?? defaultRegion;
     this.#domains = options.domains ?? [];
     this.authorizer = new Authorizer(options, operations);
@@ -74,7 +77,8 @@ export class S3Api {
     const [store, region] = [limitedStore(this.#store, limits), this.#region];
     const url = () => urlOf(authorized);
     const { headers } = head;
-    const call = { target, query, url, may, body, identity, headers, store, region, ownSite, requester, signal };
+    const now = () => this.#clock.wallMs();
+    const call = { target, query, url, may, body, identity, headers, store, region, ownSite, requester, signal, now };
     if (operation.body === 'document') return await this.#serveDocument(authorized, call);
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
@@ -150,10 +154,10 @@ async function releaseAfter(work: Promise<Reply>, held: DisposableStack): Promis
   return await work;
 }
 
-/** Wraps the store so that it enforces the restrictions on a request that only an ACL allows. */
+/** Wraps the store so that it enforces the restrictions on a request that rest on an ACL or on tags. */
 function limitedStore(store: ObjectStore, limits: AclLimits): ObjectStore {
   if (limits === unlimited) return store;
-  const { acls, createsOnly } = limits;
+  const { acls, createsOnly, expectedTags } = limits;
   const create = async <T, O extends WriteOptions>(write: (options: O) => Promise<T>, options: O): Promise<T> => {
     if (!createsOnly) return write(options);
     try {
@@ -173,10 +177,15 @@ function limitedStore(store: ObjectStore, limits: AclLimits): ObjectStore {
     ...store,
     ...{ acquireLock: noLocks, renewLock: noLocks, releaseLock: noLocks, listLocks: noLocks },
     ...(createsOnly ? { createUpload: noUploads, putPart: noUploads, completeUpload: noUploads } : {}),
-    get: (bucket, key, options) => store.get(bucket, key, { ...options, acls }),
-    head: (bucket, key, options) => store.head(bucket, key, { ...options, acls }),
-    copyPart: createsOnly ? noUploads : (from, to, options) => store.copyPart({ ...from, acls }, to, options),
-    copy: (from, to, options = {}) => create((given) => store.copy({ ...from, acls }, to, given), options),
+    get: (bucket, key, options) => store.get(bucket, key, { ...options, acls, expectedTags }),
+    head: (bucket, key, options) => store.head(bucket, key, { ...options, acls, expectedTags }),
+    changeObject: (bucket, key, change, options) =>
+      store.changeObject(bucket, key, change, { ...options, expectedTags }),
+    copyPart: createsOnly
+      ? noUploads
+      : (from, to, options) => store.copyPart({ ...from, acls, expectedTags }, to, options),
+    copy: (from, to, options = {}) =>
+      create((given) => store.copy({ ...from, acls, expectedTags }, to, given), options),
     put: (bucket, key, object, options = {}) => create((given) => store.put(bucket, key, object, given), options),
   };
 }

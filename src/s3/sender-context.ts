@@ -2,8 +2,10 @@
  * The values of the condition keys that describe the sender of a request and its signature. Sources: "AWS global
  * condition context keys", AWS IAM User Guide; "Amazon S3 Signature Version 4 Authentication Specific Policy Keys".
  */
-import type { ConditionValues, RequestContext, SenderKey } from '../access/action.ts';
+
+import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../access/action.ts';
 import { rootArn } from '../access/credentials.ts';
+import { isExistingTagKey, isTagKey, tagValue } from '../access/tag-keys.ts';
 import { plainAddress } from '../base/ip-range.ts';
 import { parseAmzDate } from '../sigv4/canonical.ts';
 import { headerText } from './request.ts';
@@ -16,9 +18,16 @@ export type Sender = Authenticated & {
   readonly accountId: string;
 };
 
-/** Returns the context in which policy conditions are evaluated for one permission of a request. */
-export function contextOf(sender: Sender, values: ConditionValues): RequestContext {
-  return (key) => (isSenderKey(key) ? readers[key](sender) : values[key]);
+/**
+ * Returns the context in which policy conditions are evaluated for one permission of a request. `awaitsBody` says that
+ * the tags or the lock that the request sets are not known yet.
+ */
+export function contextOf(sender: Sender, values: ConditionValues, awaitsBody = false): RequestContext {
+  return (key) => {
+    if (isSenderKey(key)) return readers[key](sender);
+    if (awaitsBody && (isTagKey(key) ? !isExistingTagKey(key) : key.startsWith('s3:object-lock-'))) return unread;
+    return isTagKey(key) ? tagValue(key, values) : values[key];
+  };
 }
 
 function isSenderKey(key: string): key is SenderKey {

@@ -1,6 +1,7 @@
 /** The headers and values of object lock. Source: "Locking objects with Object Lock", Amazon S3 User Guide. */
 
-import { type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../base/object-lock.ts';
+import type { ConditionValues } from '../../access/action.ts';
+import { dayMs, type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../base/object-lock.ts';
 import { type S3Code, s3Error } from '../errors.ts';
 import type { Call, Permission } from '../operation.ts';
 import type { HeaderFields } from '../request.ts';
@@ -58,6 +59,18 @@ export function parseHold(text: string | undefined, code: S3Code): boolean {
 
 export function holdText(hasLegalHold: boolean): string {
   return hasLegalHold ? 'ON' : 'OFF';
+}
+
+/** The policy condition values of a lock that a request sets at the time `nowMs`. A day that has begun counts. */
+export function lockValues(lock: VersionLock | undefined, nowMs: number): ConditionValues {
+  if (lock === undefined) return {};
+  const { retention, hasLegalHold } = lock;
+  return {
+    's3:object-lock-legal-hold': hasLegalHold === undefined ? undefined : holdText(hasLegalHold),
+    's3:object-lock-mode': retention?.mode,
+    's3:object-lock-retain-until-date': retention && isoTime(retention.untilMs),
+    's3:object-lock-remaining-retention-days': retention && String(Math.ceil((retention.untilMs - nowMs) / dayMs)),
+  };
 }
 
 /** Returns the additional permissions that a request needs if it stores an object with a lock. */

@@ -49,8 +49,8 @@ const copyObject = {
     ...lockPermissions(headers),
     ...conditionPermissions(headers),
   ],
-  conditionValues: ({ headers }) => ({
-    ...newObjectValues({ headers }),
+  conditionValues: ({ headers, nowMs }) => ({
+    ...newObjectValues({ headers, nowMs }),
     ...sourceValues(headers),
     's3:x-amz-metadata-directive': headers.has('x-amz-metadata-directive')
       ? directive(headers, 'x-amz-metadata-directive')
@@ -72,7 +72,7 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOp
   const checkConditions = checkSourceConditions(headers);
   const condition = (source: ObjectInfo) => {
     checkConditions(source);
-    if (replaced.tags === undefined && Object.keys(source.tags).length > 0) requireTagPermissions(call, from);
+    if (replaced.tags === undefined && Object.keys(source.tags).length > 0) requireTagPermissions(call, from, source);
     sourceVersion = source.versionId;
   };
   const options = { ...replaced, signal, requester: call.requester, condition: writeCondition(headers) };
@@ -88,10 +88,11 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOp
   );
 }
 
-/** A copy must not reveal tags to a client that is not allowed to read them. */
-function requireTagPermissions({ may }: Call<ObjectTarget>, from: SourcePath): void {
+/** A copy must not reveal tags to a client that is not allowed to read them. Conditions see the tags that it inherits. */
+function requireTagPermissions({ may }: Call<ObjectTarget>, from: SourcePath, { tags }: ObjectInfo): void {
   const read = sourcePermission(from, ['s3:GetObjectTagging', 's3:GetObjectVersionTagging']);
-  if (may(read) && may({ action: 's3:PutObjectTagging' })) return;
+  const writes = (action: Action) => may({ action, moreValues: { requestTags: tags } });
+  if (may(read) && writes('s3:PutObjectTagging') && writes('s3:PutObject')) return;
   throw s3Error('AccessDenied', 'Copying tags needs permission to read and to write them');
 }
 

@@ -1,8 +1,17 @@
 /** The object lock setting of buckets, and the retention and legal hold of versions. */
+import type { Action } from '../../access/action.ts';
 import type { DefaultRetention, ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
 import { readDocument } from '../body.ts';
-import { s3Error } from '../errors.ts';
-import { bypasses, bypassHeader, holdText, parseHold, parseMode, parseRetention } from '../fields/object-lock.ts';
+import { accessDenied, s3Error } from '../errors.ts';
+import {
+  bypasses,
+  bypassHeader,
+  holdText,
+  lockValues,
+  parseHold,
+  parseMode,
+  parseRetention,
+} from '../fields/object-lock.ts';
 import { isoTime, versionHeaders, versionIdField } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type Operation, type Reply, xmlReply } from '../operation.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
@@ -94,12 +103,13 @@ const putObjectRetention = {
   query: ['versionId'],
   headers: [bypassHeader],
   action: 's3:PutObjectRetention',
+  hasValuesInBody: true,
   body: 'document',
   async handle(call) {
     const document = readXml(await readDocument(call.body), 'Retention');
     document.expectOnly('Mode', 'RetainUntilDate');
     const retention = parseRetention(document.textOf('Mode'), document.textOf('RetainUntilDate'), 'MalformedXML');
-    return await changeLock(call, { retention });
+    return await changeLock(call, 's3:PutObjectRetention', { retention });
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -125,11 +135,13 @@ const putObjectLegalHold = {
   when: { query: { 'legal-hold': true } },
   query: ['versionId'],
   action: 's3:PutObjectLegalHold',
+  hasValuesInBody: true,
   body: 'document',
   async handle(call) {
     const document = readXml(await readDocument(call.body), 'LegalHold');
     document.expectOnly('Status');
-    return await changeLock(call, { hasLegalHold: parseHold(document.textOf('Status'), 'MalformedXML') });
+    const hasLegalHold = parseHold(document.textOf('Status'), 'MalformedXML');
+    return await changeLock(call, 's3:PutObjectLegalHold', { hasLegalHold });
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -140,9 +152,11 @@ async function readLock({ target, query, store, signal }: Call<ObjectTarget>): P
   throw s3Error('InvalidRequest', `Bucket ${target.bucket} has no object lock configuration`);
 }
 
-async function changeLock(call: Call<ObjectTarget>, lock: VersionLock): Promise<Reply> {
+async function changeLock(call: Call<ObjectTarget>, action: Action, lock: VersionLock): Promise<Reply> {
   const { target, query, store, signal } = call;
-  const options = { signal, versionId: versionIdField(query), bypassesGovernance: bypasses(call) };
+  const moreValues = lockValues(lock, call.now());
+  if (!call.may({ action, moreValues })) throw accessDenied(action);
+  const options = { signal, versionId: versionIdField(query), bypassesGovernance: bypasses(call, { moreValues }) };
   return emptyReply(200, versionHeaders(await store.changeObject(target.bucket, target.key, { lock }, options)));
 }
 

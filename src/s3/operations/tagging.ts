@@ -4,9 +4,17 @@ import { fromUtf8 } from '../../base/bytes.ts';
 import type { Tags } from '../../object/store.ts';
 import { percentDecode, queryPairs } from '../../sigv4/canonical.ts';
 import { readDocument } from '../body.ts';
-import { s3Error } from '../errors.ts';
+import { accessDenied, s3Error } from '../errors.ts';
 import { versionHeaders, versionIdField } from '../fields/values.ts';
-import { type AnyOperation, emptyReply, type Operation, type Permission, xmlReply } from '../operation.ts';
+import {
+  type AnyOperation,
+  actionOf,
+  emptyReply,
+  type Operation,
+  type Permission,
+  type Reply,
+  xmlReply,
+} from '../operation.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget } from '../request.ts';
 import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
 
@@ -74,9 +82,12 @@ const putObjectTagging = {
   query: ['versionId'],
   action: 's3:PutObjectTagging',
   versionAction: 's3:PutObjectVersionTagging',
+  hasValuesInBody: true,
   body: 'document',
-  async handle({ target, query, store, body, signal }) {
+  async handle({ target, query, store, body, may, signal }): Promise<Reply> {
     const tags = documentTags(await readDocument(body), maxObjectTags);
+    const action = actionOf(putObjectTagging, query);
+    if (!may({ action, moreValues: { requestTags: tags } })) throw accessDenied(action);
     const options = { signal, versionId: versionIdField(query) };
     return emptyReply(200, versionHeaders(await store.changeObject(target.bucket, target.key, { tags }, options)));
   },

@@ -125,9 +125,12 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   listBuckets: { args: 0, options: {} },
   findKeyChain: { args: 1, options: {} },
   put: { args: 3, options: { requester: true, condition: true, md5Etag: true } },
-  get: { args: 2, options: { requester: true, versionId: true, acls: true, range: true } },
-  head: { args: 2, options: { versionId: true, acls: true } },
-  delete: { args: 2, options: { versionId: true, acls: true, condition: true, bypassesGovernance: true } },
+  get: { args: 2, options: { requester: true, versionId: true, acls: true, expectedTags: true, range: true } },
+  head: { args: 2, options: { versionId: true, acls: true, expectedTags: true } },
+  delete: {
+    args: 2,
+    options: { versionId: true, acls: true, expectedTags: true, condition: true, bypassesGovernance: true },
+  },
   copy: {
     args: 2,
     options: {
@@ -141,7 +144,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
       checksumKind: true,
     },
   },
-  changeObject: { args: 3, options: { versionId: true, acls: true, bypassesGovernance: true } },
+  changeObject: { args: 3, options: { versionId: true, acls: true, expectedTags: true, bypassesGovernance: true } },
   list: { args: 2, options: {} },
   listVersions: { args: 2, options: {} },
   createUpload: { args: 2, options: { headers: true, tags: true, acl: true, lock: true, checksum: true, fence: true } },
