@@ -28,8 +28,8 @@ export function isExistingTagKey(key: string): boolean {
 }
 
 /**
- * As in IAM, a condition key also matches a tag whose name differs in case. An object may have both spellings. The exact
- * one then counts, so that a second tag cannot hide it.
+ * As in IAM, a condition key also matches a tag whose name differs in case. An object may have both spellings. The
+ * exact one then counts, so that a second tag cannot hide it.
  */
 export function tagValue(key: TagKey, { existingTags = {}, requestTags = {} }: TagValues) {
   const tags = isExistingTagKey(key) ? existingTags : requestTags;

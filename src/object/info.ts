@@ -10,7 +10,16 @@ import type { VersionRecord } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
 import { withExpiration } from './lifecycle-info.ts';
 import { bucketSitesInfo } from './replication-info.ts';
-import type { BucketInfo, ObjectHeaders, ObjectInfo, PartInfo, RangeRequest, ReadRange, UploadInfo } from './store.ts';
+import type {
+  BucketInfo,
+  ObjectHeaders,
+  ObjectInfo,
+  PartInfo,
+  RangeRequest,
+  ReadRange,
+  Tags,
+  UploadInfo,
+} from './store.ts';
 
 export function bucketInfo(bucket: BucketRecord): BucketInfo {
   const { copies, writeQuorum, blockBytes, md5Etags, policy, cors, publicAccessBlock } = bucket;
@@ -71,6 +80,11 @@ export function uploadInfo(upload: UploadRecord): UploadInfo {
   const isAnnounced = checksumKind !== undefined && checksumType !== undefined;
   const checksum = isAnnounced ? { kind: checksumKind, type: checksumType } : undefined;
   return { id, key, startedAtMs, acl, tags, lock, checksum };
+}
+
+export function haveSameTags(left: Tags | undefined, right: Tags): boolean {
+  const entries = Object.entries(left ?? {});
+  return entries.length === Object.keys(right).length && entries.every(([name, value]) => right[name] === value);
 }
 
 /** The headers that a record stores. */

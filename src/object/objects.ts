@@ -1,6 +1,5 @@
 /** Operations on objects: put, get, head, delete and tags. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
@@ -37,7 +36,7 @@ import { readContent, readPieces, readWhole } from './content/read-content.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
-import { headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
+import { haveSameTags, headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { withExpiration } from './lifecycle-info.ts';
 import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
@@ -169,7 +168,7 @@ export async function findObject(
   if (acls !== undefined && isHidden)
     throw new CopysetError('access.denied', 'the ACL of the object does not allow this, or there is no such version');
   if (isMissing) throw noObject(version?.record, options);
-  if (options.expectedTags !== undefined && !isDeepStrictEqual(version.record.tags ?? {}, options.expectedTags))
+  if (options.expectedTags !== undefined && !haveSameTags(version.record.tags, options.expectedTags))
     throw new CopysetError('busy', 'the tags of the object have changed since the request was authorized');
   return { bucket, version };
 }

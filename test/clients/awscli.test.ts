@@ -39,6 +39,8 @@ describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTo
         await api(at, 'copy-object', { bucket: 'large', key: 'copy', 'copy-source': 'large/shard' });
         expect(await list(at, 'large', 'Contents[].Size')).toEqual([whole.byteLength, whole.byteLength]);
       },
+      'sets object lock, and a legal hold prevents a delete': (_client, at) =>
+        holdVersion((...args) => aws(at, 's3api', ...args)),
       'moves nothing when synced again, and only what changed': async (client, at) => {
         const folder = join(at.folder, 'odd');
         expect(await client.push(folder, 'odd')).toBe('');
@@ -65,3 +67,19 @@ describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTo
     },
   });
 });
+
+/** Runs the commands of docs/operating/object-lock.md, and removes the bucket again. */
+async function holdVersion(s3api: (...args: readonly string[]) => Promise<string>): Promise<void> {
+  const bucket = ['--bucket', 'releases'];
+  const object = [...bucket, '--key', 'model.bin'];
+  await s3api('create-bucket', ...bucket, '--object-lock-enabled-for-bucket');
+  const setting = 'ObjectLockEnabled=Enabled,Rule={DefaultRetention={Mode=GOVERNANCE,Days=30}}';
+  await s3api('put-object-lock-configuration', ...bucket, '--object-lock-configuration', setting);
+  const id = (await s3api('put-object', ...object, '--query', 'VersionId', '--output', 'text')).trim();
+  await s3api('put-object-legal-hold', ...object, '--legal-hold', 'Status=ON');
+  const remove = () => s3api('delete-object', ...object, '--version-id', id, '--bypass-governance-retention');
+  await expect(remove()).rejects.toThrow('legal hold');
+  await s3api('put-object-legal-hold', ...object, '--legal-hold', 'Status=OFF');
+  await remove();
+  await s3api('delete-bucket', ...bucket);
+}

@@ -24,6 +24,9 @@ export async function expectLinearizable(seed: number): Promise<void> {
   const random = seededRandom(seed);
   await using api = await startTestS3Api({ kv: slowCatalog(random) });
   for (const bucket of recordedBuckets) await createBucketWith(api.storage, bucket, randomBucketSettings(random));
+  // Only the bucket whose versioning stays enabled can have object lock.
+  const objectLock = { defaultRetention: { mode: 'COMPLIANCE', days: 1 } } as const;
+  if (random.integer(2) === 0) await api.storage.store.changeBucket('enabled', { versioning: 'enabled', objectLock });
   const client = new S3Client({ ...testKey, endpoint: `http://127.0.0.1:${api.server.address.port}` });
   const servers = { clients: [client], ready: async () => [0], logs: () => '' };
   const clients = new RecordedClients(servers, random, { clients: 6, maxPauseMs: 0 });

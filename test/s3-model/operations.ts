@@ -75,6 +75,9 @@ const roll = {
   limit: fc.constantFrom(1, 2, 3, 1000),
   url: fc.boolean(),
 };
+const mode = fc.constantFrom('GOVERNANCE', 'GOVERNANCE', 'COMPLIANCE');
+const retention = fc.record({ mode, year: fc.constantFrom(2090, 2091) });
+const bypasses = fc.boolean();
 const upload = fc.nat(3);
 const partNumbers = [1, 2, 7] as const;
 const number = fc.constantFrom(...partNumbers);
@@ -105,10 +108,11 @@ const drawn = {
     condition,
     showsChecksum: fc.boolean(),
   }),
-  delete: of('delete', { ...place, version: sometimes(version), match: rarely(etag) }),
+  delete: of('delete', { ...place, version: sometimes(version), match: rarely(etag), bypasses }),
   deleteObjects: of('deleteObjects', {
     bucket,
     isQuiet: fc.boolean(),
+    bypasses,
     objects: fc.uniqueArray(fc.record({ key, version: sometimes(fc.oneof(fc.nat(6), fc.constant('null' as const))) }), {
       selector: (object) => object.key,
       minLength: 1,
@@ -151,6 +155,14 @@ const drawn = {
   getTags: of('getTags', { ...place, version: sometimes(version) }),
   putTags: of('putTags', { ...place, version: sometimes(version), tags }),
   deleteTags: of('deleteTags', { ...place, version: sometimes(version) }),
+  putObjectLock: of('putObjectLock', { bucket, mode: fc.option(mode, { nil: undefined, freq: 3 }) }),
+  putLegalHold: of('putLegalHold', { ...place, version: sometimes(version), status: fc.constantFrom('ON', 'OFF') }),
+  putRetention: of('putRetention', {
+    ...place,
+    version: sometimes(version),
+    retention: fc.option(retention, { nil: undefined }),
+    bypasses,
+  }),
 };
 
 type Drawn = { [K in keyof typeof drawn]: (typeof drawn)[K] extends fc.Arbitrary<infer T> ? T : never };
@@ -179,6 +191,9 @@ const weights: Readonly<Record<Kind, number>> = {
   getTags: 1,
   putTags: 2,
   deleteTags: 1,
+  putObjectLock: 1,
+  putLegalHold: 2,
+  putRetention: 3,
 };
 
 const anyOperation = fc.oneof(
@@ -235,10 +250,14 @@ const steps = fc.oneof(
   { weight: 1, arbitrary: changingRules },
 );
 
-/** Creates a bucket with random settings and a random versioning state. */
+/** Creates a bucket with random settings, a random versioning state, and perhaps object lock. */
 function newBucket(name: string): fc.Arbitrary<readonly Op[]> {
   return fc
-    .tuple(drawn.createBucket, fc.option(drawn.putVersioning, { nil: undefined, freq: 3 }))
+    .tuple(
+      drawn.createBucket,
+      fc.option(drawn.putVersioning, { nil: undefined, freq: 3 }),
+      sometimes(drawn.putObjectLock),
+    )
     .map((ops) => ops.filter((op) => op !== undefined).map((op) => ({ ...op, bucket: name })));
 }
 

@@ -21,6 +21,7 @@ const mustHappen = [
   'copyPart 200',
   'copyPart 400 InvalidArgument',
   'delete 204',
+  'delete 403 AccessDenied',
   'delete 412 PreconditionFailed',
   'deleteBucket 204',
   'deleteBucket 409 BucketNotEmpty',
@@ -34,6 +35,9 @@ const mustHappen = [
   'put 200',
   'put 400 BadDigest',
   'put 412 PreconditionFailed',
+  'putLegalHold 200',
+  'putRetention 200',
+  'putRetention 403 AccessDenied',
   'putTags 200',
 ];
 

@@ -31,3 +31,35 @@ test('the home gets a DeleteObjects with conditions, and an upload in another wr
   expect((await ask(b, `POST /runs/parts?uploadId=${id}`, { body })).text).toContain('<CompleteMultipartUploadResult');
   expect((await ask(b, 'GET /runs/parts')).text).toBe('part');
 }, 180_000);
+
+test('with object lock, a writer lets the home decide locks and the deletes of versions', async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  const { a, b } = sites;
+  await a.stop();
+  await a.start({ threads: 1 });
+  await ask(a, 'PUT /runs');
+  await ask(a, 'PUT /runs?versioning', {
+    body: '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>',
+  });
+  await a.admin.replicateBucket({ bucket: 'runs', sites: ['b'], isMultiPrimary: true });
+  await expect
+    .poll(async () => (await b.admin.status()).replication?.[0]?.writers, { timeout: 30_000 })
+    .toHaveLength(2);
+  const rule = '<Rule><DefaultRetention><Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule>';
+  const enabled = '<ObjectLockEnabled>Enabled</ObjectLockEnabled>';
+  const body = `<ObjectLockConfiguration>${enabled}${rule}</ObjectLockConfiguration>`;
+  expect((await ask(b, 'PUT /runs?object-lock', { body })).status).toBe(200);
+  for (const { admin } of [a, b]) expect((await admin.formatLevel({})).enabled).toBe(3);
+
+  const id = (await ask(b, 'PUT /runs/key', { body: 'data' })).headers.get('x-amz-version-id');
+  const hold = (status: string) =>
+    ask(b, 'PUT /runs/key?legal-hold', { body: `<LegalHold><Status>${status}</Status></LegalHold>` });
+  const headers = [['x-amz-bypass-governance-retention', 'true']] as const;
+  expect((await ask(b, `DELETE /runs/key?versionId=${id}`)).text).toContain('governance retention');
+  await hold('ON');
+  expect((await ask(b, `DELETE /runs/key?versionId=${id}`, { headers })).text).toContain('legal hold');
+  await hold('OFF');
+  const objects = `<Delete><Object><Key>key</Key><VersionId>${id}</VersionId></Object></Delete>`;
+  expect((await ask(b, 'POST /runs?delete', { body: objects, headers })).text).toContain('<Deleted>');
+  expect((await ask(b, 'GET /runs/key')).status).toBe(404);
+}, 180_000);

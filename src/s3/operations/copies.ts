@@ -88,7 +88,7 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOp
   );
 }
 
-/** A copy must not reveal tags to a client that is not allowed to read them. Conditions see the tags that it inherits. */
+/** A copy must not reveal tags to a client that may not read them. Conditions see the tags that it inherits. */
 function requireTagPermissions({ may }: Call<ObjectTarget>, from: SourcePath, { tags }: ObjectInfo): void {
   const read = sourcePermission(from, ['s3:GetObjectTagging', 's3:GetObjectVersionTagging']);
   const writes = (action: Action) => may({ action, moreValues: { requestTags: tags } });

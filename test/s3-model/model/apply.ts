@@ -2,12 +2,14 @@
  * Applies an operation to the model: it either changes the state and returns the response, or throws a refusal and
  * changes nothing.
  */
+
 import type { Answer } from '../answer.ts';
 import type { Kind, Op } from '../operations.ts';
 import { createBucket, deleteBucket, getVersioning, putVersioning } from './buckets.ts';
 import { copy, copyPart } from './copies.ts';
 import { list, listParts, listUploads, listVersions } from './listings.ts';
 import { abort, complete, createUpload, putPart } from './multipart.ts';
+import { putLock, putObjectLock } from './object-lock.ts';
 import { deleteMany, deleteOne, get, getTags, put, setTags } from './objects.ts';
 import { Refusal } from './refusal.ts';
 import type { State } from './state.ts';
@@ -36,6 +38,9 @@ const rules: Rules = {
   getTags,
   putTags: setTags,
   deleteTags: setTags,
+  putObjectLock,
+  putLegalHold: putLock,
+  putRetention: putLock,
 };
 
 export function apply(state: State, op: Op): Answer {

@@ -22,7 +22,9 @@ export function deleteBucket(state: State, op: Op<'deleteBucket'>): Answer {
 }
 
 export function putVersioning(state: State, op: Op<'putVersioning'>): Answer {
-  needBucket(state, op.bucket).status = op.status;
+  const bucket = needBucket(state, op.bucket);
+  if (bucket.objectLock !== undefined && op.status === 'Suspended') throw new Refusal('InvalidBucketState');
+  bucket.status = op.status;
   return { status: 200, headers: {} };
 }
 

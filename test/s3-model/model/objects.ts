@@ -19,6 +19,7 @@ import {
   type Bucket,
   type Checksum,
   type Etag,
+  isRetained,
   isStored,
   type State,
   type Stored,
@@ -57,7 +58,8 @@ export function addVersion(state: State, place: Place, version: Omit<Version, 'i
   const bucket = needBucket(state, place.bucket);
   const keeps = bucket.status === 'Enabled';
   const id: VersionId = keeps ? new ServerValue(`version ${state.nextNumber()}`, /^[0-9a-f]{20}$/) : 'null';
-  const added = { ...version, id, key: place.key };
+  const mode = version.content && bucket.objectLock?.defaultMode;
+  const added = { ...version, id, key: place.key, retention: mode === undefined ? undefined : { mode, year: 0 } };
   const kept = state.versionsOf(place).filter((each) => keeps || each.id !== 'null');
   bucket.versions.set(place.key, [added, ...kept]);
   state.remember(place, id);
@@ -141,6 +143,8 @@ export function get(state: State, op: Op<'get'>): Answer {
     'content-type': version.headers.type ?? 'binary/octet-stream',
     ...(version.headers.colour === undefined ? {} : { 'x-amz-meta-colour': version.headers.colour }),
     ...(tags === 0 ? {} : { 'x-amz-tagging-count': String(tags) }),
+    ...(version.retention === undefined ? {} : { 'x-amz-object-lock-mode': version.retention.mode }),
+    ...(version.legalHold === undefined ? {} : { 'x-amz-object-lock-legal-hold': version.legalHold }),
     ...(isPartial ? { 'content-range': `bytes ${from}-${to - 1}/${bytes.byteLength}` } : {}),
     ...(op.part !== undefined && partBytes.length > 0 ? { 'x-amz-mp-parts-count': String(partBytes.length) } : {}),
     ...(isTold ? checksumHeaders(told) : {}),
@@ -191,9 +195,15 @@ function remove(state: State, place: VersionPlace): Deleted {
   return { id: state.pickVersion(place, place.version), isMarker: found !== undefined && !isStored(found) };
 }
 
+function isLocked(state: State, place: VersionPlace, bypasses: boolean): boolean {
+  const found = place.version === undefined ? undefined : findVersion(state, place);
+  return found !== undefined && (found.legalHold === 'ON' || isRetained(found, bypasses));
+}
+
 export function deleteOne(state: State, op: Op<'delete'>): Answer {
   const bucket = needBucket(state, op.bucket);
   if (op.version === undefined) checkConditions(state, op, { match: op.match });
+  if (isLocked(state, op, op.bypasses)) throw new Refusal('AccessDenied');
   const { id, isMarker } = remove(state, op);
   return {
     status: 204,
@@ -205,10 +215,11 @@ export function deleteMany(state: State, op: Op<'deleteObjects'>): Answer {
   needBucket(state, op.bucket);
   const answers = op.objects.map(({ key, version }) => {
     const named = { key, version: state.pickVersion({ bucket: op.bucket, key }, version) };
+    if (isLocked(state, { bucket: op.bucket, key, version }, op.bypasses)) return { ...named, code: 'AccessDenied' };
     const { id, isMarker } = remove(state, { bucket: op.bucket, key, version });
     return { ...named, ...(isMarker ? { marker: id } : {}) };
   });
-  return { status: 200, headers: {}, document: op.isQuiet ? [] : answers };
+  return { status: 200, headers: {}, document: op.isQuiet ? answers.filter((answer) => 'code' in answer) : answers };
 }
 
 export function getTags(state: State, op: Op<'getTags'>): Answer {

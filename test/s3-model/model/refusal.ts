@@ -2,10 +2,12 @@
 import type { Answer, Tree } from '../answer.ts';
 
 const statuses = {
+  AccessDenied: 403,
   BadDigest: 400,
   BucketNotEmpty: 409,
   EntityTooSmall: 400,
   InvalidArgument: 400,
+  InvalidBucketState: 409,
   InvalidPart: 400,
   InvalidPartNumber: 416,
   InvalidPartOrder: 400,

@@ -25,6 +25,9 @@ export type Version = {
   readonly content: Content | undefined;
   readonly headers: Headers;
   tags: Tags;
+  /** Default retention has the year 0, because it ends before all others. */
+  retention?: { readonly mode: string; readonly year: number } | undefined;
+  legalHold?: string;
 };
 
 export type Stored = Version & { readonly content: Content };
@@ -32,6 +35,7 @@ export type Stored = Version & { readonly content: Content };
 export type Bucket = {
   status: 'Enabled' | 'Suspended' | undefined;
   readonly md5Etags: boolean;
+  objectLock?: { readonly defaultMode: string | undefined };
   /** Newest first. */
   readonly versions: Map<string, Version[]>;
 };
@@ -110,4 +114,8 @@ export const otherEtag = '0'.repeat(32);
 
 export function isStored(version: Version): version is Stored {
   return version.content !== undefined;
+}
+
+export function isRetained({ retention }: Version, bypasses: boolean): boolean {
+  return retention !== undefined && !(bypasses && retention.mode === 'GOVERNANCE');
 }

@@ -20,6 +20,8 @@ const watched = [
   'x-amz-delete-marker',
   'x-amz-meta-colour',
   'x-amz-mp-parts-count',
+  'x-amz-object-lock-legal-hold',
+  'x-amz-object-lock-mode',
   'x-amz-tagging-count',
   'x-amz-version-id',
 ];

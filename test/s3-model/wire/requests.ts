@@ -71,6 +71,10 @@ function checksumHeader(bytes: Uint8Array, checksum: 'right' | 'wrong' | undefin
   return [['x-amz-checksum-crc32', checksum === 'right' ? crc32Text(bytes) : 'AAAAAQ==']];
 }
 
+function bypassHeader(bypasses: boolean): HeaderList {
+  return bypasses ? [['x-amz-bypass-governance-retention', 'true']] : [];
+}
+
 function sourceHeaders(before: Before, from: VersionPlace, source: Condition): HeaderList {
   const path = target(from, { versionId: versionOf(before, from) });
   return [['x-amz-copy-source', path], ...conditionHeaders(before, from, source, 'x-amz-copy-source-')];
@@ -115,15 +119,15 @@ const writers: Writers = {
   delete: (op, before) => ({
     method: 'DELETE',
     target: target(op, { versionId: versionOf(before, op) }),
-    headers: op.version === undefined ? conditionHeaders(before, op, { match: op.match }) : [],
+    headers: op.version === undefined ? conditionHeaders(before, op, { match: op.match }) : bypassHeader(op.bypasses),
   }),
-  deleteObjects: ({ bucket, objects, isQuiet }, before) => {
+  deleteObjects: ({ bucket, objects, isQuiet, bypasses }, before) => {
     const elements = objects.map(({ key, version }) => {
       const id = versionOf(before, { bucket, key, version });
       return element('Object', element('Key', escaped(key)) + (id === undefined ? '' : element('VersionId', id)));
     });
     const body = element('Delete', `${elements.join('')}${isQuiet ? element('Quiet', 'true') : ''}`);
-    return { method: 'POST', target: target({ bucket }, { delete: '' }), body };
+    return { method: 'POST', target: target({ bucket }, { delete: '' }), body, headers: bypassHeader(bypasses) };
   },
   copy: (op, before) => ({
     method: 'PUT',
@@ -179,6 +183,25 @@ const writers: Writers = {
     );
     const body = element('Tagging', element('TagSet', tags.join('')));
     return { method: 'PUT', target: target(op, { tagging: '', versionId: versionOf(before, op) }), body };
+  },
+  putObjectLock: ({ bucket, mode }) => {
+    const rule = mode && element('Rule', element('DefaultRetention', element('Mode', mode) + element('Days', '1')));
+    const body = element('ObjectLockConfiguration', element('ObjectLockEnabled', 'Enabled') + (rule ?? ''));
+    return { method: 'PUT', target: target({ bucket }, { 'object-lock': '' }), body };
+  },
+  putLegalHold: (op, before) => ({
+    method: 'PUT',
+    target: target(op, { 'legal-hold': '', versionId: versionOf(before, op) }),
+    body: element('LegalHold', element('Status', op.status)),
+  }),
+  putRetention: ({ retention, bypasses, ...place }, before) => {
+    const until = element('RetainUntilDate', `${retention?.year}-01-01T00:00:00Z`);
+    return {
+      method: 'PUT',
+      target: target(place, { retention: '', versionId: versionOf(before, place) }),
+      headers: bypassHeader(bypasses),
+      body: element('Retention', retention === undefined ? '' : element('Mode', retention.mode) + until),
+    };
   },
   deleteTags: (op, before) => ({
     method: 'DELETE',
