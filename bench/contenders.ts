@@ -1,9 +1,12 @@
 /** All servers and physical limits that the benchmarks measure, in the order of the tables, and how to install them. */
+import { programsOf } from '../test/deploy/conda.ts';
 import { installIfPossible } from '../tools/engines/debian.ts';
+import { minio as minioService } from '../tools/engines/s3-services.ts';
 import { type Built, build, cargoPackage, goPackage, isBuilt } from './peers/packages.ts';
 import type { Role } from './run/participant.ts';
 import { pinnedTo } from './run/private-network.ts';
 import { copyset, verifyingFlags } from './targets/copyset.ts';
+import { encrypted } from './targets/encrypted.ts';
 import { garage } from './targets/garage.ts';
 import { minio, rclone, versitygw } from './targets/go-peers.ts';
 import { directWrites, hashing } from './targets/limits.ts';
@@ -46,6 +49,7 @@ export const contenders: readonly Contender[] = [
     role: 'ours',
     prepare: ready(copyset({ ...wide, apart: 'both cores, no MD5', withoutMd5: true })),
   },
+  { name: 'copyset-encrypted', role: 'ours', prepare: ready(encrypted(copyset({ copies: 1 }))) },
   { name: 'nginx', role: 'limit', prepare: () => prepareNginx(nginx) },
   { name: 'nginx-tls', role: 'limit', prepare: () => prepareNginx(nginxWithTls) },
   { name: 'direct-writes', role: 'limit', prepare: ready(directWrites) },
@@ -53,6 +57,7 @@ export const contenders: readonly Contender[] = [
   { name: 'copyset-receiver', role: 'limit', prepare: ready(copysetReceiver) },
   { name: 'node-receiver', role: 'limit', prepare: ready(nodeReceiver) },
   { name: 'minio', role: 'peer', prepare: built(minioPackage, minio) },
+  { name: 'minio-encrypted', role: 'peer', prepare: prepareEncryptedMinio },
   { name: 'versitygw', role: 'peer', prepare: built(versitygwPackage, versitygw) },
   { name: 'rclone', role: 'peer', prepare: built(rclonePackage, rclone) },
   { name: 'garage', role: 'peer', prepare: prepareGarage },
@@ -80,6 +85,14 @@ function targetOf(outcome: Built, target: (program: string) => Target): Prepared
 async function prepareNginx(target: Target): Promise<Prepared> {
   const missing = installIfPossible(nginxProgram, 'nginx-light');
   return missing === undefined ? { target } : { missing };
+}
+
+async function prepareEncryptedMinio(): Promise<Prepared> {
+  const programs = await programsOf('minio', [minioService.condaPackage]);
+  if ('missing' in programs) return { missing: programs.missing };
+  const [, version = ''] = minioService.condaPackage.split('=');
+  const key = { MINIO_KMS_SECRET_KEY: `bench:${Buffer.alloc(32, 1).toString('base64')}` };
+  return { target: encrypted(minio(`${programs.bin}/minio`, version, key)) };
 }
 
 async function prepareGarage(isAsked: boolean): Promise<Prepared> {

@@ -9,6 +9,7 @@ const resultsFile = new URL('../docs/benchmarks.md', import.meta.url);
 export type ResultSection =
   | 'data-plane'
   | 'peers'
+  | 'encrypted'
   | 'catalog'
   | 'cache'
   | 'databases'

@@ -195,6 +195,20 @@ describeClient({ name: 'Backups', debianPackage: 'python3-venv' }, await pythonT
   });
 });
 
+describeClient({ name: 'Encryption', debianPackage: 'python3-venv' }, await pythonTool('awscli'), (found) => {
+  test('can be turned on and rotated', async () => {
+    environment.PATH = `${dirname((found as { python: string }).python)}:${environment.PATH}`;
+    await runPage('encryption', async (command) => {
+      if (!command.startsWith('chown ')) return command;
+      const [, line = ''] = /```yaml\n(.*?)```/s.exec(pages.get('encryption') ?? '') ?? [];
+      await appendFile(join(folder, 'etc', 'copyset.yaml'), await localize(line));
+      await stopServer();
+      await startServer();
+      return 'true';
+    });
+  });
+});
+
 /** Whether the program has this command with these options. */
 function exists(line: string): boolean {
   const words = line.replace(/^copyset /, '');

@@ -27,7 +27,10 @@ export const modules = {
   },
   encryption: {
     imports: [],
-    purpose: ['Ciphers and key wrapping.', 'The records that hold keys belong to `catalog`.'],
+    purpose: [
+      'Ciphers, the key ring and the client for a key service.',
+      'The records that hold keys belong to `catalog`.',
+    ],
   },
   disk: {
     imports: [],
@@ -110,7 +113,7 @@ export const modules = {
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
   object: {
-    imports: ['observe', 'kv', 'catalog', 'layout', 'cache', 'replica'],
+    imports: ['observe', 'encryption', 'kv', 'catalog', 'layout', 'cache', 'replica'],
     purpose: [
       'The object API: buckets, objects, versions and multipart uploads.',
       'It cuts objects into blocks and collects the blocks that are no longer used.',
@@ -124,6 +127,7 @@ export const modules = {
     imports: [
       'config',
       'observe',
+      'encryption',
       'disk',
       'kv',
       'layout',
@@ -240,6 +244,7 @@ export const modules = {
       'backup',
       'config',
       'observe',
+      'encryption',
       'disk',
       'kv',
       'catalog',
@@ -291,6 +296,7 @@ export const modules = {
     imports: [
       'backup',
       'config',
+      'encryption',
       's3-client',
       'webhdfs',
       'admin',

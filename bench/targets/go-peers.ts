@@ -28,7 +28,7 @@ type Launch = {
   readonly env?: Readonly<Record<string, string>>;
 };
 
-export function minio(program: string, version: string): Target {
+export function minio(program: string, version: string, env: Launch['env'] = {}): Target {
   return {
     name: `MinIO ${dayOf(version)}`,
     durable: 'its data is (one fdatasync, one O_DSYNC write), its directory is not',
@@ -37,7 +37,12 @@ export function minio(program: string, version: string): Target {
       launch(folder, {
         program,
         args: (port, files) => ['server', '--quiet', '--address', `${loopback}:${port}`, files],
-        env: { MINIO_ROOT_USER: keys.accessKeyId, MINIO_ROOT_PASSWORD: keys.secretAccessKey, MINIO_UPDATE: 'off' },
+        env: {
+          MINIO_ROOT_USER: keys.accessKeyId,
+          MINIO_ROOT_PASSWORD: keys.secretAccessKey,
+          MINIO_UPDATE: 'off',
+          ...env,
+        },
       }),
   };
 }

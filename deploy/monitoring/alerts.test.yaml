@@ -203,6 +203,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetCatalogCopyOverdue"}', value: 1 }
 
+  - name: one of two nodes lacks a master key
+    interval: 1m
+    input_series:
+      - { series: 'copyset_encryption_key_problems{job="copyset", instance="a"}', values: "0 1x5" }
+      - { series: 'copyset_encryption_key_problems{job="copyset", instance="b"}', values: "0x6" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="CopysetEncryptionKeyUnavailable"}', value: 1 }
+
   - name: two nodes report the same old catalog
     interval: 1m
     input_series:

@@ -170,6 +170,14 @@ groups:
           summary: "The copy of the catalog in volume {{ $labels.volume }} is {{ $value | humanizeDuration }} old"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogcopyoverdue
 
+      - alert: CopysetEncryptionKeyUnavailable
+        expr: copyset_encryption_key_problems > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} lacks a master key or cannot use the key service"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetencryptionkeyunavailable
+
       - alert: CopysetOldCatalog
         expr: max by (job) (copyset_catalog_old) > 0
         labels: { severity: critical }

@@ -54,6 +54,7 @@ export const actions = [
   's3:PutBucketTagging',
   's3:PutBucketVersioning',
   's3:PutLifecycleConfiguration',
+  's3:PutEncryptionConfiguration',
   's3:PutObject',
   's3:PutObjectAcl',
   's3:PutObjectLegalHold',
@@ -108,6 +109,8 @@ const operationKeys = [
   's3:x-amz-copy-source',
   's3:x-amz-metadata-directive',
   's3:x-amz-server-side-encryption',
+  's3:x-amz-server-side-encryption-aws-kms-key-id',
+  's3:x-amz-server-side-encryption-customer-algorithm',
   's3:x-amz-storage-class',
 ] as const;
 

@@ -26,6 +26,7 @@ import { cachedObject } from './cached-object.ts';
 import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
+import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
 import { groupHealth } from './group-health.ts';
 import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
@@ -50,7 +51,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
   const conflicts = new ConflictCounter(storage.context.kv, systemClock);
-  parts.site?.answerReports(() => ownReport(parts));
+  parts.site?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
     status: (_, options = {}) =>
       withOldCatalog(parts, () => storeStatus(parts, losses, options), options).then((status) =>
@@ -59,6 +60,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...volumeService(parts),
     ...nodeService(parts),
     ...oldCatalogService(parts),
+    ...encryptionService(parts),
     healVolume: ({ volume }, options) =>
       follow(
         { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },
@@ -120,6 +122,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const early = await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options);
   const { backups, problems: backupProblems } = await parts.backups.report(options);
   const lifecycle = await lifecycleHealth(storage.context, buckets, options);
+  const encryption = await encryptionStatus(parts, options);
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -137,9 +140,15 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...facts,
     ...early,
     warnings: [...early.warnings, ...sites.warnings, ...lifecycle.warnings],
-    problems: [...problems.map((problem) => withVolumeNames(problem, volumes)), ...sites.problems, ...backupProblems],
+    problems: [
+      ...problems.map((problem) => withVolumeNames(problem, volumes)),
+      ...sites.problems,
+      ...backupProblems,
+      ...encryptionProblems(encryption, byNode),
+    ],
     backups,
     lifecycle: lifecycle.statuses,
+    encryption,
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),

@@ -14,6 +14,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
+import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
@@ -161,6 +162,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
   readonly oldCatalog?: OldCatalog | undefined;
+  readonly encryption?: EncryptionStatus | undefined;
   /** Empty without volumes in storage engines. Older Copyset servers omit this field. */
   readonly catalogCopies?: readonly CatalogCopyStatus[];
   /** Older Copyset servers omit this field. */
@@ -304,6 +306,7 @@ export type AdminService = CatalogService &
   LifecycleService &
   NodeService &
   OldCatalogService &
+  EncryptionService &
   GroupService &
   ReplicationService &
   AccessKeyService & {

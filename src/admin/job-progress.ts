@@ -16,6 +16,7 @@ export type JobKind =
   | 'prune'
   | 'drill'
   | 'restore'
+  | 'rewrap'
   | 'loss-search'
   | 'catalog-verify'
   | 'catalog-rebuild'

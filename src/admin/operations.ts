@@ -183,6 +183,8 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     needsAdministrator: true,
   },
 
+  rewrapKeys: { ...job, summary: 'Wrap the keys of all encrypted objects with the current keys', input: {} },
+
   inviteSite: {
     ...change,
     summary: 'Invite a site to the group',

@@ -58,6 +58,7 @@ function farEnd(): FarEnd {
     },
     cachedObject: refuse,
     acceptOldCatalog: async () => ({ wasOld: false }),
+    rewrapKeys: async function* () {},
     createBackup: async function* () {},
     verifyBackup: async function* () {},
     pruneBackups: async function* () {},

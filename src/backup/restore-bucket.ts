@@ -53,7 +53,7 @@ export async function openBucket(
   const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   if (found === undefined) {
-    if (saved.objectLock !== undefined) await allowFeatures(kv, options);
+    if (saved.objectLock !== undefined || saved.encryption !== undefined) await allowFeatures(kv, options);
     await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
     return open('created');
   }

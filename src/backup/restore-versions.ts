@@ -14,11 +14,13 @@ import { epochKey } from '../catalog/records/layout-entry.ts';
 import { type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
 import { requireWriter } from '../catalog/replicated.ts';
 import { absent, maxAttempts, readRecord, type Stored, unchanged } from '../catalog/stored.ts';
+import { recordKeyUse } from '../catalog/used-keys.ts';
 import { reloadBucket } from '../catalog/versions.ts';
 import type { Put } from '../kv/kv.ts';
 import { walkContent } from '../object/content/manifest.ts';
 import { WriteSession } from '../object/content/write-session.ts';
 import type { ObjectContext } from '../object/context.ts';
+import { encryptionInfo } from '../object/encryption/encryption.ts';
 import { headersOf } from '../object/info.ts';
 import { tryCommitVersion } from '../object/objects.ts';
 import { blocksOf, DamageList, type NeededBlock } from './records.ts';
@@ -72,6 +74,11 @@ export class Restore {
         const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
         for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
         const whole = missing.filter((_, at) => copies[at]?.status === 'fulfilled' && copies[at].value);
+        await recordKeyUse(
+          this.#context.kv,
+          whole.map(({ version }) => version),
+          this.#call,
+        );
         await this.#commitBatch(session, bucket, whole);
         for (const saved of whole) this.#count(saved);
       });
@@ -161,6 +168,7 @@ export class Restore {
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
       const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.next().modifiedAtMs);
       const version = { ...saved.version, ...unrelated, lock, classId: session.classId };
+      await recordKeyUse(kv, [version], this.#call);
       const expect = overwrites ? [] : stillCurrent(bucket.record, found);
       const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
       if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
@@ -264,7 +272,15 @@ function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
 function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
   const describe = (version: VersionRecord) => {
     const { isDeleteMarker, etag, bytes, tags = {}, acl } = version;
-    return JSON.stringify([isDeleteMarker, etag, bytes, headersOf(version), tags, acl]);
+    return JSON.stringify([
+      isDeleteMarker,
+      etag,
+      bytes,
+      headersOf(version),
+      tags,
+      acl,
+      encryptionInfo(version.encryption),
+    ]);
   };
   return describe(left) === describe(right);
 }

@@ -71,6 +71,10 @@ export const errorCodes = {
     kind: 'wait',
     hint: 'start the cache servers that do not answer; for the replicated cache, see `copyset cache serve` and --hosts',
   },
+  'key.unavailable': {
+    kind: 'wait',
+    hint: 'a master key is missing, or the key service does not answer; `copyset status` says which',
+  },
   'node.unreachable': {
     kind: 'wait',
     hint: 'another node does not answer; `copyset status` shows which nodes are up',

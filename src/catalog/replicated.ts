@@ -102,6 +102,7 @@ export function sharedSettings(bucket: BucketRecord) {
     md5Etags,
     objectLock: bucket.objectLock,
     lockPreparedAt: bucket.lockPreparedAt,
+    encryption: bucket.encryption,
     settingsCount,
     lockTerm,
     unknownFields,

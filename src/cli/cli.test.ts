@@ -54,6 +54,7 @@ const service: AdminService = {
   followJob: () => each(draining),
   cachedObject: async () => [],
   acceptOldCatalog: async () => ({ wasOld: false }),
+  rewrapKeys: async function* () {},
   createBackup: () => each([]),
   verifyBackup: () => each([]),
   pruneBackups: () => each([]),

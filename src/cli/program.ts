@@ -18,6 +18,7 @@ import { configShow } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
 import { dev } from './commands/dev.ts';
 import { doctor } from './commands/doctor.ts';
+import { encryptionCommands } from './commands/encryption.ts';
 import { exportCommand } from './commands/export.ts';
 import { failover } from './commands/failover.ts';
 import { importCommand } from './commands/import.ts';
@@ -52,6 +53,7 @@ export const commands: readonly Command[] = [
   importCommand,
   exportCommand,
   ...backupCommands,
+  ...encryptionCommands,
   cacheServe,
   ...cacheValueCommands,
   ...volumeCommands,
@@ -71,6 +73,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   lifecycle: 'check the rules that expire old data',
   backup: 'create, verify and restore backups',
   cache: 'a small replicated cache for applications',
+  encryption: 'create and rotate the keys that encrypt objects',
   key: 'create access keys and say what each is allowed',
   volume: 'manage the volumes (disks) that store the data',
   node: 'list, drain, replace and remove the nodes of a site',

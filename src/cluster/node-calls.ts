@@ -35,6 +35,14 @@ export type NodeReport = {
   readonly unreadable?: readonly string[] | undefined;
   /** Slow disks and nodes, and the errors of the node's own disks. Older releases omit this. */
   readonly observed?: Observations | undefined;
+  readonly keys?: KeyReport | undefined;
+};
+
+/** The ids of a node's master keys, and why it cannot read them or use the key service. */
+export type KeyReport = {
+  readonly currentKey: string | undefined;
+  readonly ids: readonly string[];
+  readonly failures: readonly string[];
 };
 
 /** The report of a node that has not opened its volumes yet. */

@@ -53,7 +53,7 @@ export class Site {
   #balancing: BackgroundJob | undefined;
   #watching: BackgroundJob | undefined;
   #lostNodes: LostNodes | undefined;
-  #report = () => startingReport;
+  #report = async () => startingReport;
 
   constructor(options: SiteOptions) {
     const { membership, number } = options.joined;
@@ -147,7 +147,7 @@ export class Site {
     this.#watching = new BackgroundJob({ name: 'node monitor', clock, log, pauseMs: lostNodesPauseMs, round });
   }
 
-  answerReports(report: () => NodeReport): void {
+  answerReports(report: () => Promise<NodeReport>): void {
     this.#report = report;
   }
 

@@ -45,7 +45,10 @@ export async function startServer({ directory, onLog, signal, ...settings }: Sta
   const options = await serverOptions({ ...values, dir: directory ?? (await makeTemporaryDirectory(starting)) });
   await refuseOtherOwner(options.directory);
   const { startServer: start } = await import('../server/start.ts'); // users of the admin client do not load the server
-  const server = await start({ ...options, logTo: lineSink(onLog) }, { signal });
+  const server = await start(
+    { ...options, createsMasterKey: options.catalog === undefined, logTo: lineSink(onLog) },
+    { signal },
+  );
   starting.defer(() => server.drain());
 
   const running = starting.move();

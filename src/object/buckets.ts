@@ -17,6 +17,8 @@ import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
 import type { ObjectContext } from './context.ts';
+import { wrapContentKey } from './encryption/content-keys.ts';
+import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
 import { checkBucketName } from './names.ts';
@@ -64,6 +66,7 @@ export async function changeBucket(
   checkDocuments(rest);
   checkLifecycleSize(rest);
   if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
+  if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
   const change = (bucket: BucketRecord) => {
     const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set });
     const isShared = Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags;
@@ -83,6 +86,18 @@ function checkObjectLock(before: BucketRecord, after: BucketRecord): BucketRecor
   if (before.objectLock === undefined && isReplicated(before))
     throw new CopysetError('conflict', `the sites of bucket ${before.name} have just changed`);
   return { ...after, lockPreparedAt: undefined };
+}
+
+/** Tries the key, so that a default under which every write would fail is refused. */
+async function prepareEncryption(
+  context: ObjectContext,
+  name: string,
+  { kind, kmsKeyId }: BucketEncryption,
+  { signal }: CallOptions,
+): Promise<void> {
+  requireHome((await findBucket(context.kv, name, { signal })).record);
+  if (kind !== undefined) await wrapContentKey(context, { kind, kmsKeyId }, { signal });
+  await allowFeatures(context.kv, { signal });
 }
 
 const maxDocumentBytes = 64 * 1024;

@@ -7,6 +7,8 @@ import type { Random } from '../base/random.ts';
 import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
 import type { Stamps } from '../catalog/stamps.ts';
+import type { KeyRing } from '../encryption/key-ring.ts';
+import type { Transit } from '../encryption/transit.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
 import type { CountRead } from './content/cached-blocks.ts';
@@ -42,6 +44,8 @@ export const defaultObjectLimits: ObjectLimits = {
   maxLocksPerKey: 1_000,
 };
 
+export type KeySources = { readonly ring?: KeyRing | undefined; readonly service?: Transit | undefined };
+
 /** The components that all operations use. The server creates them once. */
 export type ObjectContext = {
   /** The catalog. Its commits are tracked by `writes`. */
@@ -66,6 +70,8 @@ export type ObjectContext = {
   readonly readAhead?: ReadAhead | undefined;
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
   readonly nodes?: ManifestNodes | undefined;
+  /** Without them, only SSE-C encrypts objects. */
+  readonly keys?: KeySources | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
 };

@@ -1,23 +1,29 @@
 /**
  * Copies objects. Within a placement class, the copy refers to the source's blocks and no data is transferred. Each
  * block is claimed and confirmed first, because garbage collection could otherwise delete it during the copy. Between
- * placement classes, the data is read, verified and written again.
+ * placement classes, the data is read, verified and written again. A copy of an encrypted object shares its content
+ * key, wrapped anew. If only one of the two is encrypted, the data is written again, too.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { MemoryBudget } from '../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../base/async/turns.ts';
+import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
-import { classOf } from '../catalog/records/bucket.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import type { Content, VersionRecord } from '../catalog/records/version.ts';
 import { maxAttempts } from '../catalog/stored.ts';
+import { encryptedBytes } from '../encryption/chunks.ts';
 import { checksumOfContent } from './content/checksums.ts';
+import { opaqueEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
-import { readContent } from './content/read-content.ts';
-import { toContent } from './content/write-content.ts';
+import { toContent, writeContent } from './content/write-content.ts';
 import type { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
+import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
+import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
+import { type Readable, readableOf, readPlain, storedRange } from './encryption/read-plain.ts';
 import { headersOf, resolveRange } from './info.ts';
 import { checkKey } from './names.ts';
 import {
@@ -81,18 +87,29 @@ async function tryCopy(
     context,
     bucket.record,
     async (session, call) => {
-      const content = await copyContent(context, session, { source, options: call });
-      const { bytes, etag, parts, partBytes } = source;
+      const target = { bucket: bucket.record, asked: options.encryption };
+      const { content, etag, encryption } = await copyData(
+        context,
+        session,
+        { source, readable: original.readable, ...target },
+        call,
+      );
+      const { bytes, parts, partBytes } = source;
       const { websiteRedirect, tags = source.tags, acl, checksumKind } = options;
       const headers = options.headers ?? { ...headersOf(source), websiteRedirect };
       const checksum =
         checksumKind === undefined
           ? source.checksum
-          : await checksumOfContent(context, { content, bytes, checksum: source.checksum }, checksumKind, call);
+          : await checksumOfContent(
+              context,
+              { ...original.readable, bytes, checksum: source.checksum },
+              checksumKind,
+              call,
+            );
       const partDigests = checksum?.type === 'composite' ? source.partDigests : undefined;
       const object = { headers, tags, acl, lock: options.lock };
       const ofParts = { parts, partBytes, partDigests };
-      const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts };
+      const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts, encryption };
       return tryCommitVersion(context, { session, bucket, version, condition, found, expect }, call);
     },
     options,
@@ -104,11 +121,49 @@ async function findSource(
   context: ObjectContext,
   { condition, ...from }: CopySource,
   { signal }: CallOptions,
-): Promise<FoundObject> {
-  const { versionId, acls, expectedTags } = from;
+): Promise<FoundObject & { readonly readable: Readable }> {
+  const { versionId, acls, expectedTags, customerKey } = from;
   const found = await findObject(context, from, { signal, versionId, acls, expectedTags });
+  const { record } = found.version;
+  const key = await openContentKey(context, record.encryption, { signal, customerKey });
   await condition?.(foundInfo(found, from));
-  return found;
+  return { ...found, readable: readableOf(record, key) };
+}
+
+type DataCopy = {
+  readonly source: VersionRecord;
+  readonly readable: Readable;
+  readonly bucket: BucketRecord;
+  readonly asked: CopyOptions['encryption'];
+};
+
+/** Stores the data of the copy, with the encryption that the request or the bucket asks for. */
+async function copyData(
+  context: ObjectContext,
+  session: WriteSession,
+  { source, readable, bucket, asked }: DataCopy,
+  options: CallOptions,
+): Promise<Pick<VersionRecord, 'etag' | 'encryption'> & { readonly content: Content }> {
+  const wanted = chooseEncryption(bucket, asked);
+  const secret = wanted && (await wrapContentKey(context, wanted, { ...options, key: readable.cipher?.key }));
+  const needsNewEtag = secret !== undefined && hidesMd5(wanted) && !hidesMd5(source.encryption);
+  const etag = needsNewEtag ? opaqueEtag(hex(secret.record.wrappedKey), source.parts ?? 1) : source.etag;
+  if ((secret === undefined) === (readable.cipher === undefined)) {
+    const encryption = secret && { ...secret.record, partNumbers: source.encryption?.partNumbers };
+    return { content: await copyContent(context, session, { source, options }), etag, encryption };
+  }
+  const { blockBytes } = bucket;
+  const rule = { ...options, blockBytes, md5Etags: false, stream: secret && { key: secret.key, number: 0 } };
+  // The limit for the body of a request does not apply to a copy.
+  const unlimited = { ...context, limits: { ...context.limits, maxBodyBytes: source.bytes } };
+  const reading = { readable, range: { from: 0, to: source.bytes }, blockBytes };
+  const { content } = await withBody(
+    unlimited,
+    reading,
+    (own, body) => writeContent(own, session, body, rule),
+    options,
+  );
+  return { content, etag, encryption: secret?.record };
 }
 
 /** Copies the source's content into the session's placement class, reusing its blocks if they are already there. */
@@ -158,16 +213,20 @@ export async function copyPart(
   context: ObjectContext,
   from: CopySource,
   to: PartPath,
-  options: CallOptions & { readonly range?: RangeRequest | undefined },
+  options: CallOptions & CustomerKey & { readonly range?: RangeRequest | undefined },
 ): Promise<PartInfo> {
-  const { signal } = options;
-  const source = (await findSource(context, from, { signal })).version.record;
+  const { signal, customerKey } = options;
+  const { version, readable } = await findSource(context, from, { signal });
+  const source = version.record;
   const range = resolveRange(options.range, source.bytes);
   const { bucket, upload } = await findOpenUpload(context, to, { signal });
   const isWhole = range.to - range.from === source.bytes;
-  if (isWhole && classOf(placedAs(bucket.record, upload.record)) === source.classId)
+  // All parts of an encrypted upload have the upload's content key.
+  const isPlain = [source.encryption, upload.record.encryption, customerKey].every((each) => each === undefined);
+  if (isWhole && isPlain && classOf(placedAs(bucket.record, upload.record)) === source.classId)
     return sharePart(context, source, to, { signal });
-  return rewritePart(context, { source, range, to, blockBytes: bucket.record.blockBytes }, { signal });
+  const write = (own: ObjectContext, body: Body) => uploadPart(own, to, body, { signal, customerKey });
+  return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes }, write, { signal });
 }
 
 function sharePart(
@@ -189,27 +248,27 @@ function sharePart(
   );
 }
 
-type PartRewrite = {
-  readonly source: VersionRecord;
+type Rewrite = {
+  readonly readable: Readable;
   readonly range: { readonly from: number; readonly to: number };
-  readonly to: PartPath;
   readonly blockBytes: number;
 };
 
-async function rewritePart(
+/** Calls `write` with a body that reads the range, and with a context that has the memory for both. */
+async function withBody<T>(
   context: ObjectContext,
-  { source, range, to, blockBytes }: PartRewrite,
+  { readable, range, blockBytes }: Rewrite,
+  write: (own: ObjectContext, body: Body) => Promise<T>,
   options: CallOptions,
-): Promise<PartInfo> {
+): Promise<T> {
   const declaredBytes = range.to - range.from;
-  const reading = 2 * Math.max(1, await largestBlockBytes(context, { source, range }, options));
-  const writing = Math.max(1, Math.min(declaredBytes, 2 * blockBytes));
+  const reading = 2 * Math.max(1, await largestBlockBytes(context, { readable, range }, options));
+  const writing = Math.max(1, Math.min(encryptedBytes(declaredBytes), 2 * encryptedBytes(blockBytes)));
   const bytes = writing + reading;
-  using _memory = await context.memory.acquire(bytes, options);
+  using _memory = await context.memory.acquire(Math.min(bytes, context.memory.maxBytes), options);
   const own = { ...context, memory: memoryOf(context, bytes), turns: unlimitedTurns };
-  const buffers = copied(readContent(own, source, range, options));
-  const body: Body = { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
-  return await uploadPart(own, to, body, options);
+  const buffers = copied(readPlain(own, readable, range, options));
+  return await write(own, { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) });
 }
 
 /**
@@ -223,11 +282,14 @@ function memoryOf({ clock }: ObjectContext, capacityBytes: number): MemoryBudget
 
 async function largestBlockBytes(
   context: ObjectContext,
-  { source, range }: Pick<PartRewrite, 'source' | 'range'>,
+  { readable, range }: Pick<Rewrite, 'readable' | 'range'>,
   options: CallOptions,
 ): Promise<number> {
   let largest = 0;
-  for await (const { ref } of walkContent(context.blocks, source, { ...options, ...range }))
+  for await (const { ref } of walkContent(context.blocks, readable.content, {
+    ...options,
+    ...storedRange(readable, range),
+  }))
     largest = Math.max(largest, ref.bytes);
   return largest;
 }

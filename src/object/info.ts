@@ -8,6 +8,7 @@ import type { PartRecord } from '../catalog/records/part.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { versionIdOf } from '../catalog/stamps.ts';
+import { encryptionInfo } from './encryption/encryption.ts';
 import { withExpiration } from './lifecycle-info.ts';
 import { bucketSitesInfo } from './replication-info.ts';
 import type {
@@ -34,6 +35,7 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     ownership: bucket.isOwnershipDeleted && ownership === 'ObjectWriter' ? undefined : ownership,
     documents: { policy, cors, publicAccessBlock },
     lifecycle: bucket.lifecycle,
+    encryption: bucket.encryption,
     isRootOnly: bucket.isRootOnly,
     objectLock: bucket.objectLock,
     removesOnlyAtHome: removesOnlyAtHome(bucket) || undefined,
@@ -67,6 +69,7 @@ function infoOf(version: VersionRecord, versionId: string | undefined): ObjectIn
     tags: version.tags ?? {},
     acl: version.acl ?? 'private',
     lock: version.lock,
+    encryption: encryptionInfo(version.encryption),
     versionId,
   };
 }
@@ -79,7 +82,7 @@ export function uploadInfo(upload: UploadRecord): UploadInfo {
   const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock } = upload;
   const isAnnounced = checksumKind !== undefined && checksumType !== undefined;
   const checksum = isAnnounced ? { kind: checksumKind, type: checksumType } : undefined;
-  return { id, key, startedAtMs, acl, tags, lock, checksum };
+  return { id, key, startedAtMs, acl, tags, lock, checksum, encryption: encryptionInfo(upload.encryption) };
 }
 
 export function haveSameTags(left: Tags | undefined, right: Tags): boolean {

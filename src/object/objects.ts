@@ -31,11 +31,13 @@ import {
   requireSiteFor,
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
-import { paceDownload } from './content/pace-download.ts';
-import { readContent, readPieces, readWhole } from './content/read-content.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
+import { ContentReader } from './content-reader.ts';
 import type { ObjectContext } from './context.ts';
+import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
+import { decryptingReader } from './encryption/decrypting-reader.ts';
+import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
 import { haveSameTags, headersOf, newObjectInfo, objectInfo, resolveReadRange } from './info.ts';
 import { withExpiration } from './lifecycle-info.ts';
 import { checkKey } from './names.ts';
@@ -49,7 +51,6 @@ import type {
   ObjectInfo,
   ObjectPath,
   ObjectReader,
-  Piece,
   PutOptions,
   ReadRange,
   VersionOptions,
@@ -97,9 +98,19 @@ export async function putObject(
     async (session, call) => {
       const { blockBytes, md5Etags } = bucket.record;
       const checkSize = bucket.record.quotaBytes === undefined ? undefined : (await found).checkSize;
-      const rule = { ...call, blockBytes, md5Etags: md5Etags || options.md5Etag === true, checkSize };
-      const written = await writeContent(context, session, object.body, rule);
-      const version = newVersion(key, object, written);
+      const encryption = chooseEncryption(bucket.record, object.encryption);
+      const secret = encryption && (await wrapContentKey(context, encryption, call));
+      const needsMd5 = options.md5Etag === true;
+      const etags = { md5Etags: md5Etags || needsMd5, hidesMd5: hidesMd5(encryption) && !needsMd5 };
+      const stream = secret && { key: secret.key, number: 0 };
+      const written = await writeContent(context, session, object.body, {
+        ...call,
+        ...etags,
+        blockBytes,
+        checkSize,
+        stream,
+      });
+      const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
       const info = await tryCommitVersion(context, { session, bucket, version, condition, found: await found }, call);
       assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');
       return info;
@@ -201,73 +212,28 @@ function noObject(marker: VersionRecord | undefined, { versionId }: VersionOptio
 export async function getObject(
   context: ObjectContext,
   path: ObjectPath,
-  options: VersionOptions & { readonly range?: ReadRange | undefined },
+  options: VersionOptions & CustomerKey & { readonly range?: ReadRange | undefined },
 ): Promise<ObjectReader> {
   const { bucket, version } = await findObject(context, path, options);
   const info = isReplicated(bucket.record)
     ? await replicatedInfo(context, { bucket, version }, options)
     : foundInfo({ bucket, version }, options);
-  const range = resolveReadRange(options.range, info);
-  return new ContentReader(context, path, { info, range, record: version.record, signal: options.signal });
-}
-
-type ReaderOptions = CallOptions & Pick<ObjectReader, 'info' | 'range'> & { readonly record: VersionRecord };
-
-class ContentReader implements ObjectReader {
-  readonly info: ObjectInfo;
-  readonly range: ObjectReader['range'];
-  readonly #context: ObjectContext;
-  readonly #path: ObjectPath;
-  readonly #record: VersionRecord;
-  readonly #signal: AbortSignal | undefined;
-
-  constructor(context: ObjectContext, path: ObjectPath, { info, range, record, signal }: ReaderOptions) {
-    this.info = info;
-    this.range = range;
-    this.#context = context;
-    this.#path = path;
-    this.#record = record;
-    this.#signal = signal;
-  }
-
-  get buffers(): ObjectReader['buffers'] {
-    this.#observe(false);
-    return this.#paced(readContent);
-  }
-
-  get pieces(): ObjectReader['pieces'] {
-    this.#observe(false);
-    return this.#paced(readPieces);
-  }
-
-  whole(): ReturnType<ObjectReader['whole']> {
-    const piece = readWhole(this.#context, this.#record, this.#window, { signal: this.#signal });
-    if (piece !== undefined) this.#observe(!(piece instanceof Promise));
-    return piece;
-  }
-
-  #paced<T extends Piece>(read: (...args: Parameters<typeof readContent>) => AsyncIterable<T>) {
-    return paceDownload(this.#context, this.range, ({ from, to }) => {
-      const window = { from, to, bucket: this.#path.bucket, hasBegun: from > this.range.from };
-      return read(this.#context, this.#record, window, { signal: this.#signal });
-    });
-  }
-
-  get #window() {
-    return { from: this.range.from, to: this.range.to, bucket: this.#path.bucket };
-  }
-
-  #observe(isImmediate: boolean): void {
-    this.#context.readAhead?.observe(this.#record, this.range, { key: this.#path.key, isImmediate });
-  }
+  const { record } = version;
+  const isPlain = record.encryption === undefined && options.customerKey === undefined;
+  const key = isPlain ? undefined : await openContentKey(context, record.encryption, options);
+  const reader = { info, range: resolveReadRange(options.range, info), record, signal: options.signal };
+  return key === undefined
+    ? new ContentReader(context, path, reader)
+    : decryptingReader(context, path, { ...reader, key });
 }
 
 export async function headObject(
   context: ObjectContext,
   path: ObjectPath,
-  options: VersionOptions,
+  options: VersionOptions & CustomerKey,
 ): Promise<ObjectInfo> {
   const { bucket, version } = await findObject(context, path, options);
+  if (options.customerKey !== undefined) await openContentKey(context, version.record.encryption, options);
   if (isReplicated(bucket.record)) return replicatedInfo(context, { bucket, version }, options);
   return foundInfo({ bucket, version }, options);
 }

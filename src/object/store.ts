@@ -25,6 +25,10 @@
  *   version id adds a delete marker. While it is suspended, puts and deletes replace the version called `null`.
  *   Versions of a key are ordered by their stamps, which increase even if the clock is set back.
  * - Object lock: removing a protected version, or weakening its retention, rejects with `object.locked`.
+ * - Encryption: a write is encrypted as it asks, or else as the bucket's default says, or it fails. With SSE-C, reads
+ *   and parts need `customerKey`: a wrong one is `access.denied`, and a missing or needless one is `request.invalid`
+ *   with `customer-key`. `head` and `completeUpload` check the key only if it is given. encryption/key-source.ts lists
+ *   the errors of other keys.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
 
@@ -39,6 +43,7 @@ import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
+import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { Forward } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
@@ -72,6 +77,7 @@ export type ObjectInfo = Expiring & {
   readonly tags: Tags;
   readonly acl: CannedAcl;
   readonly lock?: VersionLock | undefined;
+  readonly encryption?: EncryptionInfo | undefined;
   /** Undefined if the bucket never had versioning. A version written while versioning was off has the id `null`. */
   readonly versionId: VersionId | undefined;
   /** Only `get` and `head` set this field, and only in a replicated bucket. */
@@ -97,6 +103,7 @@ export type BucketInfo = BucketSitesInfo & {
   /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
   readonly documents: BucketDocuments;
   readonly lifecycle?: WithLifecycle['lifecycle'];
+  readonly encryption?: BucketEncryption | undefined;
   /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
   readonly isRootOnly?: boolean | undefined;
   readonly objectLock?: ObjectLockSetting | undefined;
@@ -133,6 +140,7 @@ export type BucketChange = WithLifecycle & {
   readonly publicAccessBlock?: string | undefined;
   /** Turns object lock on, or replaces its default retention. Versioning must be enabled, and then stays so. */
   readonly objectLock?: ObjectLockSetting;
+  readonly encryption?: BucketEncryption | undefined;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 
@@ -246,6 +254,8 @@ export type PartInfo = {
   readonly etag: string;
   readonly modifiedAtMs: number;
   readonly checksum: ObjectChecksum | undefined;
+  /** Only the calls that store a part set this field. */
+  readonly encryption?: EncryptionInfo | undefined;
 };
 
 export type UploadInfo = Expiring & {
@@ -258,6 +268,7 @@ export type UploadInfo = Expiring & {
   readonly acl: CannedAcl | undefined;
   readonly tags?: Tags | undefined;
   readonly lock?: VersionLock | undefined;
+  readonly encryption?: EncryptionInfo | undefined;
 };
 
 export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
@@ -280,7 +291,7 @@ export type CompletedPart = {
   readonly checksum?: ChecksumValue | undefined;
 };
 
-export type Completion = {
+export type Completion = CustomerKey & {
   readonly parts: readonly CompletedPart[];
   /** Expected checksum of the whole object. */
   readonly checksum?: ChecksumValue | undefined;
@@ -289,12 +300,13 @@ export type Completion = {
 };
 
 /** The object to copy, as a whole or in part. */
-export type CopySource = ObjectPath & {
-  readonly versionId?: VersionId | undefined;
-  readonly acls?: VersionOptions['acls'];
-  readonly expectedTags?: Tags | undefined;
-  readonly condition?: ReadCondition;
-};
+export type CopySource = ObjectPath &
+  CustomerKey & {
+    readonly versionId?: VersionId | undefined;
+    readonly acls?: VersionOptions['acls'];
+    readonly expectedTags?: Tags | undefined;
+    readonly condition?: ReadCondition;
+  };
 
 /** Checks the source; if it throws or rejects, the copy fails with that error. */
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
@@ -319,9 +331,9 @@ export type ObjectStore = AppLocks & {
   get(
     bucket: string,
     key: string,
-    options?: VersionOptions & Charged & { readonly range?: ReadRange | undefined },
+    options?: VersionOptions & Charged & CustomerKey & { readonly range?: ReadRange | undefined },
   ): Promise<ObjectReader>;
-  head(bucket: string, key: string, options?: VersionOptions): Promise<ObjectInfo>;
+  head(bucket: string, key: string, options?: VersionOptions & CustomerKey): Promise<ObjectInfo>;
   /** Deletes an object or a version. Deleting something that does not exist is not an error. */
   delete(bucket: string, key: string, options?: WriteOptions & BypassOptions): Promise<Deletion>;
   /** Copies `headers` and `tags` from the source unless they are given. */
@@ -333,12 +345,12 @@ export type ObjectStore = AppLocks & {
 
   createUpload(bucket: string, key: string, options: CallOptions & NewUpload): Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
-  putPart(upload: UploadPath, number: number, body: Body, options?: PartOptions): Promise<PartInfo>;
+  putPart(upload: UploadPath, number: number, body: Body, options?: PartOptions & CustomerKey): Promise<PartInfo>;
   /** Creates a part from the source or a range of it. */
   copyPart(
     from: CopySource,
     to: UploadPath & { readonly number: number },
-    options?: CallOptions & Charged & { readonly range?: RangeRequest | undefined },
+    options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
   ): Promise<PartInfo>;
   /** Completes an upload. Repeating the same request within a day returns the same result. */
   completeUpload(upload: UploadPath, completion: Completion, options?: WriteOptions): Promise<ObjectInfo>;
@@ -359,6 +371,8 @@ export type NewObject = {
   readonly acl?: CannedAcl | undefined;
   /** Without a retention, the bucket's default applies. A copy never inherits the lock of its source. */
   readonly lock?: VersionLock | undefined;
+  /** The default is that of the bucket, also for a copy. */
+  readonly encryption?: EncryptionRequest | undefined;
 };
 
 /** The upload remembers the fence, and its completion checks it. */

@@ -3,8 +3,7 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
-import { concatBytes, equalBytes, hex, utf8 } from '../base/bytes.ts';
-import type { ChecksumValue } from '../base/checksum.ts';
+import { concatBytes, equalBytes, utf8 } from '../base/bytes.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { sha256 } from '../base/hash.ts';
 import { newId, type UploadId } from '../base/ids.ts';
@@ -32,18 +31,20 @@ import {
   totalPartBytes,
 } from '../catalog/uploads.ts';
 import type { Kv } from '../kv/kv.ts';
+import { checksumText, chooseParts } from './choose-parts.ts';
 import { checkChecksumKind, checksumOfContent, checksumOfParts } from './content/checksums.ts';
 import { multipartEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent, type WrittenContent, writeContent } from './content/write-content.ts';
 import type { WriteSession } from './content/write-session.ts';
 import type { ObjectContext } from './context.ts';
+import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
+import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encryption.ts';
 import { headersOf, objectInfo, partInfo, uploadInfo } from './info.ts';
 import { checkKey } from './names.ts';
 import { checkLock, checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
 import type {
   Body,
-  CompletedPart,
   Completion,
   NewUpload,
   ObjectInfo,
@@ -62,6 +63,8 @@ export async function createUpload(
   options: CallOptions,
 ): Promise<UploadId> {
   checkKey(path.key);
+  // A rewrap waits for running writes, because they may have chosen an old master key.
+  using _ = { [Symbol.dispose]: context.writes.begin() };
   const upload = {
     id: newId<UploadId>(context.random),
     key: path.key,
@@ -82,7 +85,9 @@ export async function createUpload(
       await planFences(context.kv, bucket.record, [request.fence], options);
     }
     checkLock(context, bucket.record, request);
-    const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record) };
+    const asked = chooseEncryption(bucket.record, request.encryption);
+    const encryption = asked && (await wrapContentKey(context, asked, options)).record;
+    const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
     if (await addUpload(context.kv, bucket, record, options)) return upload.id;
   }
   throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
@@ -94,12 +99,15 @@ export function uploadPart(
   context: ObjectContext,
   path: PartPath,
   body: Body,
-  options: PartOptions,
+  options: PartOptions & CustomerKey,
 ): Promise<PartInfo> {
-  const write: WritePart = async (session, { bucket, upload }, call) => {
+  const write: WritePart = async (session, { bucket, upload, key }, call) => {
     const checkSize = await partQuotaCheck(context, bucket.record, path, call);
     checkSize?.(body.declaredBytes ?? 0);
-    const rule = { ...call, blockBytes: bucket.record.blockBytes, md5Etags: options.md5Etag === true, checkSize };
+    const md5Etags = options.md5Etag === true;
+    const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !md5Etags };
+    const stream = key && { key, number: path.number };
+    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, checkSize, stream };
     const written = await writeContent(context, session, body, rule);
     checkChecksumKind(upload.record, written.checksum);
     return written;
@@ -120,30 +128,37 @@ async function partQuotaCheck(
 
 type OpenUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: Stored<UploadRecord> };
 
-type WritePart = (session: WriteSession, open: OpenUpload, options: CallOptions) => Promise<WrittenContent>;
+/** `key` is the content key of an encrypted upload. */
+type WritePart = (
+  session: WriteSession,
+  open: OpenUpload & { readonly key: Uint8Array | undefined },
+  options: CallOptions,
+) => Promise<WrittenContent>;
 
 export async function recordPart(
   context: ObjectContext,
   path: PartPath,
   write: WritePart,
-  options: CallOptions,
+  options: CallOptions & CustomerKey,
 ): Promise<PartInfo> {
   checkPartNumber(context, path.number);
   const { bucket, upload } = await findOpenUpload(context, path, options);
+  const key = await openContentKey(context, upload.record.encryption, options);
   return withSession(
     context,
     placedAs(bucket.record, upload.record),
     async (session, call) => {
-      const written = await write(session, { bucket, upload }, call);
+      const written = await write(session, { bucket, upload, key }, call);
       const { content, bytes, etag } = written;
       const kind = upload.record.checksumKind;
-      const checksum = kind === undefined ? written.checksum : await checksumOfContent(context, written, kind, call);
+      const stored = { ...written, cipher: key && { key, streams: [{ number: path.number, bytes }] } };
+      const checksum = kind === undefined ? written.checksum : await checksumOfContent(context, stored, kind, call);
       const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
       const { kv, stamps } = context;
       const { modifiedAtMs } = stamps.next();
       const part: PartRecord = { ...identity, bytes, etag, checksum, modifiedAtMs, ...content };
       await session.commit((guard, put) => putPart(kv, { bucket, upload, stamps, part, guard, put }, call), call);
-      return partInfo(part);
+      return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
     },
     options,
   );
@@ -222,6 +237,8 @@ export async function completeUpload(
     // The home has moved, which ends all locks. The upload cannot follow it.
     if (fence !== undefined && isReplica(bucket.record)) throw lockLost(fence);
     const condition = toCondition(options.condition, fence);
+    const { customerKey } = completion;
+    if (customerKey !== undefined) await openContentKey(context, open.record.encryption, { ...options, customerKey });
     const write = { key: path.key, condition, bytes: undefined };
     if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
     const upload = await markCompleting(context.kv, open, options);
@@ -237,10 +254,6 @@ export async function completeUpload(
 function digestOf({ parts, checksum, bytes }: Completion): Uint8Array {
   const named = parts.map((part) => [part.number, part.etag, checksumText(part.checksum)]);
   return sha256(utf8(JSON.stringify([named, checksumText(checksum), bytes])));
-}
-
-function checksumText(checksum: ChecksumValue | undefined): string | undefined {
-  return checksum && `${checksum.kind}:${hex(checksum.digest)}`;
 }
 
 type CompletionQuery = { readonly path: UploadPath; readonly bucket: BucketRecord; readonly request: Uint8Array };
@@ -296,6 +309,7 @@ async function commitCompletion(
         parts: parts.length,
         partBytes,
         partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,
+        encryption: record.encryption && { ...record.encryption, partNumbers: parts.map((part) => part.number) },
       };
       const putWith = (committed: VersionRecord) => [
         finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
@@ -343,45 +357,4 @@ function toFinishedUpload({ clock }: ObjectContext, { record, request, committed
 
 function digestsOf(parts: readonly PartRecord[]): Uint8Array {
   return concatBytes(...parts.flatMap(({ checksum }) => checksum?.digest ?? []));
-}
-
-/** Returns the stored parts that the client lists. */
-function chooseParts(
-  { limits }: Pick<ObjectContext, 'limits'>,
-  recorded: readonly PartRecord[],
-  { parts: named, bytes: expectedBytes }: Completion,
-): PartRecord[] {
-  if (named.length === 0) throw refusal('part_order', 'completing an upload needs at least one part');
-  const byNumber = new Map(recorded.map((part) => [part.number, part]));
-  const chosen = named.map((part) => recordedPart(part, byNumber.get(part.number)));
-  checkOrder(chosen);
-  checkSizes(chosen, limits.minPartBytes);
-  const bytes = totalPartBytes(chosen);
-  if (expectedBytes !== undefined && expectedBytes !== bytes) {
-    throw refusal('upload_size', `the parts have ${bytes} bytes, not ${expectedBytes}`);
-  }
-  return chosen;
-}
-
-function recordedPart({ number, etag, checksum }: CompletedPart, part: PartRecord | undefined): PartRecord {
-  const isRight = checksum === undefined || checksumText(checksum) === checksumText(part?.checksum);
-  if (part !== undefined && part.etag === etag && isRight) return part;
-  throw new CopysetError('not_found', `part ${number} with this ETag and checksum was not uploaded`, {
-    details: { what: 'part' },
-  });
-}
-
-function checkOrder(parts: readonly PartRecord[]): void {
-  const unordered = parts.find((part, at) => part.number <= (parts[at - 1]?.number ?? 0));
-  if (unordered !== undefined) throw refusal('part_order', `part ${unordered.number} is not in ascending order`);
-}
-
-function checkSizes(parts: readonly PartRecord[], minPartBytes: number): void {
-  const small = parts.slice(0, -1).find((part) => part.bytes < minPartBytes);
-  if (small === undefined) return;
-  throw refusal('part_size', `part ${small.number} has ${small.bytes} bytes; all but the last need ${minPartBytes}`);
-}
-
-function refusal(what: string, message: string): CopysetError {
-  return new CopysetError('request.invalid', message, { details: { what } });
 }

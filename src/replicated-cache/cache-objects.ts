@@ -57,7 +57,8 @@ export function cacheObjects({ cache, records, status, keys }: CacheObjectsOptio
     ...unsupported,
     findKeyChain: (id, options) => keys.findKeyChain(id, options),
     headBucket: async (name) => bucketInfo(name),
-    put: async (bucket, key, { body, headers }, { condition, attempt, signal } = {}) => {
+    put: async (bucket, key, { body, headers, encryption }, { condition, attempt, signal } = {}) => {
+      if (encryption !== undefined) throw new CopysetError('unsupported', 'The cache does not encrypt values');
       if (condition?.ifMatch ?? condition?.ifNoneMatch ?? condition?.fence) refuseCondition();
       const isHost = bucket === hostBucket;
       using _ = await (isHost ? hostMemory : memory).acquire(body.declaredBytes || maxValueBytes, { signal });

@@ -41,6 +41,7 @@ export const s3Codes = {
   InvalidBucketName: { status: 400, text: 'The bucket name is not valid' },
   InvalidBucketState: { status: 409, text: 'The request is not valid in the current state of the bucket' },
   InvalidDigest: { status: 400, text: 'The Content-MD5 is not valid' },
+  InvalidEncryptionAlgorithmError: { status: 400, text: 'The algorithm for a customer-provided key must be AES256' },
   InvalidPart: { status: 400, text: 'A part does not exist or has a different ETag' },
   InvalidPartOrder: { status: 400, text: 'The parts are not in ascending order' },
   InvalidPartNumber: { status: 416, text: 'The object has no such part' },
@@ -53,6 +54,8 @@ export const s3Codes = {
   InvalidURI: { status: 400, text: 'The request target cannot be parsed' },
   KeyTooLongError: { status: 400, text: 'The key is longer than 1024 bytes' },
   LockHeld: { status: 409, text: 'Another client holds the Copyset lock; try again' },
+  'KMS.DisabledException': { status: 400, text: 'The key service no longer decrypts with this key' },
+  'KMS.NotFoundException': { status: 400, text: 'The named key does not exist' },
   MalformedPolicy: { status: 400, text: 'The policy is not valid' },
   MalformedXML: { status: 400, text: 'The XML is not well-formed or does not match the schema' },
   MaxMessageLengthExceeded: { status: 400, text: 'The request document is too large' },
@@ -174,6 +177,7 @@ const safeSubjects: ReadonlySet<unknown> = new Set(['replicated', 'lock']);
 /** Messages that replace the general text of the S3 code for these errors of the store. */
 const texts: Readonly<Partial<Record<ErrorCode, string>>> = {
   'block.unavailable': 'No intact copy of the data can be read at the moment',
+  'key.unavailable': 'The encryption key is not available to the server at the moment',
   'site.unreachable': 'This request needs another site of the bucket, which does not answer; try again',
 };
 
@@ -190,6 +194,9 @@ const subjects: Readonly<Record<string, S3Code>> = {
   'request.invalid part': 'InvalidPartNumber',
   'request.invalid part_order': 'InvalidPartOrder',
   'request.invalid checksum': 'InvalidRequest',
+  'request.invalid customer-key': 'InvalidRequest',
+  'request.invalid key-name': 'KMS.NotFoundException',
+  'request.invalid key-version': 'KMS.DisabledException',
   'request.invalid part_size': 'EntityTooSmall',
   'request.invalid object_lock': 'InvalidRequest',
   'request.invalid bucket_state': 'InvalidBucketState',

@@ -40,6 +40,8 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   PutBucketOwnershipControls: ['PutBucketOwnershipControls'],
   DeleteBucketOwnershipControls: ['PutBucketOwnershipControls'],
   GetBucketEncryption: ['GetEncryptionConfiguration'],
+  PutBucketEncryption: ['PutEncryptionConfiguration'],
+  DeleteBucketEncryption: ['PutEncryptionConfiguration'],
   GetBucketLifecycleConfiguration: ['GetLifecycleConfiguration'],
   PutBucketLifecycleConfiguration: ['PutLifecycleConfiguration'],
   DeleteBucketLifecycle: ['PutLifecycleConfiguration'],

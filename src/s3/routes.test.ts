@@ -122,10 +122,10 @@ describe('headers', () => {
   test.each([
     ['PUT', '/bucket?versioning', { 'x-amz-acl': 'public-read' }],
     ['PUT', '/bucket/key', { 'x-amz-grant-read': 'id=somebody' }],
-    ['PUT', '/bucket/key', { 'x-amz-server-side-encryption': 'AES256' }],
-    ['GET', '/bucket/key', { 'x-amz-server-side-encryption-customer-algorithm': 'AES256' }],
     ['PUT', '/bucket/key?tagging', { 'x-amz-object-lock-mode': 'GOVERNANCE' }],
     ['PUT', '/bucket?versioning', { 'x-amz-bucket-object-lock-enabled': 'true' }],
+    ['PUT', '/bucket/key', { 'x-amz-server-side-encryption-unknown': 'AES256' }],
+    ['GET', '/bucket', { 'x-amz-server-side-encryption-customer-algorithm': 'AES256' }],
     ['PUT', '/bucket/key', { 'x-amz-write-offset-bytes': '5' }],
     ['PUT', '/bucket/key', { 'content-range': 'bytes 0-1/2' }],
     ['PUT', '/bucket/key', { 'x-amz-checksum-crc16': 'AA==' }],

@@ -13,6 +13,7 @@ import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
+import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
 import { minHeldBytes, type S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
@@ -73,6 +74,7 @@ export class S3Api {
   async serve(authorized: AuthorizedRequest, incoming: IncomingBody): Promise<Reply> {
     const { query, may, head, operation, identity, limits, target, ownSite } = authorized;
     const { requester, signal } = incoming;
+    refuseExposedKey(head.headers, authorized.client);
     const body = this.#openBody(authorized, incoming);
     const [store, region] = [limitedStore(this.#store, limits), this.#region];
     const url = () => urlOf(authorized);

@@ -9,10 +9,11 @@ import type { NameHash } from '../base/hash.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
 import type { InitialVolumes } from '../config/initial-volumes.ts';
 import type { CertificateFiles } from '../s3/http/certificate-files.ts';
+import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
-export type ServerOptions = OwnOptions & NodeSettings & BackupSettings;
+export type ServerOptions = OwnOptions & NodeSettings & BackupSettings & KeySettings;
 
 type OwnOptions = {
   /** Absolute path of the data directory. */

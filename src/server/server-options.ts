@@ -6,12 +6,14 @@ import { CopysetError } from '../base/errors.ts';
 import type { ServerValues } from '../config/server-values.ts';
 import { readValue, secretKey } from '../config/value.ts';
 import { absoluteLocation } from '../config/volume-location.ts';
+import { checkKeySettings } from './connect-keys.ts';
 import type { ServerOptions } from './running-server.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
   const { tlsCert: ____, tlsKey: _____, tlsClientCa: ______, backupUrl, backupKeyFile, ...more } = others;
   const { adminTlsCert, adminTlsKey, ...rest } = more;
+  await checkKeySettings(options);
   const read = {
     rootKey: await rootKeyOf(options),
     tls: tlsOf(options),

@@ -39,6 +39,7 @@ import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepar
 import { assembleStorage, type Storage } from '../storage/storage.ts';
 import { connectBackups } from './backups/connect-backups.ts';
 import { connectCatalogCopies } from './connect-catalog-copies.ts';
+import { connectKeys } from './connect-keys.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
@@ -301,15 +302,11 @@ async function startStorage(
     memoryBytes: shares.bodyBytes,
     readMemory: opened.memory,
     md5Threads,
+    keys: await connectKeys(opened, options),
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
     hash: nameHashOfStore(store),
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,
-    bucketDefaults: {
-      copies: store.copies,
-      writeQuorum: defaultQuorum(store.copies),
-      blockBytes: options.blockBytes,
-      md5Etags: true,
-    },
+    bucketDefaults: bucketDefaultsOf(store, options),
     onBadCopy: (volume, address, error) => notices.badCopy({ volume, address, error }),
     onFailure: (volume, error) => notices.failedCall({ volume, error }),
   });
@@ -338,4 +335,8 @@ async function startStorage(
   const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
   return { storage, tiers, background, warnings, duties };
+}
+
+function bucketDefaultsOf({ copies }: StoreEntry, { blockBytes }: ServerOptions) {
+  return { copies, writeQuorum: defaultQuorum(copies), blockBytes, md5Etags: true };
 }

@@ -47,6 +47,7 @@ export type StorageOptions = {
   /** The buffers that volumes read into. */
   readonly readMemory: ReadBufferPool;
   readonly md5Threads?: Md5Threads;
+  readonly keys?: ObjectContext['keys'];
   /** The hash function for the names of new blocks. */
   readonly hash: NameHash;
   readonly bucketDefaults: BucketOptions;
@@ -133,6 +134,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     turns: newTurns(turnLimits, clock),
     readMemory,
     md5Threads: options.md5Threads,
+    keys: options.keys,
     nodes: new ManifestNodes(),
     readAhead: readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...readAhead }),
     limits,

@@ -5,7 +5,7 @@ import { setQuota } from '../../src/catalog/quotas.ts';
 import { lifecycleOf } from './lifecycle.ts';
 import type { MemoryStorage } from './memory-storage.ts';
 
-/** The settings that the S3 API cannot change. Only `md5Etags` may change the result of a request. */
+/** Only `md5Etags` and `isEncrypted` may change the result of a request, and only its ETag. */
 export type BucketSettings = {
   readonly copies: number;
   readonly blockBytes: number;
@@ -14,6 +14,8 @@ export type BucketSettings = {
   readonly hasQuota: boolean;
   /** The rules apply to every object and upload, but none of those gets old enough. */
   readonly hasLifecycle: boolean;
+  /** Whether the default encryption is SSE-S3. */
+  readonly isEncrypted?: boolean;
 };
 
 export function randomBucketSettings(random: Random): BucketSettings {
@@ -23,14 +25,16 @@ export function randomBucketSettings(random: Random): BucketSettings {
     md5Etags: pick(random, [true, true, false]),
     hasQuota: pick(random, [false, true]),
     hasLifecycle: pick(random, [false, true]),
+    isEncrypted: pick(random, [false, true]),
   };
 }
 
 const lifecycle = lifecycleOf({ expireAfterDays: 1, noncurrentDays: 1, abortUploadsAfterDays: 1 });
 
 export async function createBucketWith(storage: MemoryStorage, name: string, settings: BucketSettings): Promise<void> {
-  const { hasQuota, hasLifecycle, ...set } = settings;
+  const { hasQuota, hasLifecycle, isEncrypted, ...set } = settings;
   await storage.store.createBucket(name, { set });
   if (hasLifecycle) await storage.store.changeBucket(name, { lifecycle });
+  if (isEncrypted) await storage.store.changeBucket(name, { encryption: { kind: 'sse-s3' } });
   if (hasQuota) await setQuota(storage.kv, name, 2 ** 40, { clock: storage.context.clock });
 }

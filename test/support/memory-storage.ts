@@ -11,6 +11,8 @@ import { MemoryCache } from '../../src/cache/memory-cache.ts';
 import type { VolumeEntry } from '../../src/catalog/records/volume-entry.ts';
 import { enqueueRepairs } from '../../src/catalog/repair-queue.ts';
 import { Stamps } from '../../src/catalog/stamps.ts';
+import { KeyRing } from '../../src/encryption/key-ring.ts';
+import { newMasterKeys } from '../../src/encryption/master-keys.ts';
 import type { Kv } from '../../src/kv/kv.ts';
 import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
 import { Collector } from '../../src/object/collect/collector.ts';
@@ -81,6 +83,9 @@ export type MemoryStorage = {
   settle(): Promise<void>;
 };
 
+/** All stores in memory have this master key, so that they can read each other's objects. */
+const masterKeys = { ...newMasterKeys(seededRandom(0)), names: ['named'] };
+
 const patientTurns = { minBytes: 1, timeoutMs: { client: 60_000, disks: 60_000, network: 1 } };
 const smallLimits = { ...defaultObjectLimits, minBlockBytes: 1024, minPartBytes: 16 * 1024 };
 
@@ -89,7 +94,6 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     clock = systemClock,
     cache = new MemoryCache({ capacityBytes: 0 }),
     readMemory = new ReadBufferPool({ maxFreeBytes: 0 }),
-    readAhead,
     countRead = () => undefined,
   } = options;
   const random = seededRandom(options.seed ?? 1);
@@ -137,7 +141,8 @@ export async function startMemoryStorage(options: MemoryStorageOptions): Promise
     turns: newTurns({ ...patientTurns, capacityBytes: options.turnBytes ?? 2 ** 30 }, clock),
     readMemory,
     nodes: new ManifestNodes(),
-    readAhead: readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...readAhead }),
+    keys: { ring: new KeyRing(async () => masterKeys, clock) },
+    readAhead: options.readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...options.readAhead }),
     limits,
     bucketDefaults: { copies: 3, writeQuorum: 2, blockBytes: 16 * 1024, md5Etags: true, ...options.bucketDefaults },
   };

@@ -34,6 +34,7 @@ export const keyPrefixes = {
   // The prefix X is reserved, because earlier releases used it.
   staged: 'Z',
   catalogCopy: 'c',
+  usedKeys: 'm',
   history: 'h',
   lifecyclePass: 'z',
   logHead: 'j',

@@ -16,6 +16,7 @@ import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 import { lockTermField } from './app-lock.ts';
 import { bucketSitesField } from './bucket-sites.ts';
+import { bucketEncryptionField } from './encryption.ts';
 import { lifecycleCodec } from './lifecycle.ts';
 import { objectLockField } from './object-lock.ts';
 
@@ -87,10 +88,13 @@ const fields = {
   objectLock: optional(33, objectLockField),
   /** The `settingsCount` at which the home began to turn object lock on. See site/enable-object-lock.ts. */
   lockPreparedAt: optional(34, uintField),
+  /** The encryption of new objects whose requests ask for none. */
+  encryption: optional(31, bucketEncryptionField),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;
-export const bucketCodec = decodeOnce(defineRecord('bucket', 1, fields));
+/** Older programs reject version 2. They would store objects unencrypted. */
+export const bucketCodec = decodeOnce(defineRecord('bucket', 2, fields, ({ encryption }) => (encryption ? 2 : 1)));
 
 /** Returns the placement class of new objects. Without a placement rule, the class id equals the number of copies. */
 export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'copies'>): number {

@@ -16,6 +16,7 @@ import {
 } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, terminator } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { encryptionField } from './encryption.ts';
 import { versionLockField } from './object-lock.ts';
 
 const fenceFields = { name: required(1, textField), token: required(2, uintField) };
@@ -55,10 +56,13 @@ const fields = {
   fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
   /** The retention and the legal hold of the resulting object. */
   lock: optional(45, versionLockField),
+  /** All parts are encrypted with the content key in this field. */
+  encryption: optional(40, encryptionField),
 };
 
 export type UploadRecord = RecordOf<typeof fields>;
-export const uploadCodec = defineRecord('upload', 1, fields);
+/** Older programs reject version 2. They would store parts unencrypted. */
+export const uploadCodec = defineRecord('upload', 2, fields, ({ encryption }) => (encryption ? 2 : 1));
 
 export function uploadKey(bucket: BucketId, key: string, id: UploadId): Uint8Array {
   return keyOf('upload', idKey(bucket), utf8(key), terminator, idKey(id));

@@ -20,6 +20,7 @@ import {
 } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, terminator, textKey, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { encryptionField } from './encryption.ts';
 import { versionLockField } from './object-lock.ts';
 
 /** The fields that identify a version in its bucket, in every site. */
@@ -83,10 +84,13 @@ const fields = {
   parentSite: optional(33, uintField),
   /** The retention and the legal hold. */
   lock: optional(45, versionLockField),
+  /** If this is set, the blocks hold ciphertext, which is a little longer than `bytes`. */
+  encryption: optional(40, encryptionField),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;
-export const versionCodec = defineRecord('version', 1, fields);
+/** Older programs reject version 2. They would serve the ciphertext. */
+export const versionCodec = defineRecord('version', 2, fields, ({ encryption }) => (encryption ? 2 : 1));
 
 /** The fields that a listing of objects needs. */
 export const listedVersionDecoder = versionCodec.only(

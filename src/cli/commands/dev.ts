@@ -38,7 +38,9 @@ export const dev = defineCommand({
       await runNodes({ ...options, volumes }, { nodeCount, restartAfterMs, json }, terminal);
       return exitCodes.ok;
     }
-    return runServer(await withSavedAddresses(options, origins), {
+    // A node that joins a site needs the master key of the other nodes.
+    const createsMasterKey = options.catalog === undefined || options.catalog === 'postgres';
+    return runServer(await withSavedAddresses({ ...options, createsMasterKey }, origins), {
       terminal,
       onReady: (server) => terminal.out(json ? jsonLine(describe(server)) : welcome(server, options)),
       onFailure: ({ message }) => terminal.err(`copyset: ${message}. Restarting the store.\n`),

@@ -7,6 +7,7 @@ import { type Column, printBytes, printCount, printLine, printTable } from '../.
 import { describeProgress, followProgress } from '../progress.ts';
 import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
+import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
@@ -84,6 +85,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeUploads(store.openUploads),
     store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',
     describeCatalogCopies(store),
+    describeEncryption(store),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,

@@ -9,6 +9,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openDevGroup, readAddresses, saveAddresses } from '../../storage/dev-group.ts';
 import { refuseOtherOwner } from '../../storage/directory/store-owner.ts';
+import { createSharedMasterKey } from '../../storage/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import { connectSites } from './connect-sites.ts';
 import type { ReadyNode } from './messages.ts';
@@ -33,6 +34,7 @@ export async function runGroup(options: ServerOptions, run: GroupRun): Promise<v
   await refuseOtherOwner(options.directory);
   await using stack = new AsyncDisposableStack();
   await openDevGroup(stack, options.directory, run.siteCount);
+  await createSharedMasterKey(options);
   const children = planned.map(({ name, own }) => ({
     name,
     dir: own.directory,

@@ -12,6 +12,7 @@ import { throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { openDevSite } from '../../storage/dev-site.ts';
 import { refuseOtherOwner } from '../../storage/directory/store-owner.ts';
+import { createSharedMasterKey } from '../../storage/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import type { ReadyNode } from './messages.ts';
 import { type NodeOptions, optionsOfNodes } from './node-options.ts';
@@ -39,6 +40,7 @@ export async function runSite(options: ServerOptions, run: SiteRun): Promise<voi
   const isNew = countDevNodes(options.directory) === 0;
   await using stack = new AsyncDisposableStack();
   const shared = await openDevSite(stack, { ...options, nodeCount: run.nodeCount });
+  await createSharedMasterKey(options);
   const nodes = perNode.map((each) => new SupervisedNode({ ...each, ...shared }, run, stopping));
   process.on('SIGUSR2', () => {
     for (const node of nodes) node.skipPause();

@@ -29,7 +29,12 @@ const copied = { tagging: 'tags', cors: 'CORS rules', policy: 'bucket policy', l
 /** Settings that Copyset does not have. `has` matches a document in which the setting is in use. */
 const unsupported = [
   { setting: 'object-lock', text: 'object lock', has: /<ObjectLockEnabled>/, effect: 'nothing prevents deletion' },
-  { setting: 'encryption', text: 'default encryption', has: /<Rule>/, effect: 'objects are stored as they are' },
+  {
+    setting: 'encryption',
+    text: 'default encryption',
+    has: /<Rule>/,
+    effect: 'objects are encrypted only if the new bucket has its own default',
+  },
   { setting: 'notification', text: 'event notifications', has: /Configuration>.*<Event>/s, effect: 'none are sent' },
   { setting: 'replication', text: 'replication rules', has: /<Rule>/, effect: 'no other service gets copies' },
 ] as const;

@@ -18,11 +18,13 @@ import type { Body } from '../store.ts';
 const slow = { bytes: 2 ** 20, checks: 32, checkEveryMs: 15 };
 const shortBlockBytes = 256 * 1024;
 
+type StoredBody = Pick<Body, 'buffers' | 'declaredBytes'>;
+
 export class BlockReservations {
   /** The size of the block that is being received. It can shrink, but never below what has arrived. */
   blockBytes = 0;
   readonly #context: ObjectContext;
-  readonly #body: Body;
+  readonly #body: StoredBody;
   readonly #options: CallOptions & { readonly blockBytes: number };
   /** The offset of the current block in the body. */
   #offset = 0;
@@ -32,7 +34,7 @@ export class BlockReservations {
   #stopWatching: (() => void) | undefined;
 
   /** `options.blockBytes` is the usual size of a block. */
-  constructor(context: ObjectContext, body: Body, options: CallOptions & { readonly blockBytes: number }) {
+  constructor(context: ObjectContext, body: StoredBody, options: CallOptions & { readonly blockBytes: number }) {
     this.#context = context;
     this.#body = body;
     this.#options = options;

@@ -16,20 +16,20 @@ import { CopysetError } from '../../base/errors.ts';
 import type { PartRecord } from '../../catalog/records/part.ts';
 import type { UploadRecord } from '../../catalog/records/upload.ts';
 import type { ObjectContext } from '../context.ts';
+import { type Readable, readPlain } from '../encryption/read-plain.ts';
 import type { UploadChecksum } from '../store.ts';
-import { readContent } from './read-content.ts';
 import type { WrittenContent } from './write-content.ts';
 
 /** Returns a checksum of this kind over all bytes. The content is read only if that checksum is not known yet. */
 export async function checksumOfContent(
   context: ObjectContext,
-  { content, bytes, checksum }: Omit<WrittenContent, 'etag'>,
+  { bytes, checksum, ...readable }: Readable & Pick<WrittenContent, 'bytes' | 'checksum'>,
   kind: ChecksumKind,
   options: CallOptions,
 ): Promise<ObjectChecksum> {
   if (checksum?.kind === kind && checksum.type === 'whole') return checksum;
   const hasher = await startChecksum(kind);
-  for await (const buffer of readContent(context, content, { from: 0, to: bytes }, options)) {
+  for await (const buffer of readPlain(context, readable, { from: 0, to: bytes }, options)) {
     hasher.update(buffer.bytes);
     buffer.release();
   }

@@ -14,6 +14,8 @@ type EtagRule = CallOptions & {
   readonly md5: Uint8Array | undefined;
   /** Whether large bodies get an MD5, too. */
   readonly always: boolean;
+  /** Whether the ETag must not be an MD5, even if one is computed. */
+  readonly hidesMd5?: boolean | undefined;
   /** The size of the body, if the client declared it. */
   readonly declaredBytes: number | undefined;
   readonly threads: Md5Threads | undefined;
@@ -55,7 +57,7 @@ export class EtagHasher implements Disposable {
     if (this.#rule.md5 !== undefined && digest !== hex(this.#rule.md5)) {
       throw new CopysetError('request.digest_mismatch', 'the body does not match its Content-MD5');
     }
-    return digest;
+    return this.#rule.hidesMd5 ? opaqueEtag(names.join(''), 1) : digest;
   }
 
   [Symbol.dispose](): void {
@@ -75,6 +77,7 @@ export function multipartEtag(partEtags: readonly string[]): string {
   return `${hash.digest('hex')}-${partEtags.length}`;
 }
 
-function opaqueEtag(identity: string, parts: number): string {
+/** An ETag that clients do not mistake for an MD5. */
+export function opaqueEtag(identity: string, parts: number): string {
   return `${hex(sha256(utf8(identity))).slice(0, 32)}-${parts}`;
 }

@@ -15,7 +15,7 @@ import type { FileRange, Piece, PooledBuffer } from '../store.ts';
 import { maxCachedBytes, minSharedBytes } from './block-sizes.ts';
 import { onlyReference, type PlacedRef, walkContent } from './manifest.ts';
 
-type Window = {
+export type Window = {
   readonly from: number;
   readonly to: number;
   /** The bucket to which the metrics attribute this read. */

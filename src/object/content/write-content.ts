@@ -9,7 +9,9 @@ import { addPiece } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
 import type { Content } from '../../catalog/records/version.ts';
+import { type ChunkStream, encryptedBytes } from '../../encryption/chunks.ts';
 import type { ObjectContext } from '../context.ts';
+import { encryptBody } from '../encryption/encrypt-body.ts';
 import type { Body, BodySeal, PooledBuffer } from '../store.ts';
 import { BlockReservations } from './block-reservations.ts';
 import { minSharedBytes } from './block-sizes.ts';
@@ -26,6 +28,10 @@ export type WrittenContent = BodySeal & {
 type WriteRule = CallOptions & {
   readonly blockBytes: number;
   readonly md5Etags: boolean;
+  /** The ETag is not an MD5, even for a small body. This takes precedence over `md5Etags`. */
+  readonly hidesMd5?: boolean | undefined;
+  /** The body is encrypted as this stream. */
+  readonly stream?: ChunkStream | undefined;
   /** Called with the number of bytes received so far. It can throw to reject the body. */
   readonly checkSize?: ((bytes: number) => void) | undefined;
 };
@@ -40,18 +46,32 @@ export async function writeContent(
   const { maxBodyBytes, maxInlineBlocks } = context.limits;
   const { declaredBytes } = body;
   if (declaredBytes !== undefined && declaredBytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
-  const { md5Etags: always, signal } = options;
-  using hasher = new EtagHasher({ md5: body.md5, always, declaredBytes, threads: context.md5Threads, signal });
-  const reservations = new BlockReservations(context, body, options);
-  const blocks = cutBlocks(body.buffers, reservations, (piece) => {
-    reservations.countReceived(piece.byteLength);
-    if (reservations.receivedBytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
-    options.checkSize?.(reservations.receivedBytes);
+  const { md5Etags, hidesMd5, stream, signal } = options;
+  const always = md5Etags && !hidesMd5;
+  using hasher = new EtagHasher({
+    md5: body.md5,
+    always,
+    hidesMd5,
+    declaredBytes,
+    threads: context.md5Threads,
+    signal,
+  });
+  let bytes = 0;
+  const onPlain = (piece: Uint8Array): Promise<void> | undefined => {
+    bytes += piece.byteLength;
+    if (bytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
+    options.checkSize?.(bytes);
     const hashing = hasher.update(piece);
     return hashing && reservations.waitForServer(hashing);
+  };
+  const stored = stream === undefined ? body : encryptBody(context, body, stream, onPlain);
+  const blockBytes = stream === undefined ? options.blockBytes : encryptedBlockBytes(context, options.blockBytes);
+  const reservations = new BlockReservations(context, stored, { signal, blockBytes });
+  const blocks = cutBlocks(stored.buffers, reservations, (piece) => {
+    reservations.countReceived(piece.byteLength);
+    return stream === undefined ? onPlain(piece) : undefined;
   });
   const refs = await writeBlocks({ context, session, reservations, blocks }, options);
-  const bytes = reservations.receivedBytes;
   if (declaredBytes !== undefined && bytes !== declaredBytes) {
     throw new CopysetError('request.invalid', `the body ended after ${bytes} of ${declaredBytes} bytes`, {
       details: { reason: 'incomplete-body' },
@@ -60,6 +80,11 @@ export async function writeContent(
   const { checksum } = await body.seal();
   const etag = await hasher.finish(refs.map((ref) => ref.name));
   return { content: await toContent(session, refs, { ...options, maxInlineBlocks }), bytes, etag, checksum };
+}
+
+/** A block holds as much plaintext as usual. Otherwise a part of exactly one block would need a second, tiny block. */
+function encryptedBlockBytes({ limits }: ObjectContext, blockBytes: number): number {
+  return Math.min(encryptedBytes(blockBytes), limits.maxBlockBytes);
 }
 
 function tooLarge(maxBytes: number): CopysetError {

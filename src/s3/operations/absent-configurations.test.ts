@@ -12,8 +12,6 @@ afterAll(async () => {
 });
 
 test.each([
-  ['encryption', 'ServerSideEncryptionConfigurationNotFoundError'],
-  ['object-lock', 'ObjectLockConfigurationNotFoundError'],
   ['replication', 'ReplicationConfigurationNotFoundError'],
   ['website', 'NoSuchWebsiteConfiguration'],
 ])('GET ?%s returns the error %s; PUT gets 501', async (query, code) => {

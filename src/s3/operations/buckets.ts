@@ -224,10 +224,6 @@ type Request = { readonly name: string; readonly query: string; readonly action:
  */
 const absentConfigurations: readonly Operation<BucketTarget>[] = [
   missing(
-    { name: 'GetBucketEncryption', query: 'encryption', action: 's3:GetEncryptionConfiguration' },
-    'ServerSideEncryptionConfigurationNotFoundError',
-  ),
-  missing(
     { name: 'GetBucketReplication', query: 'replication', action: 's3:GetReplicationConfiguration' },
     'ReplicationConfigurationNotFoundError',
   ),

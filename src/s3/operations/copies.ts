@@ -2,10 +2,21 @@
 
 import type { Action, ConditionValues } from '../../access/action.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { CustomerKey } from '../../object/encryption/encryption.ts';
 import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { checksumElements, partChecksumElements, requestedKind } from '../fields/checksums.ts';
 import { checkSourceConditions, sourceConditions, writeCondition, writeConditions } from '../fields/conditions.ts';
+import {
+  createdEncryptionHeaders,
+  customerKeyOf,
+  encryptionHeaders,
+  newEncryption,
+  newEncryptionHeaders,
+  readEncryptionHeaders,
+  sourceKeyHeaders,
+  sourceKeyOf,
+} from '../fields/encryption.ts';
 import { expirationHeaders } from '../fields/expiration.ts';
 import { objectHeaderNames, quoteEtag, readObjectHeaders, websiteRedirect } from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
@@ -33,6 +44,8 @@ const copyObject = {
   headers: [
     ...objectHeaderNames,
     ...lockHeaderNames,
+    ...newEncryptionHeaders,
+    ...sourceKeyHeaders,
     ...sourceConditions,
     ...writeConditions,
     'x-amz-acl',
@@ -60,13 +73,17 @@ const copyObject = {
   async handle(call) {
     const from = copySource(call.headers);
     const replaced = replacedBy(call.headers);
-    if (!call.headers.has('x-amz-storage-class')) refuseNoChange(call.target, from, replaced);
+    await refuseNoChange(call, from, replaced);
     const acl = await newObjectAcl(call);
-    return lateReply(copy(call, from, { ...replaced, acl, lock: headerLock(call.headers) }).catch(refuseDeleteMarker));
+    return lateReply(
+      copy(call, { ...from, ...sourceKeyOf(call.headers) }, { ...replaced, acl, lock: headerLock(call.headers) }).catch(
+        refuseDeleteMarker,
+      ),
+    );
   },
 } as const satisfies Operation<ObjectTarget>;
 
-async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOptions): Promise<Reply> {
+async function copy(call: Call<ObjectTarget>, from: SourcePath & CustomerKey, replaced: CopyOptions): Promise<Reply> {
   const { target, headers, store, signal } = call;
   let sourceVersion: string | undefined;
   const checkConditions = checkSourceConditions(headers);
@@ -83,6 +100,7 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOp
     {
       ...newVersionHeaders(info),
       ...expirationHeaders(info),
+      ...createdEncryptionHeaders(info, headers),
       ...(sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion }),
     },
   );
@@ -96,7 +114,7 @@ function requireTagPermissions({ may }: Call<ObjectTarget>, from: SourcePath, { 
   throw s3Error('AccessDenied', 'Copying tags needs permission to read and to write them');
 }
 
-/** Returns the properties of the source that the request replaces: headers, tags and the checksum algorithm. */
+/** Returns the properties of the source that the request replaces: headers, tags, checksum and encryption. */
 function replacedBy(headers: HeaderFields): CopyOptions {
   const tags = headerTags(headers);
   const replacesTags = directive(headers, 'x-amz-tagging-directive') === 'REPLACE';
@@ -106,7 +124,9 @@ function replacedBy(headers: HeaderFields): CopyOptions {
   const replacesHeaders = directive(headers, 'x-amz-metadata-directive') === 'REPLACE';
   const checksumKind = requestedKind(headers);
   const redirect = websiteRedirect(headers);
+  const encryption = newEncryption(headers);
   return {
+    ...(encryption === undefined ? {} : { encryption }),
     ...(replacesHeaders ? { headers: readObjectHeaders(headers) } : {}),
     ...(redirect === undefined ? {} : { websiteRedirect: redirect }),
     ...(replacesTags ? { tags: tags ?? {} } : {}),
@@ -120,9 +140,12 @@ function directive(headers: HeaderFields, name: string): 'COPY' | 'REPLACE' {
   throw s3Error('InvalidArgument', `${name} must be COPY or REPLACE`);
 }
 
-function refuseNoChange(to: ObjectTarget, from: SourcePath, replaced: CopyOptions): void {
+/** A bucket's default encryption counts as a change, because such a copy is how existing objects get encrypted. */
+async function refuseNoChange(call: Call<ObjectTarget>, from: SourcePath, replaced: CopyOptions): Promise<void> {
+  const { target: to, headers, store, signal } = call;
   const isItself = from.bucket === to.bucket && from.key === to.key && from.versionId === undefined;
-  if (!isItself || Object.keys(replaced).length > 0) return;
+  if (!isItself || Object.keys(replaced).length > 0 || headers.has('x-amz-storage-class')) return;
+  if ((await store.headBucket(to.bucket, { signal })).encryption?.kind !== undefined) return;
   throw s3Error('InvalidRequest', 'Copying an object to itself needs x-amz-metadata-directive: REPLACE');
 }
 
@@ -132,7 +155,7 @@ const uploadPartCopy = {
   level: 'object',
   method: 'PUT',
   when: { query: { partNumber: true, uploadId: true }, header: 'x-amz-copy-source' },
-  headers: [...sourceConditions, 'x-amz-copy-source-range'],
+  headers: [...sourceConditions, ...readEncryptionHeaders, ...sourceKeyHeaders, 'x-amz-copy-source-range'],
   action: 's3:PutObject',
   additionalPermissions: sourcePermissions,
   conditionValues: async (request) => ({ ...sourceValues(request.headers), ...(await uploadValues(request)) }),
@@ -157,7 +180,8 @@ async function copyPart(call: Call<ObjectTarget>, to: Destination, range: ExactR
     if (range !== undefined && range.last >= source.bytes) throw rangeBeyondSource(source.bytes);
     sourceVersion = source.versionId;
   };
-  const part = await store.copyPart({ ...copySource(headers), condition }, to, {
+  const part = await store.copyPart({ ...copySource(headers), ...sourceKeyOf(headers), condition }, to, {
+    ...customerKeyOf(headers),
     signal,
     requester: call.requester,
     range,
@@ -165,7 +189,10 @@ async function copyPart(call: Call<ObjectTarget>, to: Destination, range: ExactR
   return xmlReply(
     'CopyPartResult',
     { LastModified: isoTime(part.modifiedAtMs), ETag: quoteEtag(part.etag), ...partChecksumElements(part.checksum) },
-    sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion },
+    {
+      ...encryptionHeaders(part, headers),
+      ...(sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion }),
+    },
   );
 }
 

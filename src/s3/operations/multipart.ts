@@ -26,6 +26,15 @@ import {
   uploadChecksumHeaders,
 } from '../fields/checksums.ts';
 import { writeCondition, writeConditions } from '../fields/conditions.ts';
+import {
+  createdEncryptionHeaders,
+  customerKeyHeaders,
+  customerKeyOf,
+  encryptionHeaders,
+  newEncryption,
+  newEncryptionHeaders,
+  readEncryptionHeaders,
+} from '../fields/encryption.ts';
 import { abortHeaders, expirationHeaders } from '../fields/expiration.ts';
 import { readFence } from '../fields/fence.ts';
 import { checksEtags, objectHeaderNames, quoteEtag, readObjectHeaders, unquoteEtag } from '../fields/object-headers.ts';
@@ -67,6 +76,7 @@ const createMultipartUpload = {
   headers: [
     ...objectHeaderNames,
     ...lockHeaderNames,
+    ...newEncryptionHeaders,
     'x-amz-acl',
     'x-amz-checksum-algorithm',
     'x-amz-checksum-type',
@@ -85,13 +95,20 @@ const createMultipartUpload = {
     const { bucket, key } = call.target;
     const checksum = requestedUploadChecksum(headers);
     const object = { headers: readObjectHeaders(headers), tags: headerTags(headers), acl: await newObjectAcl(call) };
-    const [lock, fence] = [headerLock(headers), readFence(headers)];
-    const id = await store.createUpload(bucket, key, { signal, ...object, checksum, lock, fence });
+    const id = await store.createUpload(bucket, key, {
+      signal,
+      ...object,
+      checksum,
+      lock: headerLock(headers),
+      fence: readFence(headers),
+      encryption: newEncryption(headers),
+    });
     const document = { Bucket: bucket, Key: key, UploadId: printUploadId(id, call.ownSite) };
     const { upload } = await store.listParts({ bucket, key, id }, 0, { signal, limit: 0 });
     return xmlReply('InitiateMultipartUploadResult', document, {
       ...uploadChecksumHeaders(checksum),
       ...abortHeaders(upload),
+      ...createdEncryptionHeaders(upload, headers),
     });
   },
 } as const satisfies Operation<ObjectTarget>;
@@ -102,14 +119,19 @@ const uploadPart = {
   level: 'object',
   method: 'PUT',
   when: { query: { partNumber: true, uploadId: true } },
+  headers: readEncryptionHeaders,
   action: 's3:PutObject',
   conditionValues: uploadValues,
   body: 'object',
   async handle(call) {
     const { store, body, headers, requester, signal } = call;
-    const options = { signal, requester, md5Etag: checksEtags(headers) };
-    const { etag, checksum } = await store.putPart(uploadPath(call), partNumberField(call.query), body, options);
-    return emptyReply(200, { etag: quoteEtag(etag), ...partChecksumHeaders(checksum) });
+    const options = { signal, requester, md5Etag: checksEtags(headers), ...customerKeyOf(headers) };
+    const part = await store.putPart(uploadPath(call), partNumberField(call.query), body, options);
+    return emptyReply(200, {
+      etag: quoteEtag(part.etag),
+      ...partChecksumHeaders(part.checksum),
+      ...encryptionHeaders(part, headers),
+    });
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -121,7 +143,7 @@ const completeMultipartUpload = {
   level: 'object',
   method: 'POST',
   when: { query: { uploadId: true } },
-  headers: [...writeConditions, 'x-amz-checksum-type', 'x-amz-mp-object-size'],
+  headers: [...writeConditions, ...readEncryptionHeaders, 'x-amz-checksum-type', 'x-amz-mp-object-size'],
   action: 's3:PutObject',
   additionalPermissions: conditionPermissions,
   conditionValues: uploadValues,
@@ -131,7 +153,9 @@ const completeMultipartUpload = {
     const parts = namedParts(readXml(await readDocument(call.body), 'CompleteMultipartUpload'));
     const promised = expectedObjectChecksum(call.headers, parts.length);
     await refuseOtherChecksumType(call);
-    return lateReply(complete(call, { parts, checksum: promised, bytes: objectSize(call) }));
+    return lateReply(
+      complete(call, { parts, checksum: promised, bytes: objectSize(call), ...customerKeyOf(call.headers) }),
+    );
   },
 } as const satisfies Operation<ObjectTarget>;
 
@@ -149,6 +173,7 @@ async function complete(call: Call<ObjectTarget>, completion: Completion): Promi
   return xmlReply('CompleteMultipartUploadResult', document, {
     ...newVersionHeaders(info),
     ...expirationHeaders(info),
+    ...encryptionHeaders(info, headers),
   });
 }
 
@@ -221,6 +246,8 @@ const listParts = {
   method: 'GET',
   when: { query: { uploadId: true } },
   query: ['encoding-type', 'max-parts', 'part-number-marker'],
+  // Clients send their key, which S3 needs to decrypt the checksums of the parts. This store does not need it.
+  headers: customerKeyHeaders,
   action: 's3:ListMultipartUploadParts',
   body: 'none',
   async handle(call) {

@@ -2,6 +2,7 @@
 
 import { readAttempt } from '../../base/attempt.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { requireCustomerKey } from '../../object/encryption/content-keys.ts';
 import { resolveReadRange } from '../../object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest, ReadRange } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
@@ -20,6 +21,14 @@ import {
   writeCondition,
   writeConditions,
 } from '../fields/conditions.ts';
+import {
+  createdEncryptionHeaders,
+  customerKeyOf,
+  encryptionHeaders,
+  newEncryption,
+  newEncryptionHeaders,
+  readEncryptionHeaders,
+} from '../fields/encryption.ts';
 import { expirationHeaders } from '../fields/expiration.ts';
 import {
   checksObjectEtag,
@@ -51,7 +60,14 @@ const putObject = {
   name: 'PutObject',
   level: 'object',
   method: 'PUT',
-  headers: [...objectHeaderNames, ...lockHeaderNames, ...writeConditions, 'x-amz-acl', 'x-amz-tagging'],
+  headers: [
+    ...objectHeaderNames,
+    ...newEncryptionHeaders,
+    ...lockHeaderNames,
+    ...writeConditions,
+    'x-amz-acl',
+    'x-amz-tagging',
+  ],
   action: 's3:PutObject',
   additionalPermissions: (headers) => [
     ...tagPermissions(headers),
@@ -66,7 +82,8 @@ const putObject = {
     const acl = await newObjectAcl(call);
     const lock = headerLock(headers);
     if (lock !== undefined) requireChecksum(headers);
-    const object = { body, headers: readObjectHeaders(headers), tags: headerTags(headers), acl, lock };
+    const encryption = newEncryption(headers);
+    const object = { body, headers: readObjectHeaders(headers), tags: headerTags(headers), acl, lock, encryption };
     const options = {
       signal,
       requester: call.requester,
@@ -80,6 +97,7 @@ const putObject = {
       ...checksumHeaders(info),
       ...newVersionHeaders(info),
       ...expirationHeaders(info),
+      ...createdEncryptionHeaders(info, headers),
     });
   },
 } as const satisfies Operation<ObjectTarget>;
@@ -97,7 +115,7 @@ const overrideNames: readonly string[] = Object.keys(overrides);
 
 /** The query parameters and headers that GetObject and HeadObject read. */
 const readQuery: readonly string[] = ['partNumber', 'versionId', ...overrideNames];
-const readHeaders: readonly string[] = [...readConditions, 'if-range', 'x-amz-checksum-mode'];
+const readHeaders: readonly string[] = [...readConditions, ...readEncryptionHeaders, 'if-range', 'x-amz-checksum-mode'];
 
 /** GET /bucket/key. */
 const getObject = {
@@ -123,7 +141,8 @@ const getObject = {
 
 async function read(call: Call<ObjectTarget>, asked: ReadRange | undefined): Promise<Reply> {
   const { target, query, headers, store, requester, signal } = call;
-  const options = { signal, requester, versionId: versionIdField(query), range: asked };
+  const { customerKey } = customerKeyOf(headers);
+  const options = { signal, requester, versionId: versionIdField(query), range: asked, customerKey };
   const reader = await store.get(target.bucket, target.key, options);
   const { info, range } = reader;
   try {
@@ -150,11 +169,19 @@ async function closeUnread({ buffers }: ObjectReader): Promise<void> {
 
 /** Conditions and If-Range take precedence over a range that cannot be satisfied (RFC 9110, section 13.2.2). */
 async function replyWithoutRange(call: Call<ObjectTarget>): Promise<Reply | undefined> {
-  const { target, query, headers, store, signal } = call;
+  const { headers } = call;
   if (!headers.hasAny(readConditions) && !headers.has('if-range')) return undefined;
-  const info = await store.head(target.bucket, target.key, { signal, versionId: versionIdField(query) });
+  const info = await describe(call);
   if (checkReadConditions(headers, info) === 'not-modified') return emptyReply(304, notModifiedHeaders(info));
   return isRangeOutdated(headers, info) ? await read(call, undefined) : undefined;
+}
+
+/** As in S3, even the metadata of an object with SSE-C needs the client's key. */
+async function describe({ target, query, headers, store, signal }: Call<ObjectTarget>): Promise<ObjectInfo> {
+  const key = customerKeyOf(headers);
+  const info = await store.head(target.bucket, target.key, { signal, versionId: versionIdField(query), ...key });
+  requireCustomerKey(info.encryption, key);
+  return info;
 }
 
 /** HEAD /bucket/key. */
@@ -168,9 +195,9 @@ const headObject = {
   versionAction: 's3:GetObjectVersion',
   body: 'none',
   async handle(call) {
-    const { target, query, headers, store, signal } = call;
+    const { headers } = call;
     const requested = requestedRange(call);
-    const info = await store.head(target.bucket, target.key, { signal, versionId: versionIdField(query) });
+    const info = await describe(call);
     if (checkReadConditions(headers, info) === 'not-modified') return emptyReply(304, notModifiedHeaders(info));
     const asked = isRangeOutdated(headers, info) ? undefined : requested;
     const range = resolveReadRange(asked, info);
@@ -212,8 +239,9 @@ function objectReply(call: Call, info: ObjectInfo, responseRange: ResponseRange)
  * Returns the object's headers. The number of tags is included only if the client may read the tags (API_GetObject,
  * `x-amz-tagging-count`).
  */
-function visibleHeaders({ query, may }: Call, info: ObjectInfo): Readonly<Record<string, string>> {
-  const plain = objectReplyHeaders(info);
+function visibleHeaders({ query, may, headers: request }: Call, info: ObjectInfo): Readonly<Record<string, string>> {
+  const cached = objectReplyHeaders(info);
+  const plain = info.encryption === undefined ? cached : { ...cached, ...encryptionHeaders(info, request) };
   const stored = info.lock === undefined ? plain : { ...plain, ...lockHeaders(info.lock, may) };
   const headers = info.replication === undefined ? stored : { ...stored, ...replicationHeaders(info.replication) };
   if (headers['x-amz-tagging-count'] === undefined) return headers;
@@ -291,14 +319,15 @@ const getObjectAttributes = {
   method: 'GET',
   when: { query: { attributes: true } },
   query: ['versionId'],
-  headers: ['x-amz-max-parts', 'x-amz-object-attributes', 'x-amz-part-number-marker'],
+  headers: [...readEncryptionHeaders, 'x-amz-max-parts', 'x-amz-object-attributes', 'x-amz-part-number-marker'],
   action: 's3:GetObjectAttributes',
   versionAction: 's3:GetObjectVersionAttributes',
   additionalPermissions: (_, query) => [{ action: query.has('versionId') ? 's3:GetObjectVersion' : 's3:GetObject' }],
   body: 'none',
-  async handle({ target, query, headers, store, signal }) {
+  async handle(call) {
+    const { headers } = call;
     const requested = requestedAttributes(headers);
-    const info = await store.head(target.bucket, target.key, { signal, versionId: versionIdField(query) });
+    const info = await describe(call);
     const elements = requested.map((name) => attributes[name](info, headers));
     const modified = { 'last-modified': httpTime(info.modifiedAtMs) };
     return xmlReply('GetObjectAttributesResponse', Object.assign({}, ...elements), {

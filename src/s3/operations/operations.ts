@@ -7,6 +7,7 @@ import type { AnyOperation } from '../operation.ts';
 import { aclOperations } from './acl.ts';
 import { appLockOperations } from './app-locks.ts';
 import { bucketAccessOperations } from './bucket-access.ts';
+import { bucketEncryptionOperations } from './bucket-encryption.ts';
 import { bucketOperations } from './buckets.ts';
 import { copyOperations } from './copies.ts';
 import { deleteOperations } from './deletes.ts';
@@ -26,6 +27,7 @@ export const operations: readonly AnyOperation[] = [
   ...lifecycleOperations,
   ...bucketOperations,
   ...bucketAccessOperations,
+  ...bucketEncryptionOperations,
   ...aclOperations,
   ...taggingOperations,
   ...appLockOperations,

@@ -4,6 +4,7 @@ import type { ConditionValues } from '../../access/action.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { WriteCondition } from '../../object/store.ts';
 import { writeCondition } from '../fields/conditions.ts';
+import { encryptionValues, newEncryption } from '../fields/encryption.ts';
 import { headerLock, lockValues } from '../fields/object-lock.ts';
 import { uploadPath } from '../fields/values.ts';
 import type { Permission, RequestInput } from '../operation.ts';
@@ -17,18 +18,24 @@ export function newObjectValues(request: Pick<RequestInput, 'headers' | 'nowMs'>
     ...aclValues(request),
     ...lockValues(headerLock(request.headers), request.nowMs),
     requestTags: headerTags(request.headers),
+    ...encryptionValues(newEncryption(request.headers)),
     's3:x-amz-storage-class': request.headers.get('x-amz-storage-class')?.toUpperCase(),
   };
 }
 
 /**
  * The policy condition values of a request that adds a part to an upload or completes it. Such a request is evaluated
- * with the ACL, the tags and the lock that the upload was created with.
+ * with the ACL, the tags, the lock and the encryption that the upload was created with.
  */
 export async function uploadValues(request: RequestInput<ObjectTarget>): Promise<ConditionValues> {
   try {
     const { upload } = await request.store.listParts(uploadPath(request), 0, { signal: request.signal, limit: 1 });
-    return { 's3:x-amz-acl': upload.acl, requestTags: upload.tags, ...lockValues(upload.lock, upload.startedAtMs) };
+    return {
+      's3:x-amz-acl': upload.acl,
+      requestTags: upload.tags,
+      ...lockValues(upload.lock, upload.startedAtMs),
+      ...encryptionValues(upload.encryption),
+    };
   } catch (error) {
     // The operation itself reports a missing upload, after the request has been authorized.
     if (isCopysetError(error, 'not_found')) return {};

@@ -10,6 +10,7 @@ import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineBackups } from './backup-metrics.ts';
 import { defineConflicts } from './conflict-metrics.ts';
+import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
@@ -41,6 +42,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   ]);
   defineLifecycle(gauge);
   defineRecovery(gauge);
+  defineEncryption(gauge);
   defineLinks(gauge, clock);
   defineRoles(gauge);
   return {

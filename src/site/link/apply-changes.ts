@@ -18,6 +18,7 @@ import {
 import { type ReplicatedBucket, sharedSettings } from '../../catalog/replicated.ts';
 import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
+import { recordKeyUse } from '../../catalog/used-keys.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 import { wouldBreakRetention } from './problems.ts';
@@ -63,6 +64,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
       : { local, record: record && localRecord(record, local, arrival) };
   });
   const added = changed.flatMap(({ record }) => record ?? []);
+  await recordKeyUse(context.kv, added, run.call);
   const removed = changed.flatMap(({ local }) => local.record ?? []);
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
   // A new version of this site must not get the id of one that another site has removed.
@@ -101,13 +103,13 @@ function withId(name: VersionName): [string, VersionName] {
   return [idOf(name), name];
 }
 
-/** The placement class is the only field of a version that differs between sites. */
+/** Only the placement class of a version and the wrapping of its content key differ between sites. */
 function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched, classId }: Arrival): VersionRecord {
   if (received.isDeleteMarker) return received;
   if (record !== undefined) {
     assert(record.etag === received.etag, 'two records of a version have the same content');
-    const { blocks, manifest, manifestDepth } = record;
-    return { ...received, classId: record.classId, blocks, manifest, manifestDepth };
+    const { blocks, manifest, manifestDepth, encryption } = record;
+    return { ...received, classId: record.classId, blocks, manifest, manifestDepth, encryption };
   }
   if (fetched.has(idOf(received))) return { ...received, classId };
   throw new CopysetError('conflict', `a version of "${received.key}" disappeared while its change was on its way`);

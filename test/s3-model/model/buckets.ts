@@ -6,9 +6,12 @@ import { Refusal } from './refusal.ts';
 import type { State } from './state.ts';
 
 /** Succeeds if the owner already has the bucket, as in us-east-1. */
-export function createBucket(state: State, { bucket, settings: { md5Etags } }: Op<'createBucket'>): Answer {
+export function createBucket(
+  state: State,
+  { bucket, settings: { md5Etags, isEncrypted } }: Op<'createBucket'>,
+): Answer {
   if (state.bucket(bucket) === undefined)
-    state.buckets.set(bucket, { status: undefined, md5Etags, versions: new Map() });
+    state.buckets.set(bucket, { status: undefined, md5Etags, isEncrypted, versions: new Map() });
   return { status: 200, headers: { location: `/${bucket}` } };
 }
 

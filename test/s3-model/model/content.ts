@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { ServerValue } from '../answer.ts';
-import type { Checksum, Content, Etag, Part } from './state.ts';
+import type { Bucket, Checksum, Content, Etag, Part } from './state.ts';
 
 const md5LimitBytes = 64 * 1024;
 
@@ -21,6 +21,14 @@ export function contentOf(bytes: Uint8Array, hasChecksum: boolean): Content {
 export function partContentOf(bytes: Uint8Array, hasChecksum: boolean): Content {
   const content = contentOf(bytes, hasChecksum);
   return bytes.byteLength <= md5LimitBytes ? content : { ...content, etag: opaqueEtag(bytes) };
+}
+
+let encryptedWrites = 0;
+
+/** An opaque ETag follows from the stored blocks, so each write of encrypted content gets another one. */
+export function storedIn(bucket: Pick<Bucket, 'isEncrypted'> | undefined, content: Content): Content {
+  if (!bucket?.isEncrypted || typeof content.etag === 'string') return content;
+  return { ...content, etag: new ServerValue(`ETag of encrypted write ${++encryptedWrites}`, /^[0-9a-f]{32}-1$/) };
 }
 
 export function crc32Text(bytes: Uint8Array): string {

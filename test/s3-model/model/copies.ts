@@ -4,7 +4,7 @@
  */
 import type { Answer } from '../answer.ts';
 import { type Condition, type Op, tagSets, type VersionPlace } from '../operations.ts';
-import { partContentOf } from './content.ts';
+import { partContentOf, storedIn } from './content.ts';
 import { needOpen } from './multipart.ts';
 import {
   addVersion,
@@ -44,7 +44,8 @@ function sourceHeader(state: State, source: Stored, from: VersionPlace) {
 
 export function copy(state: State, op: Op<'copy'>): Answer {
   const isItself = op.from.bucket === op.bucket && op.from.key === op.key && op.from.version === undefined;
-  if (isItself && op.headers === undefined && op.tags === undefined) throw new Refusal('InvalidRequest');
+  const changesNothing = isItself && op.headers === undefined && op.tags === undefined;
+  if (changesNothing && !needBucket(state, op.bucket).isEncrypted) throw new Refusal('InvalidRequest');
   const source = findSource(state, op.from, op.source);
   const bucket = needBucket(state, op.bucket);
   checkConditions(state, op, op.condition);
@@ -67,10 +68,10 @@ export function copyPart(state: State, op: Op<'copyPart'>): Answer {
   const { bytes } = source.content;
   if (range !== undefined && range.last >= bytes.byteLength) throw new Refusal('InvalidArgument');
   const upload = needOpen(state, op.upload);
-  const copied = copiedContent(
-    source.content,
-    bytes.subarray(range?.first ?? 0, (range?.last ?? bytes.byteLength) + 1),
-  );
+  const wanted = bytes.subarray(range?.first ?? 0, (range?.last ?? bytes.byteLength) + 1);
+  const target = state.bucket(upload.bucket);
+  const isRewritten = target?.isEncrypted || state.bucket(op.from.bucket)?.isEncrypted;
+  const copied = isRewritten ? storedIn(target, partContentOf(wanted, false)) : copiedContent(source.content, wanted);
   const content = upload.hasChecksum ? { ...copied, checksum: partContentOf(copied.bytes, true).checksum } : copied;
   upload.parts.set(op.number, { number: op.number, content });
   const checksum = content.checksum === undefined ? {} : { checksum: content.checksum.text };

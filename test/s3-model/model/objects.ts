@@ -13,7 +13,7 @@ import {
   tagSets,
   type VersionPlace,
 } from '../operations.ts';
-import { contentOf, digestOf, partContentOf } from './content.ts';
+import { contentOf, digestOf, partContentOf, storedIn } from './content.ts';
 import { Refusal } from './refusal.ts';
 import {
   type Bucket,
@@ -93,7 +93,8 @@ export function put(state: State, op: Op<'put'>): Answer {
   const bucket = needBucket(state, op.bucket);
   checkConditions(state, op, op.condition);
   if (op.checksum === 'wrong') throw new Refusal('BadDigest');
-  const content = (bucket.md5Etags ? contentOf : partContentOf)(contents[op.content], op.checksum === 'right');
+  const sent = (bucket.md5Etags ? contentOf : partContentOf)(contents[op.content], op.checksum === 'right');
+  const content = storedIn(bucket, sent);
   const { id } = addVersion(state, op, { content, ...dressOf(op.dress) });
   return {
     status: 200,

@@ -36,6 +36,7 @@ export type Bucket = {
   status: 'Enabled' | 'Suspended' | undefined;
   readonly md5Etags: boolean;
   objectLock?: { readonly defaultMode: string | undefined };
+  readonly isEncrypted: boolean | undefined;
   /** Newest first. */
   readonly versions: Map<string, Version[]>;
 };

@@ -1,0 +1,110 @@
+/** The commands for encryption at rest. All but `rewrap` work on the master key file, and need no running server. */
+import { resolve } from 'node:path';
+import type { StoreStatus } from '../../admin/contract.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { systemRandom } from '../../base/random.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { type Column, printTable } from '../../command/print.ts';
+import { defaultKeyName, isKeyName } from '../../encryption/key-source.ts';
+import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../encryption/master-keys.ts';
+import {
+  changeMasterKeys,
+  createMasterKeys,
+  defaultMasterKeyFile,
+  readMasterKeys,
+} from '../../storage/master-key-file.ts';
+import { followProgress } from '../progress.ts';
+
+const onFile = { options: ['masterKeyFile', 'dir', 'json'], fromServerFile: ['masterKeyFile'] } as const;
+
+function pathOf({ masterKeyFile, dir }: { readonly masterKeyFile: string | undefined; readonly dir: string }): string {
+  return resolve(masterKeyFile ?? defaultMasterKeyFile(dir));
+}
+
+const columns: readonly Column<Omit<MasterKey, 'secret'>>[] = [
+  { head: 'MASTER KEY', cell: ({ id }) => id },
+  { head: 'STATE', cell: ({ state }) => state },
+];
+
+/** Shows the file without its secrets. */
+function show({ output }: CommandContext, path: string, { keys, names }: MasterKeys, note?: string) {
+  const masterKeys = keys.map(({ id, state }) => ({ id, state }));
+  const namedKeys = [...new Set([defaultKeyName, ...names])];
+  output.value(
+    { file: path, masterKeys, namedKeys },
+    () => `${path}\n\n${printTable(columns, masterKeys)}\nNamed keys: ${namedKeys.join(', ')}\n`,
+  );
+  if (note !== undefined) output.note(note);
+  return exitCodes.ok;
+}
+
+const createMasterKey = defineCommand({
+  name: 'encryption create-master-key',
+  text: 'write a new random master key to a file',
+  arguments: [{ name: 'file', text: 'the new file, on a disk that has no volume; an existing one is never replaced' }],
+  options: ['json'],
+  run: async ({ args: [file = ''] }, context) => {
+    const note =
+      'Keep a copy away from this machine. Backups do not contain it, and encrypted objects are lost with it.';
+    return show(context, resolve(file), await createMasterKeys(resolve(file)), note);
+  },
+});
+
+const list = defineCommand({
+  name: 'encryption ls',
+  text: 'list the master keys and the named keys of the key ring, without secrets',
+  arguments: [],
+  ...onFile,
+  run: async ({ options }, context) => show(context, pathOf(options), await readMasterKeys(pathOf(options))),
+});
+
+const addKey = defineCommand({
+  name: 'encryption add-key',
+  text: 'add a named key for SSE-KMS to the key ring',
+  arguments: [{ name: 'name', text: 'the name that clients send as the key id' }],
+  ...onFile,
+  run: async ({ args: [name = ''], options }, context) => {
+    if (!isKeyName(name))
+      throw new CopysetError('request.invalid', 'the name of a key has up to 128 letters, digits, _, . and -');
+    const add = ({ keys, names }: MasterKeys) => ({ keys, names: [...new Set([...names, name])] });
+    return show(context, pathOf(options), await changeMasterKeys(pathOf(options), add));
+  },
+});
+
+const rotate = defineCommand({
+  name: 'encryption rotate',
+  text: 'make a new master key the current one; with several machines, begin with --prepare',
+  arguments: [],
+  ...onFile,
+  options: ['prepare', ...onFile.options],
+  run: async ({ options }, context) => {
+    const change = options.prepare ? withNextKey : rotated;
+    const keys = await changeMasterKeys(pathOf(options), (before) => change(before, systemRandom));
+    const note = options.prepare
+      ? 'Copy this file to all nodes, all sites and your safe place. Then run `copyset encryption rotate`.'
+      : 'New objects use the new key. Update all copies of this file. For older objects, see `encryption rewrap`.';
+    return show(context, pathOf(options), keys, note);
+  },
+});
+
+const rewrap = defineCommand({
+  name: 'encryption rewrap',
+  text: "wrap the keys of this site's objects with the current keys, without rewriting data",
+  arguments: [],
+  options: ['dir', 'json'],
+  run: ({ options }, context) => followProgress(context.connect(options.dir).rewrapKeys({}), context),
+});
+
+export const encryptionCommands = [createMasterKey, list, addKey, rotate, rewrap];
+
+/** The line of `status`. It is empty until the store has used its master key, unless there is a key service. */
+export function describeEncryption({ encryption }: StoreStatus): string {
+  const { currentKey, neededKeys = [], keyService } = encryption ?? {};
+  const others = neededKeys.filter((id) => id !== currentKey);
+  const facts = [
+    ...(neededKeys.length > 0 ? [`master key ${currentKey ?? 'missing'}`] : []),
+    ...(others.length > 0 ? [`older objects need ${others.join(', ')}`] : []),
+    ...(keyService === undefined ? [] : [`key service ${keyService}`]),
+  ];
+  return facts.length === 0 ? '' : `Encryption: ${facts.join('; ')}\n`;
+}

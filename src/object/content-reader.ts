@@ -1,0 +1,58 @@
+/** Serves a GET of an unencrypted object. Its data can be sent directly from the files of the volumes. */
+import type { CallOptions } from '../base/async/abort.ts';
+import type { VersionRecord } from '../catalog/records/version.ts';
+import { paceDownload } from './content/pace-download.ts';
+import { readContent, readPieces, readWhole } from './content/read-content.ts';
+import type { ObjectContext } from './context.ts';
+import type { ObjectInfo, ObjectPath, ObjectReader, Piece } from './store.ts';
+
+type ReaderOptions = CallOptions & Pick<ObjectReader, 'info' | 'range'> & { readonly record: VersionRecord };
+
+export class ContentReader implements ObjectReader {
+  readonly info: ObjectInfo;
+  readonly range: ObjectReader['range'];
+  readonly #context: ObjectContext;
+  readonly #path: ObjectPath;
+  readonly #record: VersionRecord;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(context: ObjectContext, path: ObjectPath, { info, range, record, signal }: ReaderOptions) {
+    this.info = info;
+    this.range = range;
+    this.#context = context;
+    this.#path = path;
+    this.#record = record;
+    this.#signal = signal;
+  }
+
+  get buffers(): ObjectReader['buffers'] {
+    this.#observe(false);
+    return this.#paced(readContent);
+  }
+
+  get pieces(): ObjectReader['pieces'] {
+    this.#observe(false);
+    return this.#paced(readPieces);
+  }
+
+  whole(): ReturnType<ObjectReader['whole']> {
+    const piece = readWhole(this.#context, this.#record, this.#window, { signal: this.#signal });
+    if (piece !== undefined) this.#observe(!(piece instanceof Promise));
+    return piece;
+  }
+
+  #paced<T extends Piece>(read: (...args: Parameters<typeof readContent>) => AsyncIterable<T>) {
+    return paceDownload(this.#context, this.range, ({ from, to }) => {
+      const window = { from, to, bucket: this.#path.bucket, hasBegun: from > this.range.from };
+      return read(this.#context, this.#record, window, { signal: this.#signal });
+    });
+  }
+
+  get #window() {
+    return { from: this.range.from, to: this.range.to, bucket: this.#path.bucket };
+  }
+
+  #observe(isImmediate: boolean): void {
+    this.#context.readAhead?.observe(this.#record, this.range, { key: this.#path.key, isImmediate });
+  }
+}

@@ -1,0 +1,61 @@
+/** Opens the sources of the keys that encrypt objects: the key ring and the key service. */
+import { existsSync } from 'node:fs';
+import { readFile, realpath } from 'node:fs/promises';
+import { sep } from 'node:path';
+import { systemClock } from '../base/clock.ts';
+import { CopysetError } from '../base/errors.ts';
+import { readUsedKeys } from '../catalog/used-keys.ts';
+import { KeyRing } from '../encryption/key-ring.ts';
+import { Transit } from '../encryption/transit.ts';
+import type { KeySources } from '../object/context.ts';
+import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../storage/master-key-file.ts';
+import type { OpenStore } from '../storage/prepare-store.ts';
+
+export type KeySettings = {
+  /** By default, the file in the data directory is used if there is one. */
+  readonly masterKeyFile?: string | undefined;
+  /** Whether to create that default file. It is never created for a store that has used another master key. */
+  readonly createsMasterKey?: boolean | undefined;
+  readonly kmsUrl?: string | undefined;
+  readonly kmsTokenFile?: string | undefined;
+};
+
+type Settings = KeySettings & { readonly directory: string };
+
+/** Does not call the key service, so that a store starts while that service is down. */
+export async function connectKeys(opened: OpenStore, settings: Settings): Promise<KeySources> {
+  const { kmsUrl: url, kmsTokenFile = '' } = settings;
+  const service = url && new Transit({ url, readToken: () => readToken(kmsTokenFile), clock: systemClock });
+  return { ring: await openRing(opened, settings), service: service || undefined };
+}
+
+async function openRing({ catalog, directory }: OpenStore, settings: Settings): Promise<KeyRing | undefined> {
+  const path = settings.masterKeyFile ?? defaultMasterKeyFile(settings.directory);
+  if (settings.masterKeyFile === undefined && !existsSync(path)) {
+    if (!settings.createsMasterKey || (await readUsedKeys(catalog.kv)).length > 0) return undefined;
+    await createMasterKeys(path);
+  }
+  const ring = new KeyRing(() => readMasterKeys(path), systemClock);
+  await readMasterKeys(path);
+  const real = await realpath(path);
+  for (const volume of directory.local) {
+    if (!real.startsWith((await realpath(volume.path).catch(() => volume.path)) + sep)) continue;
+    const problem = `the master key file ${path} is in volume ${volume.path}, so a thief would get both`;
+    throw new CopysetError('request.invalid', `${problem}. Move it to another disk, and set master-key-file`);
+  }
+  return ring;
+}
+
+/** Checks the settings without opening the store. */
+export async function checkKeySettings({ masterKeyFile, kmsUrl, kmsTokenFile }: KeySettings): Promise<void> {
+  if ((kmsUrl === undefined) !== (kmsTokenFile === undefined))
+    throw new CopysetError('request.invalid', 'a key service needs both kms-url and kms-token-file');
+  if (masterKeyFile !== undefined) await readMasterKeys(masterKeyFile);
+}
+
+/** An invalid token must not reach `fetch`, whose error would quote it. */
+async function readToken(path: string): Promise<string> {
+  const token = (await readFile(path, 'utf8')).trim();
+  if (!/^[!-~]+$/.test(token)) throw new CopysetError('request.invalid', `${path} does not contain a token`);
+  return token;
+}

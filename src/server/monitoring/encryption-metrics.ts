@@ -1,0 +1,9 @@
+/** The metric about encryption at rest. */
+import type { StatusGauge } from './status-gauge.ts';
+
+export function defineEncryption(gauge: StatusGauge): void {
+  const help = 'Master keys that this node lacks, plus key sources that it cannot use.';
+  gauge('copyset_encryption_key_problems', help, ({ encryption }) => [
+    { value: (encryption?.missingKeys.length ?? 0) + (encryption?.failures.length ?? 0) },
+  ]);
+}
