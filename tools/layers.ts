@@ -217,8 +217,13 @@ export const modules = {
       'It also verifies, prunes and restores them.',
     ],
   },
+  events: {
+    imports: ['observe', 'kv', 'catalog', 'admin', 'jobs'],
+    purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
+  },
   'admin-service': {
     imports: [
+      'events',
       'backup',
       'site',
       'cluster',
@@ -241,6 +246,7 @@ export const modules = {
   },
   server: {
     imports: [
+      'events',
       'backup',
       'config',
       'observe',
@@ -354,6 +360,7 @@ export const ioFolders: readonly string[] = [
   'storage',
   'cluster',
   'site/wire',
+  'events/webhook.ts',
   'backup',
   'server',
   'doctor',

@@ -344,6 +344,20 @@ tests:
           - { labels: '{alertname="CopysetBackupOverdue", kind="backup"}', value: 1 }
           - { labels: '{alertname="CopysetBackupIncomplete", kind="drill"}', value: 1 }
 
+  - name: webhooks that are behind or have missed events
+    interval: 1m
+    input_series:
+      - { series: 'copyset_webhook_delay_seconds{job="copyset", instance="a", webhook="dead"}', values: "0+60x20" }
+      - { series: 'copyset_webhook_delay_seconds{job="copyset", instance="a", webhook="busy"}', values: "5x20" }
+      - { series: 'copyset_webhook_missed{job="copyset", instance="a", webhook="dead"}', values: "0x5 1x15" }
+      - { series: 'copyset_webhook_missed{job="copyset", instance="a", webhook="busy"}', values: "0x20" }
+    promql_expr_test:
+      - expr: count by (alertname, webhook) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CopysetWebhookBehind", webhook="dead"}', value: 1 }
+          - { labels: '{alertname="CopysetWebhookMissedEvents", webhook="dead"}', value: 1 }
+
   - name: a repair that makes progress causes no alert
     interval: 1m
     input_series:

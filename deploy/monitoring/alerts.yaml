@@ -273,6 +273,22 @@ groups:
           summary: "The last {{ $labels.kind }} could not read {{ $value }} objects"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupincomplete
 
+      - alert: CopysetWebhookBehind
+        expr: max by (job, webhook) (copyset_webhook_delay_seconds) > 60
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Events have waited {{ $value | humanizeDuration }} for the webhook {{ $labels.webhook }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetwebhookbehind
+
+      - alert: CopysetWebhookMissedEvents
+        expr: max by (job, webhook) (copyset_webhook_missed) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Events for the webhook {{ $labels.webhook }} were dropped"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetwebhookmissedevents
+
       - alert: CopysetCacheServer
         expr: max by (job, tier) (copyset_cache_tier_offline_servers + copyset_cache_tier_read_only_servers) > 0
         for: 15m

@@ -47,6 +47,7 @@ export const actions = [
   's3:ListMultipartUploadParts',
   's3:PutBucketAcl',
   's3:PutBucketCORS',
+  's3:PutBucketNotification',
   's3:PutBucketObjectLockConfiguration',
   's3:PutBucketOwnershipControls',
   's3:PutBucketPolicy',

@@ -98,10 +98,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
-  const underReplicatedBlocks =
-    reports.reduce((sum, { missing }) => sum + missing, 0) +
-    (await countUnderReplicated(storage, signal)) +
-    (await missedBlocks(storage, volumes, options));
+  const known = (await countUnderReplicated(storage, signal)) + (await missedBlocks(storage, volumes, options));
+  const underReplicatedBlocks = reports.reduce((sum, { missing }) => sum + missing, known);
   const catalogStatus = await catalog.status();
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
@@ -123,6 +121,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const { backups, problems: backupProblems } = await parts.backups.report(options);
   const lifecycle = await lifecycleHealth(storage.context, buckets, options);
   const encryption = await encryptionStatus(parts, options);
+  const events = await parts.notifier.report(options);
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -145,8 +144,10 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
       ...sites.problems,
       ...backupProblems,
       ...encryptionProblems(encryption, byNode),
+      ...events.problems,
     ],
     backups,
+    webhooks: events.webhooks,
     lifecycle: lifecycle.statuses,
     encryption,
     endpoint: parts.endpoint(),

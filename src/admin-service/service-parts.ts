@@ -7,6 +7,7 @@ import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
 import type { Backups } from '../backup/service/backups.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { Site } from '../cluster/site.ts';
+import type { Notifier } from '../events/notifier.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { CatalogHistory } from '../maintenance/catalog-history.ts';
@@ -51,6 +52,7 @@ export type ServiceParts = {
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
   readonly backups: Backups;
+  readonly notifier: Notifier;
   readonly sites: Sites;
   readonly arbiter?: Arbiter | undefined;
 };

@@ -24,6 +24,7 @@ import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-cat
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { SiteStatus } from './site-status.ts';
+import type { WebhookStatus } from './webhook-status.ts';
 
 /**
  * The state of a volume. A `full` volume accepts no writes, and a `suspect` volume does not respond. A `gone` volume is
@@ -183,6 +184,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly receivedBytes?: Readonly<Record<string, number>>;
   /** Undefined if the store has no `backup-url` and has never been backed up. */
   readonly backups?: BackupStatus | undefined;
+  readonly webhooks?: readonly WebhookStatus[] | undefined;
   readonly jobs: readonly JobProgress[];
 };
 

@@ -53,7 +53,7 @@ export async function openBucket(
   const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   if (found === undefined) {
-    if (saved.objectLock !== undefined || saved.encryption !== undefined) await allowFeatures(kv, options);
+    if ((saved.objectLock ?? saved.encryption ?? saved.notifications) !== undefined) await allowFeatures(kv, options);
     await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
     return open('created');
   }
@@ -103,7 +103,8 @@ function originOf({ snapshot, saved }: BucketTask): string {
 function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
   const { createdAtMs, blockBytes, isRootOnly, sites } = saved;
   const privately =
-    name !== saved.name && ({ policy: undefined, acl: undefined, ownership: 'BucketOwnerEnforced' } as const);
+    name !== saved.name &&
+    ({ policy: undefined, acl: undefined, notifications: undefined, ownership: 'BucketOwnerEnforced' } as const);
   // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
   const independent = sites && {
     ...{ self: sites.self, selfNumber: sites.selfNumber, home: sites.self, replicas: [] },

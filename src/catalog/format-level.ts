@@ -20,7 +20,7 @@ export const supportedFormatLevel = 3;
 /** The level that groups of sites and replicated buckets need. */
 export const groupFormatLevel = 2;
 
-/** The level that object lock and encryption need. */
+/** The level that object lock, encryption and event notifications need. */
 export const featureFormatLevel = 3;
 
 /** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */

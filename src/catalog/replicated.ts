@@ -103,6 +103,7 @@ export function sharedSettings(bucket: BucketRecord) {
     objectLock: bucket.objectLock,
     lockPreparedAt: bucket.lockPreparedAt,
     encryption: bucket.encryption,
+    notifications: bucket.notifications,
     settingsCount,
     lockTerm,
     unknownFields,

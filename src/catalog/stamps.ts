@@ -24,6 +24,7 @@ export class Stamps {
   readonly origin: number;
   readonly #clock: Clock;
   #last: number;
+  #lastEvent = 0;
 
   /** All new stamps are greater than `last`. */
   constructor(clock: Clock, last = 0, nodeNumber = 0) {
@@ -37,6 +38,15 @@ export class Stamps {
     const modifiedAtMs = Math.floor(this.#clock.wallMs());
     this.#last = Math.max(modifiedAtMs * stampsPerMs, after + 1, this.#last + 1);
     return { stamp: this.#last, modifiedAtMs };
+  }
+
+  /**
+   * Returns the sequence number of an event. Stamps cannot serve as such, because they run ahead of the clock after a
+   * restart, and the events of other nodes would then seem older.
+   */
+  nextEvent(): number {
+    this.#lastEvent = Math.max(Math.floor(this.#clock.wallMs()) * stampsPerMs, this.#lastEvent + 1);
+    return this.#lastEvent;
   }
 }
 

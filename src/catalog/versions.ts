@@ -8,9 +8,11 @@
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { WriteOrigin } from '../base/notifications.ts';
 import type { VersionLock } from '../base/object-lock.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { findBucket } from './buckets.ts';
+import { type EventCause, eventPuts, removalEvent } from './events.ts';
 import { type Fence, planFences } from './fences.ts';
 import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
 import { changedLock, type LockCheck, lockOfNew, refuseLocked, removesOnlyAtHome } from './object-lock.ts';
@@ -54,6 +56,8 @@ export type PutVersion = {
   readonly found?: Found | undefined;
   /** The size of all parts of the upload that this commit ends. They no longer count against the quota. */
   readonly endedPartBytes?: number;
+  /** Without this, the version causes no event. */
+  readonly event?: EventCause | undefined;
   /** Other records that change in the same commit (repair queue, upload). */
   readonly expect?: readonly Expectation[];
   readonly put?: readonly Put[];
@@ -136,7 +140,10 @@ type PlannedCommit<V = VersionRecord> = {
   readonly delete: readonly Uint8Array[];
 };
 
-type PlanRequest = Pick<PutVersion, 'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes'> &
+type PlanRequest = Pick<
+  PutVersion,
+  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event'
+> &
   Pick<RemoveVersion, 'stamp'>;
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
@@ -189,6 +196,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
       { key: versionKey(bucket.id, version), value: versionCodec.encode(version) },
       ...usage.put,
       ...tombstones.put,
+      ...eventPuts(bucket, version, request),
     ],
     delete: replaced.map(({ key }) => key),
   };
@@ -237,6 +245,7 @@ export type RemoveVersion = CallOptions & {
   readonly bypassesGovernance?: boolean | undefined;
   /** The stamp of the delete marker, if one is added. It must be greater than that of the current version. */
   readonly stamp?: number | undefined;
+  readonly origin?: WriteOrigin | undefined;
 };
 
 export type Removal = {
@@ -276,7 +285,8 @@ async function planRemoval(
 ): Promise<PlannedCommit<VersionRecord | undefined>> {
   const { versionId, stamps, condition } = options;
   if (keepsVersions(bucket.record) && versionId === undefined) {
-    return planVersion(kv, { ...options, bucket, version: deleteMarker(key) }, options);
+    const event = removalEvent('DeleteMarkerCreated', options.origin);
+    return planVersion(kv, { ...options, bucket, version: deleteMarker(key), event }, options);
   }
   requireSiteFor(bucket.record, condition);
   const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
@@ -297,6 +307,7 @@ async function planRemoval(
   if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
   else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
   const usage = await planUsage(kv, bucket.record, { removed }, options);
+  const events = eventPuts(bucket.record, version, { stamps, event: removalEvent('Delete', options.origin) });
   return {
     version,
     expect: [
@@ -305,7 +316,7 @@ async function planRemoval(
       ...traces.expect,
       ...usage.expect,
     ],
-    put: [...traces.put, ...usage.put],
+    put: [...traces.put, ...usage.put, ...events],
     delete: versions.map((each) => each.key),
   };
 }
@@ -319,8 +330,9 @@ type VersionChange = CallOptions & {
   readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>> & {
     readonly lock?: (VersionLock & LockCheck) | undefined;
   };
-  /** Further conditions of the commit. */
+  /** Further conditions and records of the commit. */
   readonly expect?: readonly Expectation[];
+  readonly events?: readonly Put[];
 };
 
 /**
@@ -330,7 +342,7 @@ type VersionChange = CallOptions & {
 export async function changeVersion(
   kv: Kv,
   version: Stored<VersionRecord>,
-  { bucket, change, expect = [], signal }: VersionChange,
+  { bucket, change, expect = [], events = [], signal }: VersionChange,
 ): Promise<VersionRecord | undefined> {
   requireHome(bucket.record);
   const { sites } = bucket.record;
@@ -338,7 +350,7 @@ export async function changeVersion(
   const lock =
     change.lock === undefined ? version.record.lock : changedLock(bucket.record, version.record, change.lock);
   const record = { ...version.record, ...change, lock, ...counted };
-  const put = [{ key: version.key, value: versionCodec.encode(record) }];
+  const put = [{ key: version.key, value: versionCodec.encode(record) }, ...events];
   const result = await kv.commit({ expect: [unchanged(bucket), unchanged(version), ...expect], put }, { signal });
   return result.committed ? record : undefined;
 }

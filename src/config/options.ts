@@ -7,6 +7,7 @@
 import { MiB } from '../base/units.ts';
 import { backupOptions } from './backup-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
+import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
 import { siteOptions } from './site-options.ts';
@@ -355,6 +356,7 @@ export const options = {
   ...siteOptions,
   ...backupOptions,
   ...encryptionOptions,
+  ...eventOptions,
   origin: option(switchValue, false, 'show the source of each value'),
   json: option(switchValue, false, 'print JSON lines; this is the default in pipes'),
 } as const satisfies Record<string, Option>;

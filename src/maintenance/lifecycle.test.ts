@@ -5,9 +5,10 @@ import { startMemoryStorage } from '../../test/support/memory-storage.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { dayMs } from '../base/object-lock.ts';
-import { findBucket } from '../catalog/buckets.ts';
+import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { rangeOf } from '../catalog/codec/keys.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
+import { allEvents, eventCodec } from '../catalog/records/event.ts';
 import { allLifecyclePasses, type LifecycleRule, lifecyclePassCodec } from '../catalog/records/lifecycle.ts';
 import { Stamps } from '../catalog/stamps.ts';
 import { collectRecords } from '../catalog/stored.ts';
@@ -65,6 +66,22 @@ describe('expiration', () => {
     await logs.passAt('01-19T00:00');
     expect(await logs.state()).toEqual([]);
     expect(await logs.passes()).toMatchObject([{ scannedVersions: 1, expiredVersions: 1, deletedBytes: 7 }]);
+  });
+
+  test("causes S3's lifecycle events, and none of a client's delete", async () => {
+    const logs = await start('enabled', { expireAfterDays: 1, noncurrentDays: 1 });
+    const { versionId } = await logs.put('key');
+    const notifications = [
+      { id: 'all', webhook: 'hook', arn: '', events: ['s3:LifecycleExpiration:*', 's3:ObjectRemoved:*'] },
+    ];
+    await changeBucket(logs.kv, bucket, (record) => ({ ...record, notifications }));
+    for (const date of ['01-18T00:00', '01-21T00:00']) await logs.passAt(date);
+    const events = await collectRecords(logs.kv, eventCodec, allEvents);
+    expect(events.slice(0, 2)).toMatchObject([
+      { name: 'LifecycleExpiration:DeleteMarkerCreated', key: 'key', principal: 's3.amazonaws.com' },
+      { name: 'LifecycleExpiration:Delete', key: 'key', versionId },
+    ]);
+    expect(events.filter(({ name }) => name.startsWith('ObjectRemoved'))).toEqual([]);
   });
 
   test('needs every condition of a filter, and an enabled rule that this release understands', async () => {

@@ -6,6 +6,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
+import type { BucketChangeOptions } from '../base/notifications.ts';
 import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
 import { mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
@@ -22,6 +23,7 @@ import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
 import { checkBucketName } from './names.ts';
+import { prepareNotifications, queueTestEvents } from './notifications.ts';
 import type {
   BucketChange,
   BucketInfo,
@@ -60,13 +62,14 @@ export async function createBucket(
 export async function changeBucket(
   context: ObjectContext,
   name: string,
-  request: CallOptions & { readonly change: BucketChange },
+  request: BucketChangeOptions & { readonly change: BucketChange },
 ): Promise<BucketInfo> {
   const { options: set, ...rest } = request.change;
   checkDocuments(rest);
   checkLifecycleSize(rest);
   if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
   if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
+  if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
   const change = (bucket: BucketRecord) => {
     const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set });
     const isShared = Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags;
@@ -74,7 +77,9 @@ export async function changeBucket(
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
   };
-  return bucketInfo(await changeBucketRecord(context.kv, name, change, request));
+  const changed = await changeBucketRecord(context.kv, name, change, request);
+  if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
+  return bucketInfo(changed);
 }
 
 /** Returns the record to store. Suspending versioning cancels an unfinished attempt to turn object lock on. */

@@ -72,6 +72,8 @@ export type ObjectContext = {
   readonly nodes?: ManifestNodes | undefined;
   /** Without them, only SSE-C encrypts objects. */
   readonly keys?: KeySources | undefined;
+  /** The names of the webhooks to which buckets may send events. */
+  readonly webhooks?: readonly string[] | undefined;
   readonly limits: ObjectLimits;
   readonly bucketDefaults: BucketOptions;
 };

@@ -110,7 +110,8 @@ async function tryCopy(
       const object = { headers, tags, acl, lock: options.lock };
       const ofParts = { parts, partBytes, partDigests };
       const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts, encryption };
-      return tryCommitVersion(context, { session, bucket, version, condition, found, expect }, call);
+      const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
+      return tryCommitVersion(context, { session, bucket, version, condition, found, expect, event }, call);
     },
     options,
   );

@@ -39,6 +39,7 @@ export function bucketInfo(bucket: BucketRecord): BucketInfo {
     isRootOnly: bucket.isRootOnly,
     objectLock: bucket.objectLock,
     removesOnlyAtHome: removesOnlyAtHome(bucket) || undefined,
+    notifications: bucket.notifications,
     ...bucketSitesInfo(bucket),
   };
 }

@@ -5,6 +5,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import { changeEvent, eventPuts, putEvent } from '../catalog/events.ts';
 import { type Fence, planFences } from '../catalog/fences.ts';
 import {
   type Found,
@@ -111,7 +112,8 @@ export async function putObject(
         stream,
       });
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
-      const info = await tryCommitVersion(context, { session, bucket, version, condition, found: await found }, call);
+      const commit = { session, bucket, version, condition, found: await found, event: putEvent(options.origin) };
+      const info = await tryCommitVersion(context, commit, call);
       assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');
       return info;
     },
@@ -253,9 +255,16 @@ export async function deleteObject(
   options: WriteOptions & BypassOptions,
 ): Promise<Deletion> {
   checkKey(path.key);
-  const { signal, versionId, condition, bypassesGovernance } = options;
+  const { signal, versionId, condition, bypassesGovernance, origin } = options;
   const found = await findBucket(context.kv, path.bucket, { signal });
-  const request = { signal, versionId, bypassesGovernance, condition: toCondition(condition), stamps: context.stamps };
+  const request = {
+    signal,
+    versionId,
+    origin,
+    bypassesGovernance,
+    condition: toCondition(condition),
+    stamps: context.stamps,
+  };
   const { bucket, version } = await removeVersion(context.kv, found, path.key, request);
   const hasId = keepsVersions(bucket) || (isRealId(versionId) && version !== undefined);
   if (!hasId) return { versionId: undefined, isDeleteMarker: false };
@@ -271,17 +280,19 @@ export async function changeObject(
   change: ObjectChange,
   options: BypassOptions,
 ): Promise<ObjectInfo> {
-  const { kv } = context;
+  const { kv, stamps } = context;
   for (let tries = 0; tries < maxAttempts; tries++) {
     const found = await findObject(context, path, options);
     const expect = options.versionId === undefined ? objectStillCurrent(found) : [];
     const { bypassesGovernance } = options;
     const lock = change.lock && { ...change.lock, bypassesGovernance, nowMs: context.stamps.next().modifiedAtMs };
+    const event = changeEvent(found.version.record, change, options.origin);
     const changed = await changeVersion(kv, found.version, {
       signal: options.signal,
       bucket: found.bucket,
       change: { ...change, lock },
       expect,
+      events: eventPuts(found.bucket.record, found.version.record, { event, stamps }),
     });
     if (changed !== undefined) return foundInfo({ ...found, version: { ...found.version, record: changed } }, options);
   }

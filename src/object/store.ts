@@ -39,6 +39,7 @@ import type { Awaitable } from '../base/async/promises.ts';
 import type { Attempt } from '../base/attempt.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checksum.ts';
 import type { UploadId } from '../base/ids.ts';
+import type { Attributed, BucketChangeOptions, NotificationRule } from '../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
@@ -109,6 +110,7 @@ export type BucketInfo = BucketSitesInfo & {
   readonly objectLock?: ObjectLockSetting | undefined;
   /** Whether only the bucket's home may delete versions by their ids, because of object lock. */
   readonly removesOnlyAtHome?: boolean | undefined;
+  readonly notifications?: readonly NotificationRule[] | undefined;
 };
 
 /** Each document has at most 64 KiB of UTF-8. */
@@ -141,6 +143,7 @@ export type BucketChange = WithLifecycle & {
   /** Turns object lock on, or replaces its default retention. Versioning must be enabled, and then stays so. */
   readonly objectLock?: ObjectLockSetting;
   readonly encryption?: BucketEncryption | undefined;
+  readonly notifications?: readonly NotificationRule[] | undefined;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 
@@ -158,7 +161,7 @@ export type WriteCondition = {
 export type Charged = { readonly requester?: Requester | undefined };
 
 /** Conditions of a write. */
-export type WriteOptions = CallOptions & { readonly condition?: WriteCondition | undefined };
+export type WriteOptions = CallOptions & Attributed & { readonly condition?: WriteCondition | undefined };
 
 /** With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. */
 export type PartOptions = CallOptions & Charged & { readonly md5Etag?: boolean | undefined };
@@ -176,7 +179,7 @@ export type VersionOptions = CallOptions & {
 };
 
 /** With `bypassesGovernance`, governance retention does not keep a version from being removed or changed. */
-export type BypassOptions = VersionOptions & { readonly bypassesGovernance?: boolean | undefined };
+export type BypassOptions = Attributed & VersionOptions & { readonly bypassesGovernance?: boolean | undefined };
 
 export type BucketOptions = {
   /** The number of replicas (M), from 1 to 5. */
@@ -315,7 +318,7 @@ export type ObjectStore = AppLocks & {
   /** Sends a request to another site. The server adds this function to the store. */
   readonly forward?: Forward;
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
-  changeBucket(name: string, change: BucketChange, options?: CallOptions): Promise<BucketInfo>;
+  changeBucket(name: string, change: BucketChange, options?: BucketChangeOptions): Promise<BucketInfo>;
   deleteBucket(name: string, options?: CallOptions): Promise<void>;
   headBucket(name: string, options?: CallOptions): Promise<BucketInfo>;
   listBuckets(options?: CallOptions): Promise<readonly BucketInfo[]>;

@@ -324,6 +324,7 @@ async function commitCompletion(
         expect: [unchanged(upload)],
         delete: [upload.key],
         putWith,
+        event: { name: 'ObjectCreated:CompleteMultipartUpload', origin: options.origin } as const,
       };
       return tryCommitVersion(context, commit, call);
     },

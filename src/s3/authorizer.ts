@@ -22,8 +22,11 @@ import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { accessDenied, s3Error } from './errors.ts';
 import { ExistingTags } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
+import { type Form, hasFormBody } from './form/form.ts';
+import { putHead } from './form/put-head.ts';
 import { chooseDestination, type Destination, requireCompleteSources } from './forwarding.ts';
 import { type AnyOperation, actionOf, type Permission, type RequestInput } from './operation.ts';
+import { formOperation } from './operations/form-uploads.ts';
 import type { SignedRequest } from './request.ts';
 import { type HeaderFields, parseHead, type RequestHead, type Target } from './request.ts';
 import { RouteTable } from './routes.ts';
@@ -81,7 +84,11 @@ const always = () => true;
 const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
 
 /** With `needsHome`, a writer of a multi-primary bucket forwards the request like any other replica. */
-export type AdmitOptions = CallOptions & { readonly client: Client; readonly needsHome?: boolean };
+export type AdmitOptions = CallOptions & {
+  readonly client: Client;
+  readonly needsHome?: boolean;
+  readonly form?: Form | undefined;
+};
 
 export class Authorizer {
   readonly #authenticator: Authenticator;
@@ -102,16 +109,27 @@ export class Authorizer {
     this.#store = options.store;
   }
 
+  /** Returns the bucket if the request is a form upload. Its fields must be read before it can be authorized. */
+  bucketOfForm(head: RequestHead): string | undefined {
+    if (!hasFormBody(head)) return undefined;
+    const { target, query } = parseHead(head, this.#domains);
+    return target.level === 'bucket' && query.size === 0 ? target.bucket : undefined;
+  }
+
   /** Rejects if the request is not allowed. */
   async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestToForward> {
-    const { target, query } = parseHead(head, this.#domains);
-    const request = await this.#authenticator.authenticate({ head, query }, options);
+    const { client, needsHome, form } = options;
+    const { target: inUrl, query } = parseHead(head, this.#domains);
+    const target = form?.target ?? inUrl;
+    const request = await (form === undefined
+      ? this.#authenticator.authenticate({ head, query }, options)
+      : this.#authenticateForm({ head, query }, form, options));
     const { identity } = request;
-    const { client, needsHome } = options;
     const { headers } = request.head;
     const policies = new Policies(this.#accessOf);
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
-    const operation = this.#routes.match(request.head, { target, query: request.query });
+    const operation =
+      form === undefined ? this.#routes.match(request.head, { target, query: request.query }) : formOperation(form);
     const permissions = requiredPermissions(operation, request);
     const resource = resourceOf(target);
     const isRoot = identity.kind === 'root';
@@ -150,6 +168,12 @@ export class Authorizer {
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
     return { ...request, target, client, operation, ownSite, limits, may, mayList: () => rights.mayList(permissions) };
+  }
+
+  /** Returns the PutObject request that the form stands for. */
+  async #authenticateForm(request: SignedRequest, form: Form, options: CallOptions): Promise<Authenticated> {
+    const authenticated = await this.#authenticator.authenticateForm(request, form, options);
+    return { ...authenticated, head: putHead(request.head, form) };
   }
 
   #checkExpectedOwner(headers: HeaderFields): void {

@@ -47,6 +47,7 @@ const localOperations: ReadonlySet<string> = new Set(['CreateBucket', 'HeadBucke
 /** Every writer serves these operations, unless they are conditional. */
 const writerOperations: ReadonlySet<string> = new Set([
   'PutObject',
+  'PostObject',
   'CopyObject',
   'DeleteObject',
   'DeleteObjects',

@@ -4,12 +4,14 @@
  * handler runs. The handler gets a `Call` and returns a `Reply`. To add an operation, define it in a file in
  * operations/ and add it to the list at the end of that file.
  */
+
 import type { Action, ConditionValues, Resource } from '../access/action.ts';
 import type { Identity } from '../access/credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
 import { utf8 } from '../base/bytes.ts';
 import type { CopysetError } from '../base/errors.ts';
+import type { WriteOrigin } from '../base/notifications.ts';
 import type { ObjectReader, ObjectStore, PooledBuffer } from '../object/store.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
@@ -28,6 +30,8 @@ export type Call<T extends Target = Target> = {
   readonly identity: Identity;
   /** The client whose memory quota is charged for the request. */
   readonly requester: Requester;
+  /** Who has sent the request, for the events that it causes. */
+  readonly origin: WriteOrigin;
   /** The region that the store reports to clients. */
   readonly region: string;
   /** The name of this site, if the bucket is replicated. */

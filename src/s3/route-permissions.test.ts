@@ -55,6 +55,8 @@ const documented: Readonly<Record<string, readonly [action: string, sourceAction
   GetBucketWebsite: ['GetBucketWebsite'],
   GetBucketLogging: ['GetBucketLogging'],
   GetBucketNotificationConfiguration: ['GetBucketNotification'],
+  PostObject: ['PutObject'],
+  PutBucketNotificationConfiguration: ['PutBucketNotification'],
   GetBucketAccelerateConfiguration: ['GetAccelerateConfiguration'],
   GetBucketRequestPayment: ['GetBucketRequestPayment'],
   PutObject: ['PutObject'],

@@ -75,7 +75,6 @@ test.each([
   ['GET', '/bucket?analytics', 'ListBucketAnalyticsConfigurations'],
   ['PUT', '/bucket?website', 'PutBucketWebsite'],
   ['DELETE', '/bucket?website', 'DeleteBucketWebsite'],
-  ['POST', '/bucket', 'PostObject'],
   ['POST', '/WriteGetObjectResponse', 'WriteGetObjectResponse'],
   ['POST', '/bucket/key', 'POST on an object'],
   ['POST', '/', 'POST on the service'],

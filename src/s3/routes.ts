@@ -149,7 +149,6 @@ export const unsupportedOperations: Readonly<Record<string, string>> = {
   ListBucketMetricsConfigurations: 'GET /bucket?metrics',
   ListDirectoryBuckets: 'GET /?x-id=ListDirectoryBuckets',
   ListObjectAnnotations: 'GET /bucket/key?annotation',
-  PostObject: 'POST /bucket',
   PutBucketAbac: 'PUT /bucket?abac',
   PutBucketAccelerateConfiguration: 'PUT /bucket?accelerate',
   PutBucketAnalyticsConfiguration: 'PUT /bucket?analytics',
@@ -157,7 +156,6 @@ export const unsupportedOperations: Readonly<Record<string, string>> = {
   PutBucketInventoryConfiguration: 'PUT /bucket?inventory',
   PutBucketLogging: 'PUT /bucket?logging',
   PutBucketMetricsConfiguration: 'PUT /bucket?metrics',
-  PutBucketNotificationConfiguration: 'PUT /bucket?notification',
   PutBucketReplication: 'PUT /bucket?replication',
   PutBucketRequestPayment: 'PUT /bucket?requestPayment',
   PutBucketWebsite: 'PUT /bucket?website',
@@ -239,6 +237,6 @@ function reads(operation: AnyOperation, header: string): boolean {
 }
 
 /** A name that ends in `-` stands for every header that begins with it. */
-function covers(name: string, header: string): boolean {
+export function covers(name: string, header: string): boolean {
   return name.endsWith('-') ? header.startsWith(name) : header === name;
 }

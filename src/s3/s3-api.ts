@@ -6,6 +6,7 @@ import { MemoryBudget } from '../base/async/memory-budget.ts';
 import type { Permit } from '../base/async/semaphore.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { plainAddress } from '../base/ip-range.ts';
 import type { BodySource, ObjectStore, WriteOptions } from '../object/store.ts';
 import { canonicalPath, splitTarget } from '../sigv4/canonical.ts';
 import { type AclLimits, type AuthorizedRequest, Authorizer, type AuthorizerOptions, unlimited } from './authorizer.ts';
@@ -32,7 +33,12 @@ export type S3ApiOptions = AuthorizerOptions &
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-export type IncomingBody = { readonly source: BodySource; readonly requester: Requester; readonly signal: AbortSignal };
+export type IncomingBody = {
+  readonly source: BodySource;
+  readonly requester: Requester;
+  readonly requestId: string;
+  readonly signal: AbortSignal;
+};
 
 /** Chunks and documents up to this size do not have to wait for memory behind larger ones. */
 const smallBytes = 256 * 1024;
@@ -80,7 +86,23 @@ export class S3Api {
     const url = () => urlOf(authorized);
     const { headers } = head;
     const now = () => this.#clock.wallMs();
-    const call = { target, query, url, may, body, identity, headers, store, region, ownSite, requester, signal, now };
+    const origin = originOf(authorized, incoming);
+    const call = {
+      target,
+      query,
+      url,
+      may,
+      body,
+      identity,
+      headers,
+      store,
+      region,
+      ownSite,
+      requester,
+      origin,
+      signal,
+      now,
+    };
     if (operation.body === 'document') return await this.#serveDocument(authorized, call);
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
@@ -105,7 +127,7 @@ export class S3Api {
    * Charges a response to the requester's memory quota until the client has received it. Rejects with `busy` if the
    * quota has no room within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
    */
-  holdResponse(bytes: number, { requester, signal }: Omit<IncomingBody, 'source'>): Promise<Permit> {
+  holdResponse(bytes: number, { requester, signal }: Pick<IncomingBody, 'requester' | 'signal'>): Promise<Permit> {
     const quota = this.#chunks.forRequester(requester);
     return quota.acquire(Math.min(bytes, quota.maxBytes), { signal, maxWaitMs: this.#limits.maxResponseWaitMs });
   }
@@ -138,6 +160,10 @@ export class S3Api {
 function handle({ operation }: AuthorizedRequest, call: Call<Target>): Promise<Reply> {
   assert(operation.level === call.target.level, 'an operation gets a target of its level');
   return operation.handle(call as Call<never>);
+}
+
+function originOf({ operation }: AuthorizedRequest, { requester: { key, address }, requestId }: IncomingBody) {
+  return { operation: operation.name, principal: key || 'Anonymous', address: plainAddress(address), requestId };
 }
 
 function urlOf({ client, head }: AuthorizedRequest): string {

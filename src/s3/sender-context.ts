@@ -54,8 +54,9 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
     return identity.kind === 'root' ? accountId : identity.accessKeyId;
   },
   'aws:username': ({ identity }) => (identity.kind === 'user' ? identity.users[0].name : undefined),
-  's3:authType': ({ head, identity }) => {
+  's3:authType': ({ head, identity, formSizes }) => {
     if (identity.kind === 'anonymous') return undefined;
+    if (formSizes !== undefined) return 'POST';
     return head.headers.has('authorization') ? 'REST-HEADER' : 'REST-QUERY-STRING';
   },
   // `seed` exists only for Signature Version 4. AWS defines the age of a Version 2 signature as 0.

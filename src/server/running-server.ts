@@ -7,6 +7,7 @@ import type { BackupSettings } from '../backup/service/parts.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
+import type { WebhookSpec } from '../config/event-options.ts';
 import type { InitialVolumes } from '../config/initial-volumes.ts';
 import type { CertificateFiles } from '../s3/http/certificate-files.ts';
 import type { KeySettings } from './connect-keys.ts';
@@ -91,6 +92,10 @@ type OwnOptions = {
   readonly autoDrain: 'on' | 'off';
   /** The most bytes per second that repair writes to one volume. */
   readonly repairRate?: number | undefined;
+  /** Where buckets may send events, the directory with the secrets, and how many events may wait for each. */
+  readonly webhooks?: readonly WebhookSpec[] | undefined;
+  readonly webhookSecrets?: string | undefined;
+  readonly maxWaitingEvents?: number | undefined;
   /** How long running requests may continue after shutdown begins. */
   readonly drainTimeoutMs: number;
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error';

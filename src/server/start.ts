@@ -41,6 +41,7 @@ import { connectBackups } from './backups/connect-backups.ts';
 import { connectCatalogCopies } from './connect-catalog-copies.ts';
 import { connectKeys } from './connect-keys.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
+import { connectWebhooks } from './connect-webhooks.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -118,6 +119,7 @@ async function startInto(
   stack.defer(() => sites.stop());
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
+  const notifier = await connectWebhooks(stack, parts);
   const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
@@ -137,7 +139,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    ...{ sites, arbiter, backups },
+    ...{ sites, arbiter, backups, notifier },
   });
   const admin = await serveAdmin(stack, service, parts);
   monitoring.show(service);
@@ -303,6 +305,7 @@ async function startStorage(
     readMemory: opened.memory,
     md5Threads,
     keys: await connectKeys(opened, options),
+    webhooks: options.webhooks?.map(({ name }) => name),
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,
     hash: nameHashOfStore(store),
     verifiedForMs: options.verifyReads === 'always' ? 0 : verifiedForMs,

@@ -129,7 +129,7 @@ async function catchUp(
   { site, status }: { readonly site: string; readonly status: number },
   { changes, signal }: ForwardOptions,
 ): Promise<void> {
-  if (changes === undefined || (status >= 300 && status !== 409 && status !== 412)) return;
+  if (changes === undefined || (status >= 400 && status !== 409 && status !== 412)) return;
   using limit = deadline(parts.clock, catchUpMs, 'catching up with the home', { signal });
   try {
     await parts.catchUp(changes, { site, signal: limit.signal });

@@ -10,6 +10,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import type { BucketChangeOptions } from '../base/notifications.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import { isReplicated, isWriter, type ReplicatedBucket, requireWriter, sourcesOf } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
@@ -60,7 +61,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
     renewLock: (lock, options) => decide(lock.bucket, options, () => store.renewLock(lock, options)),
     releaseLock: (lock, options) => decide(lock.bucket, options, () => store.releaseLock(lock, options)),
     changeBucket: (bucket, change, options) =>
-      decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, { signal: options?.signal })),
+      decide(bucket, options, () => changeBucket(parts, store, { name: bucket, change }, options ?? {})),
   };
 }
 
@@ -69,7 +70,7 @@ async function changeBucket(
   parts: GuardParts,
   store: ObjectStore,
   { name, change }: { readonly name: string; readonly change: BucketChange },
-  options: CallOptions,
+  options: BucketChangeOptions,
 ): Promise<BucketInfo> {
   const { objectLock, ...rest } = change;
   if (objectLock === undefined) return await store.changeBucket(name, change, options);

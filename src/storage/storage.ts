@@ -55,6 +55,7 @@ export type StorageOptions = {
   readonly verifiedForMs: number;
   /** Enables read-ahead and provides the registry for its metrics. If this is undefined, read-ahead is off. */
   readonly readAhead?: Pick<ReadAheadOptions, 'metrics'> | undefined;
+  readonly webhooks?: ObjectContext['webhooks'];
   readonly limits?: ObjectLimits;
   /** How long deleted data stays readable for downloads that have begun. By default, twice the limit of a request. */
   readonly keepDeletedMs?: number | undefined;
@@ -136,6 +137,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     md5Threads: options.md5Threads,
     keys: options.keys,
     nodes: new ManifestNodes(),
+    webhooks: options.webhooks,
     readAhead: readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...readAhead }),
     limits,
     bucketDefaults: options.bucketDefaults,

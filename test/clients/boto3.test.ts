@@ -21,6 +21,7 @@ const steps = [
   'tags and conditions of writes kept',
   'checked and copied parts joined',
   'configurations answered as those that there are not',
+  'forms signed in both versions accepted',
   'bad requests refused by name',
   'uploads listed and aborted',
   'all deleted',

@@ -9,7 +9,9 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import boto3
+import urllib3
 from boto3.s3.transfer import TransferConfig
+from botocore.config import Config
 from botocore.exceptions import ClientError
 
 MEBIBYTE = 2**20
@@ -180,6 +182,19 @@ def abort_uploads():
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=BUCKET)
 
 
+def post_forms():
+    for version in (None, "s3v4"):
+        signer = boto3.client("s3", config=Config(signature_version=version))
+        fields = {"Content-Type": "text/plain", "success_action_status": "201"}
+        conditions = [{name: value} for name, value in fields.items()] + [["content-length-range", 1, 10]]
+        form = signer.generate_presigned_post(BUCKET, "forms/${filename}", fields, conditions)
+        for content, status in ((b"hello", 201), (b"far too much data", 400)):
+            reply = urllib3.request("POST", form["url"], fields={**form["fields"], "file": (f"{version}.txt", content)})
+            assert reply.status == status, reply.data
+        stored = s3.get_object(Bucket=BUCKET, Key=f"forms/{version}.txt")
+        assert (stored["Body"].read(), stored["ContentType"]) == (b"hello", "text/plain")
+
+
 def delete_all():
     keys = all_keys()
     for at in range(0, len(keys), 1000):
@@ -199,6 +214,7 @@ STEPS = [
     (keep_tags, "tags and conditions of writes kept"),
     (join_checked_parts, "checked and copied parts joined"),
     (ask_for_configurations, "configurations answered as those that there are not"),
+    (post_forms, "forms signed in both versions accepted"),
     (refuse_bad_requests, "bad requests refused by name"),
     (abort_uploads, "uploads listed and aborted"),
     (delete_all, "all deleted"),

@@ -12,7 +12,14 @@ test('50 random sequences of S3 operations have the same results as the model', 
   await checkSequences(50, file);
 }, 300_000);
 
-const settings = { copies: 3, blockBytes: 16 * 1024, md5Etags: true, hasQuota: false, hasLifecycle: false };
+const settings = {
+  copies: 3,
+  blockBytes: 16 * 1024,
+  md5Etags: true,
+  hasQuota: false,
+  hasLifecycle: false,
+  hasEvents: false,
+};
 const dress = { colour: undefined, type: undefined, tags: undefined };
 
 test('copying parts into an upload with checksums works as in the model', async () => {

@@ -1,6 +1,8 @@
 /** Random bucket settings, so that random tests meet every feature together with every other. */
 
+import { eventNames } from '../../src/base/notifications.ts';
 import { pick, type Random } from '../../src/base/random.ts';
+import { changeBucket } from '../../src/catalog/buckets.ts';
 import { setQuota } from '../../src/catalog/quotas.ts';
 import { lifecycleOf } from './lifecycle.ts';
 import type { MemoryStorage } from './memory-storage.ts';
@@ -16,6 +18,8 @@ export type BucketSettings = {
   readonly hasLifecycle: boolean;
   /** Whether the default encryption is SSE-S3. */
   readonly isEncrypted?: boolean;
+  /** Every change must also write an event. */
+  readonly hasEvents: boolean;
 };
 
 export function randomBucketSettings(random: Random): BucketSettings {
@@ -26,15 +30,19 @@ export function randomBucketSettings(random: Random): BucketSettings {
     hasQuota: pick(random, [false, true]),
     hasLifecycle: pick(random, [false, true]),
     isEncrypted: pick(random, [false, true]),
+    hasEvents: pick(random, [false, true]),
   };
 }
 
 const lifecycle = lifecycleOf({ expireAfterDays: 1, noncurrentDays: 1, abortUploadsAfterDays: 1 });
 
 export async function createBucketWith(storage: MemoryStorage, name: string, settings: BucketSettings): Promise<void> {
-  const { hasQuota, hasLifecycle, isEncrypted, ...set } = settings;
+  const { hasQuota, hasLifecycle, isEncrypted, hasEvents, ...set } = settings;
   await storage.store.createBucket(name, { set });
   if (hasLifecycle) await storage.store.changeBucket(name, { lifecycle });
   if (isEncrypted) await storage.store.changeBucket(name, { encryption: { kind: 'sse-s3' } });
+  const events = eventNames.map((each) => `s3:${each}`);
+  const notifications = [{ id: 'all', webhook: 'hook', arn: 'arn:aws:sqs:::webhook/hook', events }];
+  if (hasEvents) await changeBucket(storage.kv, name, (bucket) => ({ ...bucket, notifications }));
   if (hasQuota) await setQuota(storage.kv, name, 2 ** 40, { clock: storage.context.clock });
 }

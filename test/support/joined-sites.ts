@@ -2,7 +2,7 @@
 import { cp, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { S3Client } from '@aws-sdk/client-s3';
+import { S3 } from '@aws-sdk/client-s3';
 import { type Server, type StartOptions, startServer } from '../../src/library/start-server.ts';
 
 /** A site on one machine whose data directory survives restarts. `await using` stops it and deletes the directory. */
@@ -12,7 +12,7 @@ export class TestSite implements AsyncDisposable {
   /** The lines of the log and the audit log of all runs. */
   readonly log: string[] = [];
   readonly #root: string;
-  readonly #clients: S3Client[] = [];
+  readonly #clients: S3[] = [];
   #settings: StartOptions;
   #server: Server | undefined;
 
@@ -37,10 +37,10 @@ export class TestSite implements AsyncDisposable {
   }
 
   /** Returns a new client that does not retry. It has the root key by default, and works until the site stops. */
-  client({ accessKeyId, secretAccessKey } = this.server.credentials): S3Client {
+  client({ accessKeyId, secretAccessKey } = this.server.credentials): S3 {
     const { endpoint, region } = this.server;
     const credentials = { accessKeyId, secretAccessKey };
-    const client = new S3Client({ endpoint, region, credentials, forcePathStyle: true, maxAttempts: 1 });
+    const client = new S3({ endpoint, region, credentials, forcePathStyle: true, maxAttempts: 1 });
     this.#clients.push(client);
     return client;
   }

@@ -35,6 +35,8 @@ export const keyPrefixes = {
   staged: 'Z',
   catalogCopy: 'c',
   usedKeys: 'm',
+  event: 'e',
+  eventQueue: 'f',
   history: 'h',
   lifecyclePass: 'z',
   logHead: 'j',

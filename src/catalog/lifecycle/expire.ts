@@ -3,10 +3,12 @@
  * tombstones and object lock apply in the same way. Its commit also expects the bucket and the basis of the decision to
  * be unchanged. So it cannot follow an overwrite, a change of tags, the removal of the rule or a move of the home.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { type Expectation, type Kv, withCommit } from '../../kv/kv.ts';
+import { lifecycleOrigin } from '../events.ts';
 import { keepsVersions, mayHaveSeveralNulls } from '../find-version.ts';
 import { removeUpload } from '../parts.ts';
 import type { BucketRecord } from '../records/bucket.ts';
@@ -33,7 +35,9 @@ export async function expireVersion(kv: Kv, due: DueVersion, expiry: Expiry): Pr
   const target =
     due.kind === 'current' ? { stamp: markerStamp(due, expiry) } : { versionId: exactIdOf(bucket.record, due) };
   const guarded = expecting(kv, [unchanged(bucket), ...due.basis]);
-  return await outcomeOf(removeVersion(guarded, bucket, due.version.key, { ...target, stamps, signal }));
+  return await outcomeOf(
+    removeVersion(guarded, bucket, due.version.key, { ...target, stamps, origin: lifecycleOrigin, signal }),
+  );
 }
 
 export async function expireUpload(kv: Kv, { upload }: DueUpload, expiry: Expiry): Promise<ExpiryOutcome> {

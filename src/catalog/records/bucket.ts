@@ -7,6 +7,7 @@ import {
   type FieldCodec,
   flagField,
   idField,
+  listField,
   recordField,
   textField,
   textMapField,
@@ -40,6 +41,15 @@ const restoreFields = {
 };
 
 export type BucketRestore = RecordOf<typeof restoreFields>;
+
+const notificationFields = {
+  id: required(1, textField),
+  webhook: required(2, textField),
+  arn: required(3, textField),
+  events: required(4, listField(textField)),
+  prefix: optional(5, textField),
+  suffix: optional(6, textField),
+};
 
 const fields = {
   id: required(1, idField<BucketId>()),
@@ -90,6 +100,8 @@ const fields = {
   lockPreparedAt: optional(34, uintField),
   /** The encryption of new objects whose requests ask for none. */
   encryption: optional(31, bucketEncryptionField),
+  /** The rules that select which events are sent to which webhook. */
+  notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -13,6 +13,7 @@ import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
+import { printWebhooks } from './webhook-lines.ts';
 
 export const status = defineCommand({
   name: 'status',
@@ -82,6 +83,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     `${describeVolumes(volumes)}\n`,
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),
+    printWebhooks(store.webhooks),
     describeUploads(store.openUploads),
     store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',
     describeCatalogCopies(store),

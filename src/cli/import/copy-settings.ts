@@ -26,7 +26,7 @@ export type SettingsCopy = {
 
 const copied = { tagging: 'tags', cors: 'CORS rules', policy: 'bucket policy', lifecycle: 'lifecycle rules' } as const;
 
-/** Settings that Copyset does not have. `has` matches a document in which the setting is in use. */
+/** Settings that are not copied. `has` matches a document in which the setting is in use. */
 const unsupported = [
   { setting: 'object-lock', text: 'object lock', has: /<ObjectLockEnabled>/, effect: 'nothing prevents deletion' },
   {

@@ -1,4 +1,5 @@
 /** Handles one request from its head to the end of the response. Both HTTP servers use this code. */
+
 import type { Action } from '../../access/action.ts';
 import { throwIfAborted } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
@@ -12,6 +13,7 @@ import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { httpTime } from '../fields/values.ts';
+import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
 import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
@@ -58,6 +60,7 @@ export class Exchange {
   readonly #client: Client;
   readonly #startedAtMs: number;
   #crossOrigin: CorsHeaders | undefined;
+  #form: Form | undefined;
   #firstByteMs: number | undefined;
 
   constructor(context: ExchangeContext, transport: Transport) {
@@ -123,7 +126,9 @@ export class Exchange {
   async #serve(outcome: Outcome): Promise<Reply> {
     const { s3Api } = this.#context;
     const { signal } = this.#transport;
-    const authorized = await s3Api.authorizer.authorize(this.#head, { signal, client: this.#client });
+    const formBucket = s3Api.authorizer.bucketOfForm(this.#head);
+    const form = formBucket === undefined ? undefined : await this.#readForm(formBucket, outcome);
+    const authorized = await s3Api.authorizer.authorize(this.#head, { signal, client: this.#client, form });
     outcome.target = authorized.target;
     outcome.versionId = authorized.query.get('versionId');
     outcome.operation = authorized.operation.name;
@@ -132,12 +137,26 @@ export class Exchange {
     const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
     this.requester = requester;
     this.#transport.clientWait.work?.chargeTo(requester.key);
-    const source = this.#transport.readBody();
+    const sizes = 'destination' in authorized ? undefined : authorized.formSizes;
+    const source = form?.file(sizes) ?? this.#transport.readBody();
     if ('destination' in authorized) return await this.#forward(authorized.destination, source, outcome);
-    const incoming = { source, requester, signal };
+    const incoming = { source, requester, requestId: this.#requestId, signal };
     if (authorized.ownSite === undefined || ['GET', 'HEAD'].includes(this.#head.method))
       return await this.#serveHere(authorized, incoming);
     return await this.#serveOrForward(authorized, incoming, outcome);
+  }
+
+  async #readForm(bucket: string, outcome: Outcome): Promise<Form> {
+    const form = await readForm(this.#head, bucket, this.#transport.readBody());
+    this.#form = form;
+    // The audit log gets these even if the form is refused.
+    outcome.target = form.target;
+    outcome.action = 's3:PutObject';
+    const claimed = /^[\w-]{1,128}/.exec(
+      form.fields.get('x-amz-credential') ?? form.fields.get('awsaccesskeyid') ?? '',
+    );
+    if (claimed !== null) outcome.accessKeyId = claimed[0];
+    return form;
   }
 
   async #serveHere(authorized: AuthorizedRequest, incoming: IncomingBody): Promise<Reply> {
@@ -158,7 +177,7 @@ export class Exchange {
       return await this.#serveHere(authorized, { ...incoming, source: body });
     } catch (error) {
       if (!isCopysetError(error, 'site.not_home') || error.details.home === undefined) throw error;
-      const options = { signal: incoming.signal, client: this.#client, needsHome: true };
+      const options = { signal: incoming.signal, client: this.#client, needsHome: true, form: this.#form };
       const routed = await s3Api.authorizer.authorize(this.#head, options);
       if (!('destination' in routed)) throw error;
       const source = body.again();
@@ -168,7 +187,10 @@ export class Exchange {
     }
   }
 
-  #forward(destination: Destination, source: BodySource, outcome: Outcome): Promise<Reply> {
+  #forward(destination: Destination, body: BodySource, outcome: Outcome): Promise<Reply> {
+    // The other site verifies a form again, so it needs the fields as well as the file.
+    const source = this.#form === undefined ? body : this.#form.original();
+    if (source === undefined) throw hasMoved(destination.site);
     const { clientWait, signal } = this.#transport;
     outcome.forwardedTo = destination.site;
     // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.

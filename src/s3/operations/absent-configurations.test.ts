@@ -23,7 +23,6 @@ test.each([
 
 test.each([
   ['logging', '<BucketLoggingStatus xmlns="http://s3.amazonaws.com/doc/2006-03-01/"></BucketLoggingStatus>'],
-  ['notification', '<NotificationConfiguration xmlns='],
   ['accelerate', '<AccelerateConfiguration xmlns='],
   ['requestPayment', '<Payer>BucketOwner</Payer></RequestPaymentConfiguration>'],
 ])('GET ?%s returns an empty document; PUT gets 501', async (query, document) => {

@@ -89,7 +89,7 @@ const putObjectAcl = {
     const { target, query, store, signal } = call;
     const acl = await requestedAcl(call, actionOf(putObjectAcl, query));
     checkAcl(acl, await store.headBucket(target.bucket, { signal }));
-    const options = { signal, versionId: versionIdField(query) };
+    const options = { signal, origin: call.origin, versionId: versionIdField(query) };
     const info = await store.changeObject(target.bucket, target.key, { acl }, options);
     return emptyReply(200, versionHeaders(info));
   },

@@ -230,10 +230,6 @@ const absentConfigurations: readonly Operation<BucketTarget>[] = [
   missing({ name: 'GetBucketWebsite', query: 'website', action: 's3:GetBucketWebsite' }, 'NoSuchWebsiteConfiguration'),
   empty({ name: 'GetBucketLogging', query: 'logging', action: 's3:GetBucketLogging' }, 'BucketLoggingStatus'),
   empty(
-    { name: 'GetBucketNotificationConfiguration', query: 'notification', action: 's3:GetBucketNotification' },
-    'NotificationConfiguration',
-  ),
-  empty(
     { name: 'GetBucketAccelerateConfiguration', query: 'accelerate', action: 's3:GetAccelerateConfiguration' },
     'AccelerateConfiguration',
   ),

@@ -92,7 +92,13 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath & CustomerKey, re
     if (replaced.tags === undefined && Object.keys(source.tags).length > 0) requireTagPermissions(call, from, source);
     sourceVersion = source.versionId;
   };
-  const options = { ...replaced, signal, requester: call.requester, condition: writeCondition(headers) };
+  const options = {
+    ...replaced,
+    signal,
+    requester: call.requester,
+    origin: call.origin,
+    condition: writeCondition(headers),
+  };
   const info = await store.copy({ ...from, condition }, { bucket: target.bucket, key: target.key }, options);
   return xmlReply(
     'CopyObjectResult',

@@ -26,8 +26,8 @@ const deleteObject = {
   versionAction: 's3:DeleteObjectVersion',
   additionalPermissions: conditionPermissions,
   body: 'none',
-  async handle({ target, query, headers, store, may, signal }) {
-    const options = { signal, versionId: versionIdField(query), condition: writeCondition(headers) };
+  async handle({ target, query, headers, store, may, origin, signal }) {
+    const options = { signal, origin, versionId: versionIdField(query), condition: writeCondition(headers) };
     const bypassesGovernance = bypasses({ headers, may });
     const deletion = await store.delete(target.bucket, target.key, { ...options, bypassesGovernance });
     const marker: Readonly<Record<string, string>> = deletion.isDeleteMarker ? { 'x-amz-delete-marker': 'true' } : {};
@@ -109,7 +109,7 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
     );
     if (denied !== undefined) throw accessDenied(denied.action);
     const scope = { resource: { bucket: target.bucket, key }, values: { 's3:VersionId': versionId } };
-    const options = { signal, versionId, condition, bypassesGovernance: bypasses(call, scope) };
+    const options = { signal, versionId, condition, origin: call.origin, bypassesGovernance: bypasses(call, scope) };
     const deletion = await store.delete(target.bucket, key, options);
     const element = { Deleted: { ...requested, ...marker(deletion) } };
     return { element, result: { key, action, versionId: versionId ?? deletion.versionId } };

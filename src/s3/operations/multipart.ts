@@ -162,7 +162,7 @@ const completeMultipartUpload = {
 async function complete(call: Call<ObjectTarget>, completion: Completion): Promise<Reply> {
   const { target, headers, store, signal } = call;
   const condition = writeCondition(headers);
-  const info = await store.completeUpload(uploadPath(call), completion, { signal, condition });
+  const info = await store.completeUpload(uploadPath(call), completion, { signal, condition, origin: call.origin });
   const document = {
     Location: call.url(),
     Bucket: target.bucket,

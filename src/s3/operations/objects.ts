@@ -56,7 +56,7 @@ import { conditionPermissions, newObjectValues } from './permissions.ts';
 import { headerTags, tagPermissions } from './tagging.ts';
 
 /** PUT /bucket/key. */
-const putObject = {
+export const putObject = {
   name: 'PutObject',
   level: 'object',
   method: 'PUT',
@@ -87,6 +87,7 @@ const putObject = {
     const options = {
       signal,
       requester: call.requester,
+      origin: call.origin,
       condition: writeCondition(headers),
       md5Etag: checksObjectEtag(headers),
       attempt: readAttempt(headers),

@@ -11,15 +11,18 @@ import { bucketEncryptionOperations } from './bucket-encryption.ts';
 import { bucketOperations } from './buckets.ts';
 import { copyOperations } from './copies.ts';
 import { deleteOperations } from './deletes.ts';
+import { formUploadOperations } from './form-uploads.ts';
 import { lifecycleOperations } from './lifecycle.ts';
 import { listingOperations } from './listings.ts';
 import { multipartOperations } from './multipart.ts';
+import { notificationOperations } from './notifications.ts';
 import { objectLockOperations } from './object-lock.ts';
 import { objectOperations } from './objects.ts';
 import { taggingOperations } from './tagging.ts';
 
 export const operations: readonly AnyOperation[] = [
   ...objectOperations,
+  ...formUploadOperations,
   ...deleteOperations,
   ...copyOperations,
   ...multipartOperations,
@@ -28,6 +31,7 @@ export const operations: readonly AnyOperation[] = [
   ...bucketOperations,
   ...bucketAccessOperations,
   ...bucketEncryptionOperations,
+  ...notificationOperations,
   ...aclOperations,
   ...taggingOperations,
   ...appLockOperations,

@@ -1,6 +1,6 @@
 /** Tags of buckets and objects (docs.aws.amazon.com/AmazonS3/latest/userguide/object-tagging.html). */
 
-import { fromUtf8 } from '../../base/bytes.ts';
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
 import type { Tags } from '../../object/store.ts';
 import { percentDecode, queryPairs } from '../../sigv4/canonical.ts';
 import { readDocument } from '../body.ts';
@@ -84,11 +84,11 @@ const putObjectTagging = {
   versionAction: 's3:PutObjectVersionTagging',
   hasValuesInBody: true,
   body: 'document',
-  async handle({ target, query, store, body, may, signal }): Promise<Reply> {
+  async handle({ target, query, store, body, may, origin, signal }): Promise<Reply> {
     const tags = documentTags(await readDocument(body), maxObjectTags);
     const action = actionOf(putObjectTagging, query);
     if (!may({ action, moreValues: { requestTags: tags } })) throw accessDenied(action);
-    const options = { signal, versionId: versionIdField(query) };
+    const options = { signal, origin, versionId: versionIdField(query) };
     return emptyReply(200, versionHeaders(await store.changeObject(target.bucket, target.key, { tags }, options)));
   },
 } as const satisfies Operation<ObjectTarget>;
@@ -102,8 +102,8 @@ const deleteObjectTagging = {
   action: 's3:DeleteObjectTagging',
   versionAction: 's3:DeleteObjectVersionTagging',
   body: 'none',
-  async handle({ target, query, store, signal }) {
-    const options = { signal, versionId: versionIdField(query) };
+  async handle({ target, query, store, origin, signal }) {
+    const options = { signal, origin, versionId: versionIdField(query) };
     return emptyReply(204, versionHeaders(await store.changeObject(target.bucket, target.key, { tags: {} }, options)));
   },
 } as const satisfies Operation<ObjectTarget>;
@@ -125,6 +125,12 @@ export function headerTags(headers: HeaderFields): Tags | undefined {
   const pairs = queryPairs(header).map(({ name, value }): Pair => [tagText(name), tagText(value)]);
   if (new Set(pairs.map(([key]) => key)).size < pairs.length) throw badHeader();
   return checkTags(pairs, maxObjectTags);
+}
+
+/** Converts the `<Tagging>` document of a form into the header `x-amz-tagging`. */
+export function taggingHeader(document: string): string {
+  const tags = Object.entries(documentTags([utf8(document)], maxObjectTags));
+  return tags.map((pair) => pair.map(encodeURIComponent).join('=')).join('&');
 }
 
 function tagText(raw: string): string {

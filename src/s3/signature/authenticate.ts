@@ -6,6 +6,9 @@ import type { Clock } from '../../base/clock.ts';
 import { canonicalRequest, scopeText, stringToSign } from '../../sigv4/canonical.ts';
 import { type ChunkSeed, SigningKeyCache } from '../../sigv4/signing-key.ts';
 import { s3Error } from '../errors.ts';
+import type { Form, SizeRange } from '../form/form.ts';
+import { claimOfForm, signPolicyV2 } from '../form/form-signature.ts';
+import { checkPolicy } from '../form/post-policy.ts';
 import type { SignedRequest } from '../request.ts';
 import { bucketOfHost, type HeaderFields, type RequestHead } from '../request.ts';
 import { type Claim, HeaderClaims, type PayloadMode, parsePayloadMode } from './claims.ts';
@@ -24,6 +27,8 @@ export type Authenticated = SignedRequest & {
   readonly identity: Identity;
   readonly mode: PayloadMode;
   readonly seed: ChunkSeed | undefined;
+  /** Set for a signed form: the sizes that its policy allows. */
+  readonly formSizes?: SizeRange;
 };
 
 type Proof = Omit<Authenticated, keyof SignedRequest>;
@@ -72,6 +77,35 @@ export class Authenticator {
     return { head, query, identity, mode, seed };
   }
 
+  /**
+   * Identifies the sender of a form, and checks the form's policy.
+   */
+  async authenticateForm({ head, query }: SignedRequest, form: Form, options: CallOptions): Promise<Authenticated> {
+    const claim = claimOfForm(form, this.#clock.wallMs());
+    const unsigned = { head, query, mode: { kind: 'unsigned' }, seed: undefined } as const;
+    if (claim === undefined) return { ...unsigned, identity: anonymous };
+    const { policy, signature, version4 } = claim;
+    if (version4 === undefined) this.#requireV2();
+    const credential = await this.#credentials.find(claim.accessKeyId, options);
+    if (credential === undefined) throw s3Error('InvalidAccessKeyId');
+    const { identity, secretAccessKey } = credential;
+    const seed = version4 && {
+      key: this.#keys.find(secretAccessKey, version4.scope),
+      amzDate: version4.amzDate,
+      scope: scopeText(version4.scope),
+      signature,
+    };
+    const expected = seed?.key.signAsHex(policy) ?? signPolicyV2(secretAccessKey, policy);
+    if (!sameSignature(expected, signature)) throw s3Error('SignatureDoesNotMatch');
+    const formSizes = checkPolicy(form, this.#clock.wallMs());
+    return { ...unsigned, identity, seed, formSizes };
+  }
+
+  #requireV2(): void {
+    if (this.#acceptsV2) return;
+    throw s3Error('InvalidRequest', 'This server does not accept Signature Version 2; sign with Version 4');
+  }
+
   async #presigned({ head, query }: SignedRequest, options: CallOptions): Promise<Authenticated> {
     const effective = withLiftedHeaders(head, query);
     const { headers } = effective.head;
@@ -81,9 +115,7 @@ export class Authenticator {
   }
 
   async #presignedV2(request: SignedRequest, options: CallOptions): Promise<Authenticated> {
-    if (!this.#acceptsV2) {
-      throw s3Error('InvalidRequest', 'This server does not accept Signature Version 2; sign with Version 4');
-    }
+    this.#requireV2();
     const claim = claimByQueryV2(request.query, this.#clock.wallMs());
     const effective = withoutSignatureV2(request);
     const { headers } = effective.head;

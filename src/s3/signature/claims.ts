@@ -60,7 +60,7 @@ function isDigest(text: string): boolean {
 }
 
 /** A signing key is valid for one day, so the date of the request must equal the date in the credential scope. */
-export function checkScopeDate({ amzDate, scope }: Claim, refuse: Refuse): void {
+export function checkScopeDate({ amzDate, scope }: Pick<Claim, 'amzDate' | 'scope'>, refuse: Refuse): void {
   if (amzDate.slice(0, 8) !== scope.date) throw refuse('the date in the Credential is not the date of the request');
 }
 

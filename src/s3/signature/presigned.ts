@@ -25,7 +25,7 @@ const parameters = [
 const lowerNames: ReadonlySet<string> = new Set(parameters.map((name) => name.toLowerCase()));
 
 /** A presigned URL in Signature Version 4 is valid for at most a week. */
-const maxExpiresSeconds = 604_800;
+export const maxExpiresSeconds = 604_800;
 /** How far the client's clock may be ahead of the server's clock. */
 const maxAheadMs = 15 * 60_000;
 
@@ -66,6 +66,11 @@ function checkTime(claim: Claim, expiresSeconds: number, nowMs: number): void {
   const atMs = parseAmzDate(claim.amzDate);
   if (atMs === undefined) throw malformed('X-Amz-Date must have the format YYYYMMDDTHHMMSSZ');
   checkScopeDate(claim, malformed);
+  checkAge(atMs, expiresSeconds, nowMs);
+}
+
+/** Throws unless a signature that was made at `atMs` is valid now. */
+export function checkAge(atMs: number, expiresSeconds: number, nowMs: number): void {
   if (atMs - nowMs > maxAheadMs) throw s3Error('AccessDenied', 'Request is not yet valid');
   const endsAtMs = atMs + expiresSeconds * 1000;
   if (nowMs > endsAtMs) {

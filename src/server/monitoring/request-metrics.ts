@@ -11,6 +11,7 @@ import type { RequestRecord } from '../../s3/http/request-record.ts';
 const objectRequests: Readonly<Record<string, string>> = {
   GetObject: 'get',
   PutObject: 'put',
+  PostObject: 'put',
   CompleteMultipartUpload: 'put',
 };
 
@@ -35,7 +36,7 @@ export function requestMetrics(metrics: Metrics): (record: RequestRecord) => voi
   const forwarded = metrics.counter('copyset_s3_forwarded_total', 'Requests that were forwarded to a home site.');
   const seriesOf = (operation: string, status: number) => {
     const labels = { op: operation };
-    const op = status >= 200 && status < 300 ? objectRequests[operation] : undefined;
+    const op = (status >= 200 && status < 300) || status === 303 ? objectRequests[operation] : undefined;
     return {
       requests: requests.with({ ...labels, code: String(status) }),
       received: received.with(labels),

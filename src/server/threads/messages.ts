@@ -119,12 +119,12 @@ type VerbSignature<V extends Verb> =
  */
 export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   createBucket: { args: 1, options: { set: true, tags: true, acl: true, ownership: true, hasObjectLock: true } },
-  changeBucket: { args: 2, options: {} },
+  changeBucket: { args: 2, options: { origin: true, testsWebhooks: true } },
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
   listBuckets: { args: 0, options: {} },
   findKeyChain: { args: 1, options: {} },
-  put: { args: 3, options: { requester: true, condition: true, md5Etag: true } },
+  put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true } },
   get: {
     args: 2,
     options: { requester: true, versionId: true, acls: true, expectedTags: true, range: true, customerKey: true },
@@ -132,7 +132,14 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   head: { args: 2, options: { versionId: true, acls: true, expectedTags: true, customerKey: true } },
   delete: {
     args: 2,
-    options: { versionId: true, acls: true, expectedTags: true, condition: true, bypassesGovernance: true },
+    options: {
+      origin: true,
+      versionId: true,
+      acls: true,
+      expectedTags: true,
+      condition: true,
+      bypassesGovernance: true,
+    },
   },
   copy: {
     args: 2,
@@ -146,9 +153,13 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
       condition: true,
       checksumKind: true,
       encryption: true,
+      origin: true,
     },
   },
-  changeObject: { args: 3, options: { versionId: true, acls: true, expectedTags: true, bypassesGovernance: true } },
+  changeObject: {
+    args: 3,
+    options: { origin: true, versionId: true, acls: true, expectedTags: true, bypassesGovernance: true },
+  },
   list: { args: 2, options: {} },
   listVersions: { args: 2, options: {} },
   createUpload: {
@@ -157,7 +168,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   },
   putPart: { args: 3, options: { requester: true, md5Etag: true, customerKey: true } },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
-  completeUpload: { args: 2, options: { condition: true } },
+  completeUpload: { args: 2, options: { origin: true, condition: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
   forward: { args: 2, options: { key: true, changes: true, body: true } },

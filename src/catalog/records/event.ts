@@ -1,0 +1,63 @@
+/** The events that wait for a webhook, and what is known about each webhook's queue. */
+import { textField, uintField } from '../codec/fields.ts';
+import { keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const eventFields = {
+  /** A name from `eventNames`, or `TestEvent`. */
+  name: required(1, textField),
+  /** The time of the event in milliseconds, times 1,024, plus a counter. */
+  sequence: required(2, uintField),
+  bucket: required(3, textField),
+  ruleId: required(4, textField),
+  principal: required(5, textField),
+  address: required(6, textField),
+  requestId: required(7, textField),
+  key: optional(8, textField),
+  versionId: optional(9, textField),
+  bytes: optional(10, uintField),
+  etag: optional(11, textField),
+};
+
+export type EventRecord = RecordOf<typeof eventFields>;
+export const eventCodec = defineRecord('event', 1, eventFields);
+
+/** The events of a webhook sort by time. `digest` keeps apart those that several nodes create at the same time. */
+export function eventKey(webhook: string, sequence: number, digest: Uint8Array): Uint8Array {
+  const time = Buffer.alloc(8);
+  time.writeBigUInt64BE(BigInt(sequence));
+  return keyOf('event', textKey(webhook), terminator, time, digest.subarray(0, 8));
+}
+
+export function eventsFor(webhook: string) {
+  return rangeOf('event', textKey(webhook), terminator);
+}
+
+export function webhookOfEvent(key: Uint8Array): string {
+  return Buffer.from(key.subarray(1, key.indexOf(0))).toString();
+}
+
+export const allEvents = rangeOf('event');
+
+const queueFields = {
+  webhook: required(1, textField),
+  /** The number of waiting events when they were last counted. */
+  waiting: required(2, uintField),
+  /** Why the last attempt to deliver an event has failed. */
+  error: optional(3, textField),
+  /** The number of events that were ever dropped, and when that last happened. */
+  dropped: optional(4, uintField),
+  droppedAtMs: optional(5, uintField),
+  /** The times of the first and the last event that were dropped in the latest outage. */
+  gapFromMs: optional(6, uintField),
+  gapToMs: optional(7, uintField),
+};
+
+export type EventQueueRecord = RecordOf<typeof queueFields>;
+export const eventQueueCodec = defineRecord('event queue', 1, queueFields);
+
+export function eventQueueKey(webhook: string): Uint8Array {
+  return keyOf('eventQueue', textKey(webhook));
+}
+
+export const allEventQueues = rangeOf('eventQueue');
