@@ -20,6 +20,7 @@ export type ResultSection =
   | 'failover'
   | 'backup'
   | 'lifecycle'
+  | 'shards'
   | 'baseline'
   | 'start';
 

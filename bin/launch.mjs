@@ -21,6 +21,7 @@ const programs = {
   'bench:sites': ['bench/sites/main.ts'],
   'bench:backup': ['bench/backup/main.ts'],
   'bench:lifecycle': ['bench/lifecycle/main.ts'],
+  'bench:shards': ['bench/shards/main.ts'],
   'bench:start': ['bench/start/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],

@@ -287,6 +287,13 @@ export const modules = {
       'It starts a store inside their process, usually for a test, and exports the admin client.',
     ],
   },
+  scheduling: {
+    imports: ['observe', 'admin'],
+    purpose: [
+      'Brings jobs to their data, as a client of the admin API.',
+      'It assigns files to workers, and has the scheduler extender for Kubernetes.',
+    ],
+  },
   command: {
     imports: ['config', 's3-client', 'admin'],
     purpose: [
@@ -311,6 +318,8 @@ export const modules = {
       'server',
       'doctor',
       'replicated-cache',
+      'observe',
+      'scheduling',
       'command',
       'planner',
     ],

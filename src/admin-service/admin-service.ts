@@ -29,6 +29,7 @@ import { earlyWarnings } from './early-warnings.ts';
 import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
 import { groupHealth } from './group-health.ts';
 import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
+import { localityService } from './locality-service.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
@@ -80,6 +81,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...bucketService(parts),
     ...conflictService(parts),
     ...lifecycleService(storage.context),
+    ...localityService(parts),
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...parts.backups.service,

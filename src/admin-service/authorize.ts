@@ -7,14 +7,17 @@ import type { Identity } from '../access/credentials.ts';
 import { decide, isFullAdministrator } from '../access/decide.ts';
 import type { AdminCall } from '../admin/caller.ts';
 import type { AccessKeyService } from '../admin/contract.ts';
+import type { LocateQuery } from '../admin/locality-service.ts';
 import { type Input, operationOf } from '../admin/operations.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { AccessOf } from '../s3/bucket-policies.ts';
 
 type Sender = {
   readonly identity: Exclude<Identity, { readonly kind: 'anonymous' }>;
   readonly context: RequestContext;
   readonly keys: Pick<AccessKeyService, 'listKeys'>;
+  readonly accessOf: AccessOf;
 };
 
 const administratorHint = 'use the root key, or a key whose policy allows admin:* on * and denies nothing';
@@ -40,6 +43,9 @@ export async function authorizeCall({ name, input }: AdminCall, sender: Sender, 
   const field = needsAdministrator.find((each) => input[each] !== undefined);
   if (field !== undefined) throw denied(`only a full administrator may call ${name} with the field ${field}`);
 
+  if (name === 'locateObjects' && !(await mayList(input as LocateQuery, sender, options)))
+    throw denied(`this key may not list these objects of bucket ${bucket}`, 'it needs s3:ListBucket for the prefix');
+
   // A key never has more permissions than its parent, so the keys under the caller's own may have any policy.
   if (name === 'createKey') {
     if (parent === undefined || parent === identity.accessKeyId) return { ...input, parent: identity.accessKeyId };
@@ -48,6 +54,13 @@ export async function authorizeCall({ name, input }: AdminCall, sender: Sender, 
   if ((name === 'setKey' || name === 'removeKey') && !(await isUnderCaller(accessKeyId, sender, options)))
     throw denied('this key may change only the keys that were created under it');
   return input;
+}
+
+/** An operation that lists objects must not show more names than the S3 API would. */
+async function mayList({ bucket, prefix }: LocateQuery, sender: Sender, options: CallOptions): Promise<boolean> {
+  const { policy, isRootOnly } = await sender.accessOf(bucket, options);
+  const context: RequestContext = (key) => (key === 's3:prefix' ? prefix : sender.context(key));
+  return !isRootOnly && decide(sender.identity, 's3:ListBucket', { resource: { bucket }, policy, context }) === 'allow';
 }
 
 /** The parent of a key never changes, so the answer cannot be outdated by the time that it is used. */

@@ -12,6 +12,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
+import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { Authenticator, claimedAccessKeyId } from '../s3/signature/authenticate.ts';
@@ -22,6 +23,7 @@ export type KeyGateOptions = {
   readonly credentials: Credentials;
   readonly accountId: () => string;
   readonly keys: Pick<AccessKeyService, 'listKeys'>;
+  readonly accessOf: AccessOf;
   readonly trustedProxies: readonly string[];
   readonly clock: Clock;
 };
@@ -68,7 +70,7 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
     if (call.bodySha256 !== mode.sha256)
       throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');
     const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
-    const input = await authorizeCall(call, { identity, context, keys: parts.keys }, callOptions);
+    const input = await authorizeCall(call, { ...parts, identity, context }, callOptions);
     if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
     return input;
   };

@@ -18,6 +18,7 @@ import type { EncryptionService, EncryptionStatus } from './encryption-service.t
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
+import type { LocalityService } from './locality-service.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
@@ -306,6 +307,7 @@ export type AdminService = CatalogService &
   BucketService &
   ConflictService &
   LifecycleService &
+  LocalityService &
   NodeService &
   OldCatalogService &
   EncryptionService &

@@ -4,6 +4,7 @@
  */
 import * as v from 'valibot';
 import type { AdminService } from './contract.ts';
+import { maxPageVersions } from './locality-service.ts';
 
 export type OperationName = keyof AdminService;
 export type InputOf<Name extends OperationName> = Parameters<AdminService[Name]>[0];
@@ -96,6 +97,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     ...list,
     summary: 'List concurrent writes to multi-primary buckets',
     input: { bucket: v.optional(bucket), prefix: maybeText },
+  },
+  locateObjects: {
+    ...read,
+    summary: 'List objects with their bytes on each node and in each zone; also needs s3:ListBucket',
+    input: { bucket, prefix: text, after: maybeText, limit: whole(1, maxPageVersions) },
   },
   objectLocations: { ...list, summary: 'Show where the copies of an object are', input: { bucket, key: text } },
   verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: { bucket, key: text } },

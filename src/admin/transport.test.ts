@@ -9,6 +9,7 @@ import { operator } from './caller.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
 import type { GroupService } from './group-service.ts';
+import type { LocalityService } from './locality-service.ts';
 import type { NodeService } from './node-service.ts';
 import type { ReplicationService } from './replication-service.ts';
 import { type AdminServer, startAdmin } from './server.ts';
@@ -38,7 +39,7 @@ function farEnd(): FarEnd {
     throw new CopysetError('not_found', 'there is no such bucket');
   };
   const service: AdminService = {
-    ...({} as NodeService & GroupService & ReplicationService),
+    ...({} as LocalityService & NodeService & GroupService & ReplicationService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

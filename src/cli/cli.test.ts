@@ -6,6 +6,7 @@ import { accessKey, bucket, copies, draining, progress, status, volume } from '.
 import { operator } from '../admin/caller.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
 import type { GroupService } from '../admin/group-service.ts';
+import type { LocalityService } from '../admin/locality-service.ts';
 import type { NodeService } from '../admin/node-service.ts';
 import type { ReplicationService } from '../admin/replication-service.ts';
 import { type AdminServer, startAdmin } from '../admin/server.ts';
@@ -37,7 +38,7 @@ function recordedJob(steps: readonly JobProgress[]) {
 }
 
 const service: AdminService = {
-  ...({} as NodeService & GroupService & ReplicationService),
+  ...({} as LocalityService & NodeService & GroupService & ReplicationService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
   addVolume: async (input) => {
     calls.push(input);

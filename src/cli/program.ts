@@ -28,6 +28,7 @@ import { lockCommands } from './commands/lock.ts';
 import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
 import { s3Commands } from './commands/s3.ts';
+import { schedulingCommands } from './commands/scheduling.ts';
 import { serve } from './commands/serve.ts';
 import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
@@ -50,6 +51,7 @@ export const commands: readonly Command[] = [
   wait,
   ...lockCommands,
   warmup,
+  ...schedulingCommands,
   importCommand,
   exportCommand,
   ...backupCommands,

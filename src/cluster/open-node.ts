@@ -36,6 +36,8 @@ import { openSiteKeys, type SiteKeys } from './site-secret.ts';
 export type NodeSettings = NodeLabels & {
   /** By default, the name that the data directory has recorded, or else the host name. */
   readonly nodeName?: string | undefined;
+  /** The name under which schedulers know the machine, if it differs from the node's name. */
+  readonly machine?: string | undefined;
   /** The address that other nodes call. By default, a free port on the network that leads to the catalog. */
   readonly nodeListen?: Address | undefined;
   /** The address that other nodes are told, if it differs from `nodeListen`. */
@@ -181,7 +183,7 @@ async function join(
   { database, process, address, key }: Joining,
   call: CallOptions,
 ): Promise<Prepared & { readonly joined: JoinedNode }> {
-  const { own, url, version, onWaiting, listen, tls, zone, rack } = options;
+  const { own, url, version, onWaiting, listen, tls, zone, rack, machine } = options;
   const { clock, random, log } = own;
   const rootSecret = key.secretAccessKey;
   const name = options.nodeName ?? (await readOwnFile(own.home, log))?.node;
@@ -210,6 +212,7 @@ async function join(
         rootKeyId: rootKeyIdOf(rootSecret),
         zone,
         rack,
+        machine,
         formatLevel: supportedFormatLevel,
       },
       onWaiting,

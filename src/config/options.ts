@@ -10,6 +10,7 @@ import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
+import { schedulingOptions } from './scheduling-options.ts';
 import { siteOptions } from './site-options.ts';
 import {
   accessKeyId,
@@ -353,6 +354,7 @@ export const options = {
     oneOf('on', 'off'),
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
+  ...schedulingOptions,
   ...siteOptions,
   ...backupOptions,
   ...encryptionOptions,

@@ -7,6 +7,7 @@ export const serverOptionNames = [
   'nodeName',
   'zone',
   'rack',
+  'machine',
   'nodeListen',
   'nodeAddress',
   'encryptBlocks',

@@ -1,9 +1,18 @@
 /** Describes the replication of buckets and versions to the callers of the object API. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
+import type { LinkReport } from '../catalog/records/link.ts';
 import { siteNumberOf, type VersionRecord } from '../catalog/records/version.ts';
-import { acceptsWrites, isReplica, isReplicated, isWriter, readLinkReports, sitesOf } from '../catalog/replicated.ts';
-import type { Scanned } from '../catalog/stored.ts';
+import {
+  acceptsWrites,
+  isReplica,
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readLinkReports,
+  sitesOf,
+} from '../catalog/replicated.ts';
+import type { Scanned, Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 
 export type ReplicaOf = {
@@ -43,15 +52,23 @@ export type VersionReplication = {
 export async function findReplication(
   kv: Kv,
   bucket: BucketRecord,
-  { record, revision }: Scanned<VersionRecord>,
+  version: Scanned<VersionRecord>,
   options: CallOptions,
 ): Promise<VersionReplication | undefined> {
   if (!isReplicated(bucket)) return undefined;
-  const { sites } = bucket;
+  const needsReports = bucket.sites.home === bucket.sites.self || isWriter(bucket.sites);
+  return replicationOf(bucket, version, needsReports ? await readLinkReports(kv, bucket, options) : new Map());
+}
+
+/** Works like `findReplication` for a caller that has read the bucket's link reports. */
+export function replicationOf(
+  { sites }: ReplicatedBucket,
+  { record, revision }: Scanned<VersionRecord>,
+  reports: ReadonlyMap<string, Stored<LinkReport>>,
+): VersionReplication {
   const { home, self, replicas } = sites;
   const siteCount = 1 + replicas.length;
   if (home !== self && !isWriter(sites)) return { status: 'REPLICA', durableIn: [home, self], siteCount };
-  const reports = await readLinkReports(kv, bucket, options);
   const hasIt = (site: string) => site === self || (reports.get(site)?.record.revision ?? 0) >= revision;
   const durableIn = sitesOf(sites).filter(hasIt);
   const writtenBy = siteNumberOf(record);

@@ -6,6 +6,8 @@ import { isLoopback } from '../admin/wire.ts';
 import { keyGate } from '../admin-service/key-gate.ts';
 import { systemClock } from '../base/clock.ts';
 import { findKeyChain } from '../catalog/access-keys.ts';
+import { createObjectStore } from '../object/object-store.ts';
+import { bucketRules } from '../s3/bucket-rules.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
 import { type Certificate, contextOptions, tlsOptions } from '../s3/http/http-server.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -35,9 +37,11 @@ export async function serveAdmin(stack: AsyncDisposableStack, service: AdminServ
     ...(await service.status(input, call)),
     admin: url,
   });
+  const { accessOf } = bucketRules(createObjectStore(parts.storage.context));
+  const credentials = credentialsOf(parts);
   const admin = await startAdmin({
     ...{ service: { ...service, status }, directory, listen, log, audit },
-    gate: keyGate({ credentials: credentialsOf(parts), accountId, keys: service, trustedProxies, clock: systemClock }),
+    gate: keyGate({ credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock }),
     tls: current && tlsOptions(current),
     count: (op, result) => calls.add(1, { op, result }),
   });

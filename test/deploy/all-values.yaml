@@ -11,6 +11,7 @@ config: {memory-bytes: 4GiB, site-address: "sites.example.com:9002"}
 siteService: {enabled: true, type: NodePort, nodePort: 30902, annotations: {a: b}}
 adminService: {enabled: true, tlsSecret: admin-tls, type: NodePort, nodePort: 30903, annotations: {a: b}}
 service: {type: NodePort, nodePort: 30900, annotations: {a: b}}
+scheduler: {enabled: true, image: "kube-scheduler:v1.34.1", existingSecret: scheduler, weight: 3}
 ingress: {enabled: true, className: nginx, hosts: [s3.example.com], tls: [{secretName: s, hosts: [s3.example.com]}]}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 serviceAccount: {annotations: {a: b}}

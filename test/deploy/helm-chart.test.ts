@@ -13,6 +13,7 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const chart = join(root, 'deploy/helm/copyset');
 const withoutDisks = ['--values', join(root, 'test/deploy/all-values.yaml')];
 const withDisks = ['--set', 'replicaCount=3,catalog.existingSecret=catalog,rootKey.existingSecret=root'];
+const withAdmin = 'adminService.enabled=true,adminService.tlsSecret=tls';
 const programs = await programsOf('helm', clients);
 let folder: string;
 
@@ -61,6 +62,8 @@ describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin
     ['an ingress without a name', ['ingress.enabled=true'], 'set ingress.hosts'],
     ['a Service for sites without its address', ['siteService.enabled=true'], 'set config.site-address'],
     ['the admin API without TLS', ['adminService.enabled=true'], 'set adminService.tlsSecret'],
+    ['a scheduler for one server', ['scheduler.enabled=true'], 'the scheduler needs a site of nodes'],
+    ['a scheduler without a key', [withDisks[1] ?? '', withAdmin, 'scheduler.enabled=true'], 'set scheduler.image and'],
     ['an unknown value', ['replicas=3'], "additional properties 'replicas' not allowed"],
     ['an option that the chart sets', ['config.listen=x'], "invalid propertyName 'listen'"],
   ])('rejects %s', async (_, values, message) => {

@@ -53,6 +53,8 @@ service:
   port: 9000
   nodePort: null
   annotations: {}
+  # With PreferSameNode, a client reaches the pod on its own machine if there is one.
+  trafficDistribution: ""
 
 # For replication with sites outside this cluster, a Service of their own leads them to the pods. Set
 # `config.site-address` to the host and port at which they reach that Service. See docs/operating/sites.md.
@@ -90,6 +92,24 @@ ingress:
   tls: []
   #  - secretName: s3-example-com
   #    hosts: [s3.example.com]
+
+# A second scheduler, which prefers the machines that hold a pod's data set. See docs/operating/scheduling.md.
+scheduler:
+  enabled: false
+  # The image of kube-scheduler, in the version of the cluster.
+  image: ""
+  # A Secret with the fields `accessKeyId` and `secretAccessKey` of a key that may locate the data sets.
+  existingSecret: ""
+  # The certificate of `adminService` must be valid for this URL, by default https://NAME-admin.NAMESPACE.svc:9003.
+  # The extender trusts the field `ca.crt` of the certificate's Secret.
+  adminUrl: ""
+  # How much the data counts. Kubernetes' own scores have weights from 1 to 3.
+  weight: 5
+  # For each of the two containers.
+  resources:
+    requests:
+      cpu: 100m
+      memory: 256Mi
 
 # For the Prometheus Operator.
 serviceMonitor:

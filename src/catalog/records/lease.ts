@@ -57,6 +57,8 @@ const heartbeatFields = {
   rack: optional(12, textField),
   /** The highest format level that the node supports. The default is 1. */
   formatLevel: optional(13, uintField),
+  /** The name under which schedulers know the node's machine. */
+  machine: optional(17, textField),
 };
 
 export type Heartbeat = RecordOf<typeof heartbeatFields>;

@@ -43,6 +43,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- if and (.Values.siteService).enabled (not (index (.Values.config | default dict) "site-address")) -}}
 {{- fail "other sites need the host and port at which they reach siteService: set config.site-address" -}}
 {{- end -}}
+{{- if (.Values.scheduler).enabled -}}
+{{- if not (and .Values.catalog.existingSecret (.Values.adminService).enabled) -}}
+{{- fail "the scheduler needs a site of nodes and its admin API: set catalog.existingSecret and adminService.enabled" -}}
+{{- end -}}
+{{- if not (and .Values.scheduler.image .Values.scheduler.existingSecret) -}}
+{{- fail "the scheduler needs an image and an access key: set scheduler.image and scheduler.existingSecret" -}}
+{{- end -}}
+{{- end -}}
 {{- if and .Values.ingress.enabled (not .Values.ingress.hosts) -}}
 {{- fail "the ingress needs the name under which clients reach it: set ingress.hosts" -}}
 {{- end -}}

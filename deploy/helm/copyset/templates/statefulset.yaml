@@ -79,6 +79,8 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ . }}, key: {{ $.Values.catalog.key }} } }
             - name: COPYSET_NODE_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: COPYSET_MACHINE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             {{- end }}
             {{- with .Values.rootKey.existingSecret }}
             - name: COPYSET_ROOT_ACCESS_KEY_ID

@@ -1,0 +1,148 @@
+/** Derives from the catalog and the layout which nodes, zones and sites hold the objects under a prefix. */
+import {
+  type LocalityService,
+  type LocatedObject,
+  type LocateQuery,
+  maxPageVersions,
+  type ServingNode,
+} from '../admin/locality-service.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { mapBounded } from '../base/async/promises.ts';
+import { partitionOf } from '../base/block-name.ts';
+import { CopysetError } from '../base/errors.ts';
+import { getOrCreate } from '../base/memoize.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../catalog/records/version.ts';
+import { isReplicated, readLinkReports } from '../catalog/replicated.ts';
+import { type Scanned, scanRecords } from '../catalog/stored.ts';
+import { isUrl } from '../config/volume-location.ts';
+import type { Kv } from '../kv/kv.ts';
+import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
+import { walkContent } from '../object/content/manifest.ts';
+import { bucketSitesInfo, replicationOf } from '../object/replication-info.ts';
+import { namedLevel } from '../storage/failure-domain.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+/** A page ends early after about this many blocks, which are 512 GiB with the default block size. */
+const maxPageBlocks = 65_536;
+/** Hashes spread blocks evenly, so this many of them tell where a larger object is within about two percent. */
+const maxObjectBlocks = 4_096;
+const manifestsAtOnce = 8;
+/** A store on one machine has no node name. */
+const onlyNode = 'server';
+
+export function localityService(parts: ServiceParts): LocalityService {
+  const { storage } = parts;
+  return {
+    async locateObjects(query, options = {}) {
+      const { kv } = storage.context;
+      const { record: bucket } = await findBucket(kv, query.bucket, options);
+      const { sites, sitesWith } = await readSites(kv, bucket, options);
+      const { versions, next } = await readPage(kv, bucket, query, options);
+      const nodes = servingNodes(parts);
+      const holders = new Holders(storage, nodes);
+      const objects = await mapBounded(versions, manifestsAtOnce, async (version) => {
+        const { key, bytes } = version.record;
+        return { key, bytes, ...(await holders.count(version.record, options)), sites: sitesWith(version) };
+      });
+      return { objects, next, nodes, sites };
+    },
+  };
+}
+
+async function readSites(kv: Kv, bucket: BucketRecord, options: CallOptions) {
+  if (!isReplicated(bucket)) return { sites: [], sitesWith: () => [] };
+  const { replicaOf, sites = [] } = bucketSitesInfo(bucket);
+  if (replicaOf?.isIncomplete === true) {
+    const problem = `this site does not have all of bucket ${bucket.name} yet`;
+    throw new CopysetError('precondition_failed', `${problem}. Wait until it does, or ask site ${replicaOf.home}`);
+  }
+  const reports = await readLinkReports(kv, bucket, options);
+  return {
+    sites: replicaOf === undefined || replicaOf.isWriter ? sites : [replicaOf.home, bucket.sites.self],
+    sitesWith: (version: Scanned<VersionRecord>) => replicationOf(bucket, version, reports).durableIn,
+  };
+}
+
+/** Returns the current versions of the next keys. The versions of a key are sorted newest first. */
+async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, options: CallOptions) {
+  const { prefix, after, limit = maxPageVersions } = query;
+  if (after?.startsWith(prefix) === false)
+    throw new CopysetError('request.invalid', 'after must be the value of next from a page with the same prefix');
+  const all = versionsIn(bucket.id, prefix);
+  const range = { from: after === undefined ? all.from : versionsOf(bucket.id, after).to, to: all.to };
+  const versions: Scanned<VersionRecord>[] = [];
+  let [scanned, blocks] = [0, 0];
+  let lastKey: string | undefined;
+  for await (const version of scanRecords(kv, versionCodec, range, options)) {
+    if (scanned++ === limit || blocks >= maxPageBlocks) return { versions, next: lastKey };
+    const { key, isDeleteMarker, bytes } = version.record;
+    if (key !== lastKey && !isDeleteMarker) {
+      versions.push(version);
+      blocks += Math.min(maxObjectBlocks, bytes / bucket.blockBytes);
+    }
+    lastKey = key;
+  }
+  return { versions, next: undefined };
+}
+
+function servingNodes({ site, storage, endpoint }: ServiceParts): ServingNode[] {
+  if (site === undefined) return [{ name: onlyNode, endpoint: endpoint() }];
+  const disks = storage.registry.all().filter(({ entry }) => !isUrl(entry.path));
+  const zones = new Map(disks.map(({ node, entry }) => [node, namedLevel(entry.domain, 'zone')]));
+  return site.nodes
+    .flatMap(({ name, isLive, heartbeat: { machine, zone, endpoint } }) =>
+      isLive && endpoint !== undefined ? { name, machine, zone: zones.get(name) ?? zone, endpoint } : [],
+    )
+    .toSorted((left, right) => left.name.localeCompare(right.name, 'en', { numeric: true }));
+}
+
+type Names = { readonly nodes: ReadonlySet<string>; readonly zones: ReadonlySet<string> };
+
+/** Finds the nodes and zones that hold blocks. It remembers them for each partition, so it serves only one page. */
+class Holders {
+  readonly #storage: Storage;
+  readonly #nodes: ReadonlyMap<string, ServingNode>;
+  readonly #layouts = new Map<number, Promise<ClassLayout>>();
+  readonly #names = new Map<string, Names>();
+
+  constructor(storage: Storage, nodes: readonly ServingNode[]) {
+    this.#storage = storage;
+    this.#nodes = new Map(nodes.map((node) => [node.name, node]));
+  }
+
+  async count(version: VersionRecord, options: CallOptions): Promise<Pick<LocatedObject, 'nodes' | 'zones'>> {
+    if (version.bytes === 0) return { nodes: {}, zones: {} };
+    const { classId } = version;
+    const layout = await getOrCreate(this.#layouts, classId, () => this.#storage.layouts.refresh(classId, options));
+    const [nodes, zones] = [new Map<string, number>(), new Map<string, number>()];
+    let [blocks, countedBytes] = [0, 0];
+    for await (const { ref } of walkContent(this.#storage.context.blocks, version, options)) {
+      const partition = partitionOf(ref.name);
+      const names = getOrCreate(this.#names, `${classId} ${partition}`, () => this.#namesOf(layout, partition));
+      for (const node of names.nodes) nodes.set(node, (nodes.get(node) ?? 0) + ref.bytes);
+      for (const zone of names.zones) zones.set(zone, (zones.get(zone) ?? 0) + ref.bytes);
+      countedBytes += ref.bytes;
+      if (++blocks === maxObjectBlocks) break;
+    }
+    const scaled = (counts: Map<string, number>) =>
+      Object.fromEntries(
+        [...counts].map(([name, bytes]) => [name, Math.round((bytes / countedBytes) * version.bytes)]),
+      );
+    return { nodes: scaled(nodes), zones: scaled(zones) };
+  }
+
+  /** While a partition is moved, only the volumes that are in both of its copysets are sure to have its blocks. */
+  #namesOf(layout: ClassLayout, partition: number): Names {
+    const { registry } = this.#storage;
+    const nodes = copysetOfPartition(layout, partition).flatMap((id) => {
+      const volume = registry.get(id);
+      const isArriving = layout.moving.get(partition)?.includes(id) === false;
+      if (volume === undefined || volume.isOffline || isArriving || isUrl(volume.entry.path)) return [];
+      return this.#nodes.get(volume.node ?? onlyNode) ?? [];
+    });
+    return { nodes: new Set(nodes.map(({ name }) => name)), zones: new Set(nodes.flatMap(({ zone }) => zone ?? [])) };
+  }
+}
