@@ -21,6 +21,7 @@ export type ResultSection =
   | 'backup'
   | 'lifecycle'
   | 'shards'
+  | 'locks'
   | 'baseline'
   | 'start';
 

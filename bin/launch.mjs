@@ -22,6 +22,7 @@ const programs = {
   'bench:backup': ['bench/backup/main.ts'],
   'bench:lifecycle': ['bench/lifecycle/main.ts'],
   'bench:shards': ['bench/shards/main.ts'],
+  'bench:locks': ['bench/locks/main.ts'],
   'bench:start': ['bench/start/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],

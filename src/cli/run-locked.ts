@@ -2,9 +2,11 @@
  * Runs a command so that it cannot outlive its lock. The command gets a process group of its own, because the
  * processes that it starts must be stopped as well.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { constants } from 'node:os';
+import type { Writable } from 'node:stream';
 import { systemClock } from '../base/clock.ts';
 import type { Terminal } from '../command/terminal.ts';
 import type { Lock } from '../s3-client/locks.ts';
@@ -15,17 +17,19 @@ const forwardedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGWINCH'] 
 /** The part of the TTL between SIGTERM and SIGKILL. A lock counts as lost when a quarter of its TTL is left. */
 const graceShare = 0.15;
 
-/** This script kills the group if its input ends without a line, which happens if this process is killed. */
-const watchdogScript = 'read line || kill -s KILL -- "-$0"';
+/** This script reads a group's id, and kills the group if its input ends before a second line. */
+const watchdogScript = 'read group && ! read line && kill -s KILL -- "-$group"';
 
 /** Resolves with the command's exit code, or 128 plus the number of the signal that has ended it. */
 export async function runLocked(lock: Lock, [program = '', ...args]: readonly string[], terminal: Terminal) {
   const env = { ...terminal.environment, COPYSET_LOCK: lock.fence, COPYSET_LOCK_TOKEN: String(lock.token) };
+  using cleanup = new DisposableStack();
+  const watchdog = cleanup.adopt(startWatchdog(), (input) => input.end());
   const child = spawn(program, args, { env, stdio: 'inherit', detached: true });
+  if (child.pid !== undefined) watchdog.write(`${child.pid}\n`);
   const ended = once(child, 'exit') as Promise<[number | null, NodeJS.Signals]>;
   const { pid } = child;
   if (pid === undefined) throw toCommandError(await ended.catch((error: unknown) => error), `cannot run ${program}`);
-  using cleanup = new DisposableStack();
   const send = (signal: NodeJS.Signals) => signalGroup(pid, signal);
   const listen = (signal: NodeJS.Signals, listener: () => void) => {
     process.on(signal, listener);
@@ -34,7 +38,6 @@ export async function runLocked(lock: Lock, [program = '', ...args]: readonly st
   for (const signal of forwardedSignals) listen(signal, () => send(signal));
   // Ctrl-Z would stop the renewals, but not the command.
   listen('SIGTSTP', () => undefined);
-  cleanup.defer(startWatchdog(pid));
   const stop = () => {
     send('SIGTERM');
     cleanup.defer(systemClock.timer(1000 * lock.ttl * graceShare, () => send('SIGKILL')));
@@ -43,18 +46,19 @@ export async function runLocked(lock: Lock, [program = '', ...args]: readonly st
   lock.signal.addEventListener('abort', stop);
   cleanup.defer(() => lock.signal.removeEventListener('abort', stop));
   const [code, signal] = await ended;
+  watchdog.write('\n');
   return code ?? 128 + constants.signals[signal];
 }
 
-/** Returns the function that ends the watchdog without effect. */
-function startWatchdog(pid: number): () => void {
-  const watchdog = spawn('/bin/sh', ['-c', watchdogScript, String(pid)], {
+/** Starts the process that ends the command if this process is killed, and returns its input. */
+function startWatchdog(): Writable {
+  const watchdog = spawn('/bin/sh', ['-c', watchdogScript], {
     stdio: ['pipe', 'ignore', 'ignore'],
     detached: true,
   });
   // The command also runs in a container without a shell.
   for (const emitter of [watchdog, watchdog.stdin]) emitter.on('error', () => undefined);
-  return () => watchdog.stdin.end('\n');
+  return watchdog.stdin;
 }
 
 function signalGroup(pid: number, signal: NodeJS.Signals): void {

@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 import { startLocalPostgres } from '../../src/storage/catalog/local-postgres.ts';
 import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { backupFlags } from '../backup/support.ts';
+import { locksAt, putFenced } from '../locks/support.ts';
 import { ServedSite } from '../nodes/served-site.ts';
 import { copyset } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
@@ -25,16 +26,21 @@ test.skipIf(missing !== undefined)(
     let node = await start(current);
     await node.client.createBucket('models');
     for (const key of ['deleted', 'kept']) await put(node, key);
+    const at = () => ({ endpoint: node.endpoint, ...site.key });
+    const acquire = () => locksAt(at()).acquire('models', 'job', { ttlMs: 2_000, waitMs: 20_000 });
+    const dumped = await acquire();
     await node.stop();
     await (await dumpPostgres(current, site.folder))(old);
     node = await start(current);
     await put(node, 'later');
+    const forgotten = await acquire();
     await node.client.delete('models', 'deleted');
     await expect.poll(() => countCopies(node)).toBe(6);
     await node.stop();
 
     node = await start(old);
     await put(node, 'between');
+    expect(await putFenced(at(), dumped)).toBe(503);
     const inNode = ['--dir', node.directory];
     expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
     expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
@@ -61,6 +67,9 @@ test.skipIf(missing !== undefined)(
     node = await start(old);
     expect(await copyset('catalog', 'accept-old', '--yes', ...inNode)).toMatchObject({ code: 0 });
     expect((await node.status()).oldCatalog).toBeUndefined();
+    expect(await putFenced(at(), dumped)).toBe(412);
+    // The time alone would make the token higher, but not by this much.
+    expect((await acquire()).token).toBeGreaterThan(forgotten.token + 2 ** 35);
     await expect.poll(() => countCopies(node)).toBe(3);
     await expect.poll(async () => (await node.status()).lost?.objects).toBe(2);
   },

@@ -20,6 +20,7 @@ export type ServedNode = {
   readonly directory: string;
   readonly program: CopysetProgram;
   readonly client: S3Client;
+  readonly endpoint: string;
   readonly metrics: string;
   status(): Promise<StoreStatus>;
   /** Resolves when the process has ended. */
@@ -69,6 +70,7 @@ export class ServedSite {
       name,
       directory,
       program,
+      endpoint,
       metrics,
       client: new S3Client({ ...this.key, secretAccessKey, endpoint }),
       status: () => connectAdmin(directory).status({}),
