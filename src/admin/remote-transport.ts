@@ -5,20 +5,9 @@ import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { http } from '../base/node-http.ts';
 import { systemRandom } from '../base/random.ts';
+import type { RemoteAdmin } from './remote-admin.ts';
 import type { AdminRequest, Transport } from './transport.ts';
 import { isLoopback } from './wire.ts';
-
-export type RemoteAdmin = {
-  /** The URL of the admin API, or those of several nodes of one site. `http://` is allowed only for this machine. */
-  readonly url: string | readonly string[];
-  readonly credentials: {
-    readonly accessKeyId: string;
-    readonly secretAccessKey: string;
-    readonly sessionToken?: string | undefined;
-  };
-  /** PEM texts: the authorities to trust instead of the usual ones, and a client certificate with its private key. */
-  readonly tls?: { readonly ca?: string; readonly cert?: string; readonly key?: string } | undefined;
-};
 
 /** The limit for the connection and its handshake. The reply has no limit, because some calls wait for other sites. */
 const connectTimeoutMs = 10_000;
