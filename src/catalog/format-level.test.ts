@@ -29,7 +29,10 @@ test('the level rises only when all nodes support it, and then this program refu
   const kv = await newStore();
   await recordStoppedNode(kv, 'new', next);
   await recordStoppedNode(kv, 'old', undefined);
-  await expect(raiseFormatLevel(kv, next)).rejects.toThrow(`do not support format level ${next}: old.`);
+  await expect(raiseFormatLevel(kv, next)).rejects.toMatchObject({
+    message: expect.stringContaining(`do not support format level ${next}: old.`),
+    details: { what: 'format_level' },
+  });
   expect(await readFormatLevel(kv)).toBe(1);
 
   await recordStoppedNode(kv, 'old', next);

@@ -55,6 +55,7 @@ export async function raiseFormatLevel(kv: Kv, formatLevel: number, options: Cal
       'precondition_failed',
       `These nodes do not support format level ${formatLevel}: ${older.join(', ')}. Upgrade them, or remove them ` +
         'with `copyset node forget`.',
+      { details: { what: 'format_level' } },
     );
   const sameLock: Expectation = lock === undefined ? absent(lockKeys.lease) : { kind: 'value', ...lock };
   const put = [{ key: storeKey, value: storeCodec.encode({ ...store.record, formatLevel }) }];
