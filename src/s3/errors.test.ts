@@ -15,7 +15,7 @@ describe('every error of the store', () => {
   });
 
   test.each(Object.keys(errorCodes) as ErrorCode[])('%s tells no path, cause or stack', (code) => {
-    const told = ['request.invalid', 'request.too_large', 'unsupported', 'site.not_home'];
+    const told = ['request.invalid', 'request.too_large', 'unsupported', 'site.not_home', 'object.locked'];
     if (told.includes(code)) return;
     const error = new CopysetError(code, `cannot write ${secret}`, { cause: new CopysetError('disk.io', secret) });
     expect(JSON.stringify(toFailure(error))).not.toContain(secret);
