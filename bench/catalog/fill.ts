@@ -3,6 +3,7 @@
  * with the same function that ends a PUT. Records, change log, journals and database are those of the product; the
  * objects have no blocks.
  */
+
 import { nameOfDigest } from '../../src/base/block-name.ts';
 import { hex } from '../../src/base/bytes.ts';
 import { steadyClock, systemClock } from '../../src/base/clock.ts';
@@ -10,6 +11,7 @@ import { hashAlgorithms } from '../../src/base/hash.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { findBucket } from '../../src/catalog/buckets.ts';
 import { epochKey } from '../../src/catalog/records/layout-entry.ts';
+import { versionCodec, versionKey } from '../../src/catalog/records/version.ts';
 import { continueStamps } from '../../src/catalog/stamps.ts';
 import { type NewVersion, putVersion } from '../../src/catalog/versions.ts';
 import { openOsDisk } from '../../src/disk/os/os-disk.ts';
@@ -27,6 +29,8 @@ export type Filling = {
   readonly from: number;
   readonly to: number;
   readonly copies: number;
+  /** Many versions share a commit. That is much faster, but says nothing about the speed of writes. */
+  readonly isBatched?: boolean;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 };
@@ -72,7 +76,19 @@ async function putAll(kv: Kv, filling: Filling): Promise<number> {
       if (progress.count() % keptChanges === 0) await trim(kv);
     }
   };
-  await Promise.all(Array.from({ length: inFlight }, write));
+  let next = from;
+  const writeBatches = async () => {
+    while (next < to) {
+      const put = Array.from({ length: Math.min(to - next, kv.limits.maxOpsPerCommit) }, () => {
+        const version = { ...versionAt(next++, copies), ...stamps.next(), site: 0, isNull: true };
+        progress.count();
+        return { key: versionKey(bucket.record.id, version), value: versionCodec.encode(version) };
+      });
+      await kv.commit({ put }, { signal });
+    }
+  };
+  const isBatched = filling.isBatched === true;
+  await Promise.all(isBatched ? Array.from({ length: 8 }, writeBatches) : Array.from({ length: inFlight }, write));
   await trim(kv);
   return Math.round((to - from) / ((performance.now() - startedMs) / 1000));
 }

@@ -9,7 +9,6 @@ import { parseArgs } from 'node:util';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { MiB } from '../../src/base/units.ts';
 import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { fillCatalog } from '../catalog/fill.ts';
@@ -28,10 +27,9 @@ const { objects, write } = optionsOrExit((args) => {
 });
 
 const copies = 3;
-const memoryBytes = 512 * MiB;
 
 async function start(directory: string) {
-  const running = await startCopyset(directory, { copies, flags: ['--memory-bytes', `${memoryBytes}`] });
+  const running = await startCopyset(directory, { copies, flags: ['--memory-bytes', '512MiB'] });
   const { endpoint, pid } = running;
   const url = `http://${endpoint.host}:${endpoint.port}`;
   const client = openS3Client({ endpoint: url, credentials: endpoint, clock: systemClock, random: systemRandom });
@@ -86,6 +84,7 @@ try {
     from: 0,
     to: objects,
     copies,
+    isBatched: true,
     print: console.error,
     signal: new AbortController().signal,
   });
