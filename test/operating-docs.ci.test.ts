@@ -46,7 +46,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'move-from-minio.ci.test.ts': [/^cat > (minio-key|photos-policy.json) /],
   'commands/minio.ci.test.ts': [/^find \/mnt\/minio-disk /],
   'clients/lifecycle.test.ts': [/^copyset lifecycle explain /, /^aws s3api put-bucket-lifecycle-configuration /],
-  'clients/replicated-cache.test.ts': [/^export COPYSET_HOSTS=/],
+  'nodes/application-cache.ci.test.ts': [/^copyset cache /, /^copyset bucket create results /],
 };
 
 /** The indented lines, and the blocks of shell code. */

@@ -276,9 +276,9 @@ export const modules = {
       'It checks a machine and its configuration, and says how to fix what is wrong.',
     ],
   },
-  'replicated-cache': {
-    imports: ['observe', 'disk', 'kv', 'catalog', 's3-client', 'access', 'object', 's3', 'storage', 'server'],
-    purpose: ['A separate program: a small replicated cache for applications.', 'Clients reach it through the S3 API.'],
+  'cache-client': {
+    imports: ['s3-client'],
+    purpose: ['A cache for applications, with a lifetime for each value.', 'It is a client of an ordinary bucket.'],
   },
   library: {
     imports: ['config', 'admin', 'storage', 'server'],
@@ -317,7 +317,7 @@ export const modules = {
       'storage',
       'server',
       'doctor',
-      'replicated-cache',
+      'cache-client',
       'observe',
       'scheduling',
       'command',
@@ -328,7 +328,7 @@ export const modules = {
 } as const satisfies Record<string, Module>;
 
 /** These modules select drivers. Others may import only the types of a driver. */
-export const driverUsers: readonly string[] = ['storage', 'backup', 'server', 'doctor', 'replicated-cache'];
+export const driverUsers: readonly string[] = ['storage', 'backup', 'server', 'doctor'];
 
 /** Only `driverUsers` and tests may import the code in these folders. */
 export const driverFolders: readonly string[] = [
@@ -373,7 +373,7 @@ export const ioFolders: readonly string[] = [
   'backup',
   'server',
   'doctor',
-  'replicated-cache',
+  'cache-client',
   'library',
   'command',
   'cli',

@@ -1,8 +1,10 @@
 /** Bucket settings that the S3 API does not have: copies, placement, write quorum, block size, ETags and quota. */
+
 import type { BucketService, BucketStatus, JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket, isEmpty, listBuckets, placeBucket } from '../catalog/buckets.ts';
+import { expiringAfter } from '../catalog/lifecycle/rules.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { listedVersionDecoder, versionsIn } from '../catalog/records/version.ts';
@@ -37,9 +39,10 @@ export function bucketService(
   const read = async (name: string, options?: CallOptions) =>
     statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);
   return {
-    createBucket: async ({ bucket, ...set }, options) => {
+    createBucket: async ({ bucket, expireDays, ...set }, options) => {
       checkPlacement(storage, { copies: set.copies ?? 1, rule: [] });
-      await createBucket(storage.context, bucket, { ...options, set: withoutUndefined(set) });
+      const lifecycle = expireDays === undefined ? undefined : expiringAfter(expireDays);
+      await createBucket(storage.context, bucket, { ...options, lifecycle, set: withoutUndefined(set) });
       return read(bucket, options);
     },
     listBuckets: async ({ withoutCounting }, options) => {

@@ -229,7 +229,12 @@ export type BucketStatus = {
 };
 
 export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
-export type NewBucket = BucketSettings & { readonly bucket: string; readonly copies?: number };
+export type NewBucket = BucketSettings & {
+  readonly bucket: string;
+  readonly copies?: number;
+  /** Sets a lifecycle rule that deletes all objects and unfinished uploads after this many days. */
+  readonly expireDays?: number | undefined;
+};
 
 export type BucketService = {
   /** Settings that are not given get the store's defaults. */

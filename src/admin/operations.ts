@@ -106,7 +106,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   objectLocations: { ...list, summary: 'Show where the copies of an object are', input: { bucket, key: text } },
   verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: { bucket, key: text } },
 
-  createBucket: { ...change, summary: 'Create a bucket', input: { bucket, copies, ...bucketSettings } },
+  createBucket: {
+    ...change,
+    summary: 'Create a bucket',
+    input: { bucket, copies, expireDays: whole(1, 36_500), ...bucketSettings },
+  },
   listBuckets: { ...read, summary: 'List the buckets with their settings and sizes', input: { withoutCounting: flag } },
   setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
   placeBucket: {

@@ -69,7 +69,7 @@ export const errorCodes = {
   'kv.unknown_outcome': { kind: 'retry', hint: 'the commit may have succeeded; check before you repeat it' },
   'cache.unreachable': {
     kind: 'wait',
-    hint: 'start the cache servers that do not answer; for the replicated cache, see `copyset cache serve` and --hosts',
+    hint: 'start the servers that do not answer; for the application cache, --hosts can name several nodes',
   },
   'key.unavailable': {
     kind: 'wait',

@@ -15,13 +15,11 @@ import {
   resolveWithOrigins,
 } from '../config/resolve.ts';
 import { rootKeyOf } from '../server/server-options.ts';
-import { cacheServerOptionNames } from './commands/cache/serve.ts';
 import { devOptionNames } from './commands/dev.ts';
 
 type CommandOptions = Resolved<OptionName> & Pick<CommandContext, 'configuredKey'>;
 
 const rootKeyNames = ['rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
-const namesOfAllServers = [...new Set([...devOptionNames, ...cacheServerOptionNames])];
 
 /**
  * Resolves a command's options from flags, environment variables and the configuration file. `serviceFile` is the
@@ -43,7 +41,7 @@ export async function optionsOf(
   }
   const isChosen = path !== undefined || given.dir !== undefined || environment.COPYSET_DIR !== undefined;
   const usesService = !isChosen && names.includes('dir') && (await shouldUseService(serviceFile));
-  const whole = await readFileAt(usesService ? serviceFile : path, namesOfAllServers);
+  const whole = await readFileAt(usesService ? serviceFile : path, devOptionNames);
   const wanted: readonly OptionName[] = ['dir', ...(command.fromServerFile ?? [])];
   const file = whole && { ...whole, entries: new Map([...whole.entries].filter(([name]) => wanted.includes(name))) };
   // A store that the flag --config names takes precedence over COPYSET_DIR, which may have been set long ago.

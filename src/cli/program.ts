@@ -11,8 +11,7 @@ import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';
 import { backupCommands } from './commands/backup/commands.ts';
 import { bucketCommands } from './commands/buckets.ts';
-import { cacheServe } from './commands/cache/serve.ts';
-import { cacheValueCommands } from './commands/cache/values.ts';
+import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
 import { configShow } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
@@ -56,8 +55,7 @@ export const commands: readonly Command[] = [
   exportCommand,
   ...backupCommands,
   ...encryptionCommands,
-  cacheServe,
-  ...cacheValueCommands,
+  ...cacheCommands,
   ...volumeCommands,
   ...nodeCommands,
   ...siteCommands,
@@ -74,7 +72,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   bucket: 'create buckets and change their settings',
   lifecycle: 'check the rules that expire old data',
   backup: 'create, verify and restore backups',
-  cache: 'a small replicated cache for applications',
+  cache: 'keep values with a lifetime in a bucket',
   encryption: 'create and rotate the keys that encrypt objects',
   key: 'create access keys and say what each is allowed',
   volume: 'manage the volumes (disks) that store the data',

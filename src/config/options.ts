@@ -135,15 +135,12 @@ export const options = {
   hosts: option(
     list(anyText('URL')),
     [],
-    'hosts of the replicated cache, such as `http://node1:9200`; by default the one on this machine',
+    'the S3 endpoints of several nodes, such as `http://node1:9000`, which are tried in turn',
   ),
-  maxTtlMs: option(
-    duration(60_000, 365 * day),
-    day,
-    'how long values can be kept; a host may be away for this long and return with its data',
+  ttlMs: optional(
+    duration(1_000, 365 * day),
+    'how long to keep the value; by default until a lifecycle rule deletes it',
   ),
-  ttlMs: optional(duration(1_000, 365 * day), 'how long to keep the value; by default as long as the hosts allow'),
-  cacheBytes: option(bytes(64 * MiB, 2 ** 40), 2 ** 30, 'disk space for cached values; the oldest ones are evicted'),
   signatureV2: option(
     oneOf('on', 'off'),
     'on',
@@ -341,6 +338,7 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
+  expireDays: optional(integer(1, 36_500), 'set a lifecycle rule that deletes all objects after this many days'),
   withinMs: optional(duration(0, 36_500 * day), 'also show what becomes due within this time'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),
   exclude: option(patterns, [], 'leave out names that match, such as "*.tmp"; the last matching filter decides'),

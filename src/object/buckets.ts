@@ -47,8 +47,17 @@ export async function createBucket(
   const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set };
   checkOptions(context, options);
   const { modifiedAtMs: createdAtMs } = context.stamps.next();
-  const { tags, acl, ownership } = request;
-  const bucket = { id: newId<BucketId>(context.random), name, createdAtMs, tags, acl, ownership, ...options };
+  const { lifecycle, tags, acl, ownership } = request;
+  const bucket = {
+    id: newId<BucketId>(context.random),
+    name,
+    createdAtMs,
+    lifecycle,
+    tags,
+    acl,
+    ownership,
+    ...options,
+  };
   if (request.hasObjectLock === true) await allowFeatures(context.kv, request);
   const record =
     request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;

@@ -36,7 +36,6 @@ import type { CannedAcl, ObjectOwnership } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
-import type { Attempt } from '../base/attempt.ts';
 import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checksum.ts';
 import type { UploadId } from '../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../base/notifications.ts';
@@ -120,7 +119,7 @@ export type BucketDocuments = {
   readonly publicAccessBlock: string | undefined;
 };
 
-export type NewBucket = {
+export type NewBucket = WithLifecycle & {
   readonly set?: Partial<BucketOptions>;
   readonly tags?: Tags | undefined;
   readonly acl?: CannedAcl | undefined;
@@ -166,8 +165,7 @@ export type WriteOptions = CallOptions & Attributed & { readonly condition?: Wri
 /** With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. */
 export type PartOptions = CallOptions & Charged & { readonly md5Etag?: boolean | undefined };
 
-/** `attempt` identifies the retries of one request. Only the replicated cache uses it. */
-export type PutOptions = WriteOptions & PartOptions & { readonly attempt?: Attempt | undefined };
+export type PutOptions = WriteOptions & PartOptions;
 
 export type VersionOptions = CallOptions & {
   /** The version to use. The default is the current version. */

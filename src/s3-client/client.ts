@@ -17,7 +17,6 @@
  *   `details.s3` is the error code of the endpoint, `details.status` the HTTP status. Messages contain no secrets.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import type { Attempt } from '../base/attempt.ts';
 import type { ChecksumKind } from '../base/checksum.ts';
 import type { Clock } from '../base/clock.ts';
 import type { CopysetError } from '../base/errors.ts';
@@ -65,8 +64,7 @@ export type S3Condition = {
   readonly unquotedEtags?: boolean;
 };
 export type S3NewObject = { readonly headers?: S3ObjectHeaders; readonly tags?: S3Tags };
-/** `attempt` gives the request its id and attempt number, for callers that retry the put at another endpoint. */
-export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum & { readonly attempt?: Attempt };
+export type S3PutOptions = CallOptions & S3Condition & S3NewObject & WithChecksum;
 
 /** Without `versionId`, a call applies to the current version. */
 export type S3VersionOptions = CallOptions & { readonly versionId?: string };
@@ -112,6 +110,8 @@ export type S3GetResult = {
   readonly from: number;
   readonly bytes: number;
   readonly chunks: AsyncIterable<Uint8Array>;
+  /** The time of the response by the endpoint's clock, in whole seconds. */
+  readonly answeredAtMs?: number | undefined;
 };
 
 export type S3Bucket = { readonly name: string; readonly createdAtMs: number };

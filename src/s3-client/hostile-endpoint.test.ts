@@ -1,4 +1,4 @@
-/** The endpoint of a volume, or another host of the replicated cache, must not be able to end the process. */
+/** The endpoint of a volume must not be able to end the process. */
 import { expect, onTestFinished, test } from 'vitest';
 import { bugsOf, hostileHttpReplies, startHostileHttpServer } from '../../test/support/scripted-server.ts';
 import { systemClock } from '../base/clock.ts';

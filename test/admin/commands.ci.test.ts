@@ -44,6 +44,7 @@ const lines: Readonly<Record<string, string>> = {
   import: 's3://models s3://models --from-endpoint http://127.0.0.1:1',
   export: 's3://models /dev/null/none',
   failover: 'models',
+  'cache set': 'models/a /dev/null',
   balancer: 'nginx',
   shards: 's3://models --workers 2',
   'catalog migrate': 'sqlite',
@@ -61,8 +62,8 @@ const argumentExamples: Readonly<Record<string, string>> = {
   state: 'on',
 };
 
-/** The commands of the replicated cache talk to its own hosts, and the extender runs until it is stopped. */
-const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !/^(cache|extender)/.test(name));
+/** The extender runs until it is stopped. */
+const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
 const local = ['catalog rebuild', 'catalog migrate', 'catalog accept-loss', 'catalog restore'];
 
 test.each(clients)('$name calls the admin API, or says that it needs the directory', async (command) => {

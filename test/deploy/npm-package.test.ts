@@ -97,7 +97,7 @@ test('the types need no other package, and reject wrong calls', async () => {
     import { connectLocks } from 'copyset/locks';
     await using server = await startServer({ volumes: 3, blockBytes: '1MiB', readAhead: 'off' });
     export const status: StoreStatus = await connectAdmin(server.directory).status();
-    const cache = connectCache({ hosts: ['http://node1:9200'], credentials: server.credentials });
+    const cache = connectCache({ hosts: ['http://node1:9000'], credentials: server.credentials });
     export const token: number = (await connectLocks(server).acquire('models', 'job')).token;
     export const value: Uint8Array | undefined = await cache.get('results/a');
     // @ts-expect-error

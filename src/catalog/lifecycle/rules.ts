@@ -78,3 +78,9 @@ export function isActive({ isEnabled, unknownFields }: LifecycleRule): boolean {
 export function withRulesDisabled(lifecycle: Lifecycle): Lifecycle {
   return { ...lifecycle, rules: lifecycle.rules.map((rule) => ({ ...rule, isEnabled: false })) };
 }
+
+/** Returns a configuration whose only rule removes everything after this many days. */
+export function expiringAfter(days: number): Lifecycle {
+  const ages = { expireAfterDays: days, noncurrentDays: days, abortUploadsAfterDays: days };
+  return { rules: [{ id: 'expire', isEnabled: true, form: 'Filter', ...ages }] };
+}

@@ -58,10 +58,15 @@ const bucketCreate = defineCommand({
   name: 'bucket create',
   text: 'create a bucket',
   arguments: [{ name: 'bucket', text: 'name of the bucket' }],
-  options: ['copies', 'writeQuorum', 'blockBytes', 'md5Etags', 'dir', 'json'],
+  options: ['copies', 'writeQuorum', 'blockBytes', 'md5Etags', 'expireDays', 'dir', 'json'],
   run: async (call, { connect, output }) => {
-    const { dir, copies } = call.options;
-    const input = { bucket: parseBucket(call.args[0] ?? ''), ...(copies && { copies }), ...settingsOf(call) };
+    const { dir, expireDays, copies } = call.options;
+    const input = {
+      bucket: parseBucket(call.args[0] ?? ''),
+      ...(copies && { copies }),
+      expireDays,
+      ...settingsOf(call),
+    };
     printBuckets(output, [await connect(dir).createBucket(input)]);
     return exitCodes.ok;
   },

@@ -4,7 +4,6 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
-import { attemptHeaders } from '../../base/attempt.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { startHash } from '../../base/hash.ts';
 import { uriEncode } from '../../sigv4/canonical.ts';
@@ -64,13 +63,7 @@ function pathOf({ bucket, key }: S3Path): S3Path {
 }
 
 async function put(sender: RequestSender, path: S3Path, body: S3Body, options: S3PutOptions): Promise<string> {
-  const attempt = options.attempt === undefined ? [] : attemptHeaders(options.attempt);
-  const headers = [
-    ...newObjectPairs(options),
-    ...conditionPairs(options),
-    ...checksumPairs(options.checksum),
-    ...attempt,
-  ];
+  const headers = [...newObjectPairs(options), ...conditionPairs(options), ...checksumPairs(options.checksum)];
   return sender.send({ method: 'PUT', ...pathOf(path), headers, body }, readEtag, options);
 }
 
@@ -121,7 +114,8 @@ async function toGetResult(response: S3Response, range: S3Range | undefined): Pr
     response.release();
     throw new CopysetError('unsupported', 'the endpoint did not say which bytes it returned');
   }
-  return { info: objectInfo(response), from, bytes, chunks: response.chunks() };
+  const answeredAtMs = Date.parse(response.header('date') ?? '') || undefined;
+  return { info: objectInfo(response), from, bytes, chunks: response.chunks(), answeredAtMs };
 }
 
 /** Returns the offset of the response body in the object, or undefined if the response does not state its range. */

@@ -1,6 +1,5 @@
 /** Writes and reads objects. */
 
-import { readAttempt } from '../../base/attempt.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { requireCustomerKey } from '../../object/encryption/content-keys.ts';
 import { resolveReadRange } from '../../object/info.ts';
@@ -90,7 +89,6 @@ export const putObject = {
       origin: call.origin,
       condition: writeCondition(headers),
       md5Etag: checksObjectEtag(headers),
-      attempt: readAttempt(headers),
     };
     const info = await store.put(target.bucket, target.key, object, options);
     return emptyReply(200, {

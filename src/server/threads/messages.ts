@@ -100,11 +100,8 @@ export function bytesOf(piece: SerializedPiece): number {
   return piece.kind === 'span' ? piece.span.bytes : piece.bytes;
 }
 
-/**
- * The options that are not sent. An abort has its own message, and `attempt` is used only by the replicated cache,
- * which has no threads.
- */
-type LocalOption = 'signal' | 'attempt';
+/** The signal is not sent, because an abort has its own message. */
+type LocalOption = 'signal';
 
 /**
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
@@ -118,7 +115,10 @@ type VerbSignature<V extends Verb> =
  * For each verb, the number of arguments and the names of all options. The compiler compares both with `ObjectStore`.
  */
 export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
-  createBucket: { args: 1, options: { set: true, tags: true, acl: true, ownership: true, hasObjectLock: true } },
+  createBucket: {
+    args: 1,
+    options: { set: true, lifecycle: true, tags: true, acl: true, ownership: true, hasObjectLock: true },
+  },
   changeBucket: { args: 2, options: { origin: true, testsWebhooks: true } },
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
