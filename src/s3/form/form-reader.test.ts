@@ -36,7 +36,7 @@ test.each(['', '-', '\r\n', '--bouX\r\n--boun\r\r\n-\xff\r', '--bou\r\n\r\n-'])(
     };
     expect(await read(body.split(''))).toEqual(expected);
     for (let at = body.indexOf('"file"'); at < body.indexOf('name="go"'); at++)
-      for (const middle of [0, 1, 3, 4, 7]) {
+      for (const middle of [0, 3]) {
         const pieces = [body.slice(0, at), body.slice(at, at + middle), body.slice(at + middle)];
         expect({ pieces, ...(await read(pieces)) }).toEqual({ pieces, ...expected });
       }

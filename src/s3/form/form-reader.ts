@@ -92,9 +92,8 @@ export class FormReader {
     const part: Part = { name: name?.toLowerCase() ?? '', filename, pieces: [] };
     this.#parts.push(part);
     if (part.name === 'file') this.#file ??= part;
-    // The parser reuses the memory of pieces that look like the beginning of a boundary, so they must be copied at
-    // once. Without the first read, the stream would hold them back until they have been overwritten.
-    stream.on('data', (piece: Buffer) => part.pieces.push(new Uint8Array(piece))).read(0);
+    // A piece may be part of the parser's own memory, but whoever receives a buffer must own it.
+    stream.on('data', (piece: Buffer) => part.pieces.push(new Uint8Array(piece)));
   }
 
   /** Parses up to `maxBytes`, and resolves with false at the end of the body. */
