@@ -56,7 +56,14 @@ let dev: DevProcess;
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'copyset-monitoring-'));
   // Reads work without the cache server, which does not exist.
-  dev = await startDev(join(folder, 'store'), '--cache', 'redis://127.0.0.1:1', ...(await backupFlags(folder)));
+  dev = await startDev(
+    join(folder, 'store'),
+    '--webhooks',
+    'hook=http://127.0.0.1:1',
+    '--cache',
+    'redis://127.0.0.1:1',
+    ...(await backupFlags(folder)),
+  );
   using client = new S3Client(dev.ready);
   await client.createBucket('bucket');
   // With a quota, the size of the bucket is known at once.
