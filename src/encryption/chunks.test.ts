@@ -8,7 +8,9 @@ const plain = Buffer.from(random.bytes(chunkBytes + 10));
 
 function encrypted(): Buffer {
   const encryptor = new ChunkEncryptor(stream, random);
-  const pieces = [plain.subarray(0, 5), plain.subarray(5)].flatMap((piece) => [...encryptor.update(piece)]);
+  const pieces = [plain.subarray(0, 5), plain.subarray(5)].flatMap((piece) =>
+    Array.from(encryptor.update(piece), (bytes) => Buffer.from(bytes)),
+  );
   return Buffer.concat([...pieces, ...encryptor.finish()]);
 }
 

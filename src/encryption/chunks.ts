@@ -10,9 +10,11 @@
  * data. A chunk therefore decrypts only at its own position. Every chunk repeats the salt, so that reading a range
  * needs no second read for a header. docs/formats/encryption.md describes the format.
  */
-import { type CipherGCM, createCipheriv, createDecipheriv } from 'node:crypto';
+import { type CipherGCM, createCipheriv, createDecipheriv, createSecretKey } from 'node:crypto';
 import { CopysetError } from '../base/errors.ts';
+import { memoize } from '../base/memoize.ts';
 import type { Random } from '../base/random.ts';
+import { freeMemory } from '../base/read-buffer-pool.ts';
 import { KiB } from '../base/units.ts';
 
 const algorithm = 'aes-256-gcm';
@@ -42,18 +44,20 @@ export class ChunkEncryptor {
     this.#salt = random.bytes(saltBytes);
   }
 
-  /** Yields the stored bytes that follow from the next plaintext. */
+  /** Yields the stored bytes that follow from the next plaintext. Each piece is valid only until the next one. */
   *update(plain: Uint8Array): Generator<Uint8Array> {
     for (let at = 0; at < plain.byteLength; ) {
       if (this.#cipher === undefined) {
         const nonce = nonceOf(this.#salt, this.#bytes / chunkBytes);
-        this.#cipher = createCipheriv(algorithm, this.#stream.key, nonce).setAAD(labelOf(this.#stream));
+        this.#cipher = createCipheriv(algorithm, keyObjectOf(this.#stream.key), nonce).setAAD(labelOf(this.#stream));
         yield this.#salt;
       }
       const piece = plain.subarray(at, at + chunkBytes - (this.#bytes % chunkBytes));
       at += piece.byteLength;
       this.#bytes += piece.byteLength;
-      yield this.#cipher.update(piece);
+      const encrypted = this.#cipher.update(piece);
+      yield encrypted;
+      freeChunk(encrypted);
       if (this.#bytes % chunkBytes === 0) yield* this.finish();
     }
   }
@@ -71,7 +75,7 @@ export class ChunkEncryptor {
 /** Returns the plaintext of a whole chunk. Throws `format.damaged` unless it is the chunk at `index` in the stream. */
 export function decryptChunk(stream: ChunkStream, index: number, stored: Uint8Array): Uint8Array {
   const nonce = nonceOf(stored.subarray(0, saltBytes), index);
-  const decipher = createDecipheriv(algorithm, stream.key, nonce, { authTagLength: tagBytes });
+  const decipher = createDecipheriv(algorithm, keyObjectOf(stream.key), nonce, { authTagLength: tagBytes });
   const plain = decipher
     .setAAD(labelOf(stream))
     .setAuthTag(stored.subarray(-tagBytes))
@@ -83,6 +87,16 @@ export function decryptChunk(stream: ChunkStream, index: number, stored: Uint8Ar
   }
   return plain;
 }
+
+/**
+ * Frees the result of a cipher, which Node.js allocates anew for each call. The next chunk then gets the same memory,
+ * which is several times faster than leaving it to the garbage collector.
+ */
+export function freeChunk({ buffer, byteLength }: Uint8Array): void {
+  if (buffer.byteLength === byteLength) freeMemory(buffer);
+}
+
+const keyObjectOf = memoize((key: Uint8Array) => createSecretKey(key));
 
 function nonceOf(salt: Uint8Array, index: number): Uint8Array {
   const nonce = Buffer.from(salt);

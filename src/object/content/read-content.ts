@@ -60,6 +60,26 @@ export async function* readPieces(
   }
 }
 
+/**
+ * Like `readContent`, for a caller that processes every byte. Data in the page cache comes in small buffers, which are
+ * still in the CPU cache when the caller gets them.
+ */
+export async function* readSlabs(
+  context: ObjectContext,
+  content: Content,
+  window: Window,
+  options: CallOptions = {},
+): AsyncGenerator<PooledBuffer> {
+  const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes });
+  const fetchPiece = async (part: RequestedPart) =>
+    (isSmall(part) ? undefined : residentPart(context, part, fetchLater(fetchRead))) ?? (await fetchRead(part));
+  const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
+  for await (const piece of inOrder(context, content, { ...options, window, fetch })) {
+    if ('buffers' in piece) yield* piece.buffers;
+    else yield piece;
+  }
+}
+
 function walkWithCachedNodes(
   context: ObjectContext,
   content: Content,

@@ -1,11 +1,8 @@
 /** Encrypts a body before it is cut into blocks. Everything that handles blocks therefore sees only ciphertext. */
-import { KiB } from '../../base/units.ts';
 import { ChunkEncryptor, type ChunkStream, encryptedBytes } from '../../encryption/chunks.ts';
 import type { ObjectContext } from '../context.ts';
 import type { Body, PooledBuffer } from '../store.ts';
-
-/** The ciphertext is passed on in buffers of this size, however small the client's pieces are. */
-const bufferBytes = 256 * KiB;
+import { BufferFiller } from './buffer-filler.ts';
 
 /**
  * Returns the body as it is stored. `onPlain` receives every byte of plaintext once, in order. If it returns a promise,
@@ -19,36 +16,18 @@ export function encryptBody(
 ): Pick<Body, 'buffers' | 'declaredBytes'> {
   const declaredBytes = body.declaredBytes === undefined ? undefined : encryptedBytes(body.declaredBytes);
   const encryptor = new ChunkEncryptor(stream, random);
-  let open: Uint8Array | undefined;
-  let filled = 0;
-  const take = (memory: Uint8Array): PooledBuffer => {
-    const bytes = memory.subarray(0, filled);
-    [open, filled] = [undefined, 0];
-    return { bytes, release: () => readMemory.give(memory) };
-  };
-  function* fill(pieces: Iterable<Uint8Array>): Generator<PooledBuffer> {
-    for (const piece of pieces) {
-      for (let at = 0; at < piece.byteLength; ) {
-        open ??= readMemory.take(Math.min(bufferBytes, declaredBytes || bufferBytes));
-        const fitting = piece.subarray(at, at + open.byteLength - filled);
-        open.set(fitting, filled);
-        filled += fitting.byteLength;
-        at += fitting.byteLength;
-        if (filled === open.byteLength) yield take(open);
-      }
-    }
-  }
+  const filler = new BufferFiller(readMemory, declaredBytes);
   async function* buffers(): AsyncGenerator<PooledBuffer> {
     for await (const buffer of body.buffers) {
       try {
         await onPlain(buffer.bytes);
-        yield* fill(encryptor.update(buffer.bytes));
+        for (const piece of encryptor.update(buffer.bytes)) for (const full of filler.add(piece)) yield full;
       } finally {
         buffer.release();
       }
     }
-    yield* fill(encryptor.finish());
-    if (open !== undefined) yield take(open);
+    for (const piece of encryptor.finish()) yield* filler.add(piece);
+    yield* filler.flush();
   }
   const grant = (bytes: number) => body.buffers.grant?.(bytes);
   return { buffers: Object.assign(buffers(), { grant }), declaredBytes };

@@ -5,12 +5,12 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { concatBytes } from '../../base/bytes.ts';
 import type { Content, VersionRecord } from '../../catalog/records/version.ts';
-import { chunkBytes, decryptChunk, encryptedBytes, storedChunkBytes } from '../../encryption/chunks.ts';
-import { readContent, type Window } from '../content/read-content.ts';
+import { chunkBytes, decryptChunk, encryptedBytes, freeChunk, storedChunkBytes } from '../../encryption/chunks.ts';
+import { readContent, readSlabs, type Window } from '../content/read-content.ts';
 import type { ObjectContext } from '../context.ts';
 import type { PooledBuffer } from '../store.ts';
+import { BufferFiller } from './buffer-filler.ts';
 
 type Range = { readonly from: number; readonly to: number };
 
@@ -47,8 +47,10 @@ export function readPlain(
   options: CallOptions,
 ): AsyncGenerator<PooledBuffer> {
   const { content, cipher } = readable;
-  const stored = readContent(context, content, { ...window, ...storedRange(readable, window) }, options);
-  return cipher === undefined ? stored : decrypted(stored, cipher.key, chunksOf(sectionsOf(cipher.streams, window)));
+  if (cipher === undefined) return readContent(context, content, window, options);
+  const stored = readSlabs(context, content, { ...window, ...storedRange(readable, window) }, options);
+  const filler = new BufferFiller(context.readMemory, window.to - window.from);
+  return decrypted(stored, cipher.key, chunksOf(sectionsOf(cipher.streams, window)), filler);
 }
 
 /**
@@ -86,30 +88,39 @@ function* chunksOf(sections: readonly Section[]): Generator<Chunk, undefined> {
   }
 }
 
-/** One chunk is decrypted at a time, so the plaintext needs no memory reservation of its own. */
+const nothing: Uint8Array = new Uint8Array();
+
+/** Only one small buffer of plaintext is filled at a time, so it needs no memory reservation of its own. */
 async function* decrypted(
   buffers: AsyncIterable<PooledBuffer>,
   key: Uint8Array,
   chunks: Iterator<Chunk, undefined>,
+  filler: BufferFiller,
 ): AsyncGenerator<PooledBuffer> {
   let chunk = chunks.next().value;
   // The beginning of a chunk that continues in the next buffer.
-  let begun: Uint8Array = new Uint8Array();
+  let begun = nothing;
   for await (const buffer of buffers) {
     try {
       for (let at = 0; chunk !== undefined && at < buffer.bytes.byteLength; ) {
         const piece = buffer.bytes.subarray(at, at + chunk.storedBytes - begun.byteLength);
         at += piece.byteLength;
-        const stored = piece.byteLength === chunk.storedBytes ? piece : concatBytes(begun, piece);
-        begun = stored.byteLength < chunk.storedBytes ? stored : begun.subarray(0, 0);
-        if (begun.byteLength > 0) break;
-        const bytes = decryptChunk({ key, number: chunk.number }, chunk.index, stored).subarray(chunk.from, chunk.to);
+        if (begun.byteLength + piece.byteLength < chunk.storedBytes) {
+          begun = Buffer.concat([begun, piece]);
+          break;
+        }
+        const stored = begun.byteLength === 0 ? piece : Buffer.concat([begun, piece]);
+        const plain = decryptChunk({ key, number: chunk.number }, chunk.index, stored);
+        if (stored !== piece) for (const joined of [begun, stored]) freeChunk(joined);
+        begun = nothing;
+        for (const full of filler.add(plain.subarray(chunk.from, chunk.to))) yield full;
+        freeChunk(plain);
         chunk = chunks.next().value;
-        yield { bytes, release: () => undefined };
       }
     } finally {
       buffer.release();
     }
   }
   assert(chunk === undefined, 'the blocks of an object contain all its chunks');
+  yield* filler.flush();
 }

@@ -120,6 +120,18 @@ test('nothing is stored under encryption headers that are invalid', async () => 
   expect(errorCode(await api.get('/bucket/key', [['x-amz-server-side-encryption', 'AES256']]))).toBe('InvalidArgument');
 });
 
+test('a form can ask for encryption', async () => {
+  const { api, s3 } = await start();
+  await s3.putBucketAcl({ Bucket, ACL: 'public-read-write' });
+  const body = new FormData();
+  body.append('key', 'key');
+  body.append('x-amz-server-side-encryption', 'AES256');
+  body.append('file', new Blob([Body]));
+  const response = await fetch(`http://127.0.0.1:${api.server.address.port}/bucket`, { method: 'POST', body });
+  expect(response.headers.get('x-amz-server-side-encryption')).toBe('AES256');
+  expect(await download(s3, object)).toEqual(Body);
+});
+
 test("the bucket's default applies to writes that ask for nothing else", async () => {
   const { s3 } = await start();
   await s3.putObject({ ...object, Body });
