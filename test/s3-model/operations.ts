@@ -244,7 +244,23 @@ function sound(op: Op<'put'> | Op<'delete'>, one: Op<'put'>['key']): Op {
   return { ...op, ...place, checksum: undefined, condition: op.checksum === 'right' ? { noneMatch: '*' } : {} };
 }
 
+/** Turns object lock on, and then changes the locks of one key and deletes its versions. */
+const lockedKey: fc.Arbitrary<readonly Op[]> = fc
+  .tuple(
+    drawn.putObjectLock,
+    drawn.put,
+    fc.array(fc.oneof(drawn.putRetention, drawn.putLegalHold, drawn.delete), { minLength: 3, maxLength: 8 }),
+  )
+  .map(([enabled, put, ops]): readonly Op[] => [
+    { kind: 'putVersioning', bucket: 'beta', status: 'Enabled' },
+    { ...enabled, bucket: 'beta' },
+    ...[sound(put, keys[0]), ...ops.map((op) => ({ ...op, version: 0 }))].map(
+      (op) => ({ ...op, bucket: 'beta', key: keys[0] }) as Op,
+    ),
+  ]);
+
 const steps = fc.oneof(
+  { weight: 1, arbitrary: lockedKey },
   { weight: 14, arbitrary: anyOperation.map((op): readonly Op[] => [op]) },
   { weight: 1, arbitrary: joinedUpload },
   { weight: 1, arbitrary: changingRules },
