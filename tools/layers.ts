@@ -104,6 +104,13 @@ export const modules = {
       '`admin-service` implements the operations.',
     ],
   },
+  balancer: {
+    imports: ['config', 'admin'],
+    purpose: [
+      'Writes the configuration of nginx, HAProxy or LVS for the live nodes.',
+      'It can follow the nodes and reload the load balancer.',
+    ],
+  },
   jobs: {
     imports: ['observe', 'admin'],
     purpose: ['Runs periodic and long-running work.', 'It reports progress and ends the work when the server stops.'],
@@ -248,6 +255,7 @@ export const modules = {
     imports: [
       'events',
       'backup',
+      'balancer',
       'config',
       'observe',
       'encryption',
@@ -308,6 +316,7 @@ export const modules = {
   cli: {
     imports: [
       'backup',
+      'balancer',
       'config',
       'encryption',
       's3-client',
@@ -364,6 +373,7 @@ export const ioFolders: readonly string[] = [
   's3-client',
   'webhdfs',
   'admin',
+  'balancer',
   'config',
   'encryption',
   'storage',

@@ -15,6 +15,7 @@ import { changeManyVolumes } from '../replica/change-volumes.ts';
 import { checkNodeChange, findNode, type NodeChange, refuseLastCopies, refuseTooFew, siteOf } from './node-checks.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { listBackends } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
 import { waitForAllMoves, waitUntilEmpty } from './wait-for-repair.ts';
@@ -36,6 +37,7 @@ export function nodeService(parts: ServiceParts): NodeService {
     forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
     estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
     setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
+    listBackends: async () => listBackends(parts),
     formatLevel: async ({ enable = false }, options = {}) => {
       const { kv } = parts.storage.repair;
       if (enable) await raiseFormatLevel(kv, supportedFormatLevel, options);

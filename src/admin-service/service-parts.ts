@@ -44,7 +44,7 @@ export type ServiceParts = {
   readonly scrubJournals: (job: JobControl) => Promise<void>;
   readonly identity: Pick<
     StoreStatus,
-    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics'
+    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics' | 'backend'
   >;
   readonly endpoint: () => string;
   readonly front: () => StoreStatus['front'];

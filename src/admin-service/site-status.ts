@@ -1,12 +1,15 @@
 /** The part of `status` that describes the nodes of a site. */
 import type { VolumeStatus } from '../admin/contract.ts';
-import type { Absence, NodeStatus } from '../admin/site-status.ts';
+import type { BalancedNode } from '../admin/node-service.ts';
+import type { Absence, Backend, NodeStatus } from '../admin/site-status.ts';
 import { counted } from '../base/counted.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import type { Site } from '../cluster/site.ts';
+import { defaultBalancerWeight } from '../config/balancer-options.ts';
 import { isUrl } from '../config/volume-location.ts';
 import { namedLevel } from '../storage/failure-domain.ts';
+import type { ServiceParts } from './service-parts.ts';
 
 /** `reports` has the other nodes that have just answered. */
 export function nodeStatuses(
@@ -35,9 +38,29 @@ export function nodeStatuses(
       isInMaintenance: node.isInMaintenance,
       ...describeDisks(volumes.filter((volume) => volume.node === node.name && !isUrl(volume.path))),
       absence: node.isLive ? undefined : absences?.find((absence) => absence.node === node.name),
+      backend: backendIn(node),
     }),
   );
   return statuses.toSorted((left, right) => left.name.localeCompare(right.name, 'en', { numeric: true }));
+}
+
+/** Implements the operation of the same name. */
+export function listBackends({ site, storage, identity }: ServiceParts): BalancedNode[] {
+  if (site === undefined) return [{ name: 'server', backend: identity.backend, isLeaving: false }];
+  if (site.problem !== undefined) throw site.problem;
+  const inUse = storage.registry.all().filter(({ entry }) => entry.state !== 'retired' && !isUrl(entry.path));
+  const disksOf = Map.groupBy(inUse, ({ node }) => node);
+  return site.nodes.map((node) => ({
+    name: node.name,
+    backend: node.isLive ? backendIn(node) : undefined,
+    isLeaving:
+      node.isInMaintenance || disksOf.get(node.name)?.every(({ entry }) => entry.state === 'draining') === true,
+  }));
+}
+
+function backendIn({ heartbeat }: NodeState): Backend | undefined {
+  const { backendEndpoint: endpoint = heartbeat.endpoint, backendMetrics: metrics, backendWeight } = heartbeat;
+  return endpoint === undefined ? undefined : { endpoint, metrics, weight: backendWeight ?? defaultBalancerWeight };
 }
 
 function describeDisks(volumes: readonly VolumeStatus[]): Pick<NodeStatus, 'disks' | 'zone' | 'rack'> {

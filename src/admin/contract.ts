@@ -24,7 +24,7 @@ import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from '.
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
-import type { SiteStatus } from './site-status.ts';
+import type { Backend, SiteStatus } from './site-status.ts';
 import type { WebhookStatus } from './webhook-status.ts';
 
 /**
@@ -140,6 +140,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly admin?: string | undefined;
   /** URL of the listener that serves /metrics. */
   readonly metrics?: string;
+  /** How a load balancer reaches the server that was asked. */
+  readonly backend?: Backend;
   /** The HTTP server of the S3 API, and why it was chosen. */
   readonly front: {
     readonly kind: 'fast' | 'portable';

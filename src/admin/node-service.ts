@@ -1,7 +1,7 @@
 /** The part of the admin API that changes the nodes of a site. The guarantees of contract.ts apply. */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { JobProgress } from './job-progress.ts';
-import type { Survival } from './site-status.ts';
+import type { Backend, Survival } from './site-status.ts';
 
 /** `by` is the node that takes over. It can be the same node, if that was installed again with empty disks. */
 export type NodeReplacement = { readonly node: string; readonly by: string };
@@ -17,6 +17,15 @@ export type MoveEstimate = {
   readonly durationMs: number;
   /** The rate of one receiving volume on which `durationMs` is based: the option `repair-rate`, or an assumption. */
   readonly bytesPerSecond: number;
+};
+
+/** A node as a load balancer sees it. */
+export type BalancedNode = {
+  readonly name: string;
+  /** Absent unless the node holds its lease and its S3 API listens. */
+  readonly backend?: Backend | undefined;
+  /** Whether the node is in maintenance, or all its disks are being drained or were drained. */
+  readonly isLeaving: boolean;
 };
 
 export type FormatLevels = {
@@ -50,6 +59,11 @@ export type NodeService = {
    * would fail without the nodes in maintenance. Returns what the site survives without them.
    */
   setMaintenance(input: { readonly node?: string; readonly isOn?: boolean }, options?: CallOptions): Promise<Survival>;
+  /**
+   * Lists the nodes, or the only server, for load balancers. Unlike `status`, it answers from memory, so it stays quick
+   * under load. Rejects with `not_serving` if the node has lost the catalog, because its list may be outdated.
+   */
+  listBackends(input: Record<never, never>, options?: CallOptions): Promise<readonly BalancedNode[]>;
   /** With `enable`, raises the store's format level as far as all nodes support it. That cannot be undone. */
   formatLevel(input: { readonly enable?: boolean }, options?: CallOptions): Promise<FormatLevels>;
 };

@@ -85,6 +85,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { change: v.picklist(['drain', 'replace', 'forget']), node: text, by: maybeText, undo: flag },
   },
   setMaintenance: { ...change, summary: 'Keep the site from giving up nodes', input: { node: maybeText, isOn: flag } },
+  listBackends: { ...read, summary: 'List the nodes with the addresses and weights for load balancers', input: {} },
   formatLevel: { ...change, summary: 'Show or raise the format level', input: { enable: flag } },
 
   cachedObject: {

@@ -22,6 +22,18 @@ export type NodeStatus = {
   readonly disks: 'active' | 'draining' | 'drained' | 'lost' | 'none';
   /** Present while the node is down and the site waits for it. */
   readonly absence?: Absence | undefined;
+  /** Absent until the node's S3 API listens. */
+  readonly backend?: Backend | undefined;
+};
+
+/** What a load balancer needs to know about a server. */
+export type Backend = {
+  /** The URL of the S3 API, with a host that other machines can use. */
+  readonly endpoint: string;
+  /** The URL of the listener that serves /readyz. Nodes of version 0.2 do not report it. */
+  readonly metrics?: string | undefined;
+  /** The server's share of the requests, from 1 to 256. */
+  readonly weight: number;
 };
 
 /** An absence says what will happen to a node that is down. Exactly one of the two optional fields is present. */

@@ -22,10 +22,10 @@ export function adminConnection(command: Command, { values, origins, given }: Li
   const namesStore = origins.dir === '--dir' || origins.config === '--config';
   if (namesStore && origins.adminUrl === '--admin-url')
     throw new CopysetError('request.invalid', '--admin-url names the store, so leave out --dir and --config');
-  if (namesStore || adminUrls.length === 0) return { connect: connectAdmin, adminUrls: [] };
-  const connect = () => {
+  if (namesStore || adminUrls.length === 0) return { connect: (dir) => connectAdmin(dir), adminUrls: [] };
+  const connect = (_: string, url = adminUrls) => {
     const credentials = environmentKey(terminal, adminUrls.join(', '));
-    return connectAdmin({ url: adminUrls, credentials, tls: clientCertificate(given, terminal) });
+    return connectAdmin({ url, credentials, tls: clientCertificate(given, terminal) });
   };
   return { connect, adminUrls };
 }

@@ -10,6 +10,7 @@ import type { Given } from '../config/resolve.ts';
 import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';
 import { backupCommands } from './commands/backup/commands.ts';
+import { balancerCommand } from './commands/balancer.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
@@ -58,6 +59,7 @@ export const commands: readonly Command[] = [
   ...cacheCommands,
   ...volumeCommands,
   ...nodeCommands,
+  balancerCommand,
   ...siteCommands,
   conflicts,
   failover,

@@ -2,7 +2,7 @@
  * A site as one of its nodes sees it. The class connects the parts of this module and answers the calls of other nodes.
  * It opens no sockets itself, so that the simulation can run it.
  */
-import type { Absence } from '../admin/site-status.ts';
+import type { Absence, Backend } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -126,9 +126,15 @@ export class Site {
     this.#balancing = new BackgroundJob({ name: 'volume balancer', clock, log, pauseMs, round });
   }
 
+  /** The host and port at which the other nodes call this one. */
+  get address(): string | undefined {
+    return this.nodes.find(({ name }) => name === this.name)?.heartbeat.address;
+  }
+
   /** Call this when the S3 API listens. A node that fails to start before that leaves no volumes in the layouts. */
-  async beginServing(endpoint: string): Promise<void> {
-    await this.#membership.lease.report({ endpoint });
+  async beginServing(endpoint: string, backend?: Backend): Promise<void> {
+    const { endpoint: backendEndpoint, metrics: backendMetrics, weight: backendWeight } = backend ?? {};
+    await this.#membership.lease.report({ endpoint, backendEndpoint, backendMetrics, backendWeight });
     await this.#options.addFirstVolumes(this.#whenStarted().storage);
     this.#membership.notifyPeers();
     this.#watchNodes();

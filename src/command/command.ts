@@ -18,8 +18,11 @@ export type CommandContext = {
   readonly output: Output;
   /** The URLs with which the user has named a server on the network. Empty if the data directory names the store. */
   readonly adminUrls: readonly string[];
-  /** Connects to the server at `adminUrls`, or else to the running server of the data directory. */
-  readonly connect: (directory: string) => AdminService;
+  /**
+   * Connects to the server at `adminUrls`, or else to the running server of the data directory. `urls` puts
+   * `adminUrls` into another order.
+   */
+  readonly connect: (directory: string, urls?: readonly string[]) => AdminService;
   /** Reads the root key from the server's configuration file. Returns undefined if there is no such file or key. */
   readonly configuredKey: () => Promise<S3Credentials | undefined>;
 };

@@ -6,6 +6,7 @@
 
 import { MiB } from '../base/units.ts';
 import { backupOptions } from './backup-options.ts';
+import { balancerOptions } from './balancer-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
@@ -15,7 +16,6 @@ import { siteOptions } from './site-options.ts';
 import {
   accessKeyId,
   address,
-  addressRange,
   anyText,
   arbiterUrl,
   bytes,
@@ -77,11 +77,6 @@ export const options = {
     list(hostName),
     [],
     'domain names for virtual-hosted requests (`BUCKET.NAME`); requests to other names are path-style',
-  ),
-  trustedProxies: option(
-    list(addressRange),
-    [],
-    'proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` tell policies and the audit log who the client is',
   ),
   auditWrites: option(oneOf('on', 'off'), 'off', 'also record writes and deletes of objects in the audit log'),
   catalog: optional(
@@ -355,6 +350,7 @@ export const options = {
   ...schedulingOptions,
   ...siteOptions,
   ...backupOptions,
+  ...balancerOptions,
   ...encryptionOptions,
   ...eventOptions,
   origin: option(switchValue, false, 'show the source of each value'),

@@ -26,6 +26,8 @@ export const serverOptionNames = [
   'metricsListen',
   'hostDomains',
   'trustedProxies',
+  'balancerWeight',
+  'balancerHost',
   'region',
   'signatureV2',
   'tlsCert',

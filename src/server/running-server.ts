@@ -4,6 +4,7 @@ import type { Writable } from 'node:stream';
 import type { AccessKey } from '../access/credentials.ts';
 import type { AdminService } from '../admin/contract.ts';
 import type { BackupSettings } from '../backup/service/parts.ts';
+import type { BackendSettings } from '../balancer/backend.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
@@ -14,7 +15,7 @@ import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
 
-export type ServerOptions = OwnOptions & NodeSettings & BackupSettings & KeySettings;
+export type ServerOptions = OwnOptions & NodeSettings & BackupSettings & KeySettings & BackendSettings;
 
 type OwnOptions = {
   /** Absolute path of the data directory. */

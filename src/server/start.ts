@@ -2,6 +2,7 @@ import { hostname } from 'node:os';
 import type { AccessKey } from '../access/credentials.ts';
 import { countDevNodes, countDevSites } from '../admin/dev-site.ts';
 import { createAdminService } from '../admin-service/admin-service.ts';
+import { backendOf } from '../balancer/backend.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
@@ -47,7 +48,7 @@ import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
-import type { RunningServer, ServerOptions } from './running-server.ts';
+import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
 import { serveS3 } from './serve-s3.ts';
 import { urlOf } from './url.ts';
@@ -123,9 +124,7 @@ async function startInto(
   const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
-  const scheme = options.tls === undefined ? 'http' : 'https';
-  const endpoint = urlOf(s3.address, scheme);
-  await site?.beginServing(isWildcard(s3.address.host) ? urlOf({ ...s3.address, host: hostname() }, scheme) : endpoint);
+  const { endpoint, backend } = await announce(opened, s3.address, options);
   warnAboutConfiguration(opened, storage, options);
   const writeQuorum = defaultQuorum(store.copies);
   const service = createAdminService({
@@ -135,7 +134,7 @@ async function startInto(
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,
-    identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url },
+    identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
@@ -168,6 +167,16 @@ async function startInto(
       await stack.disposeAsync();
     },
   };
+}
+
+/** Tells the other nodes, and through them the load balancers, where the S3 API listens. */
+async function announce({ site, monitoring }: Opened, address: ListenAddress, options: ServerOptions) {
+  const scheme = options.tls === undefined ? 'http' : 'https';
+  const endpoint = urlOf(address, scheme);
+  const backend = backendOf(options, { endpoint, metrics: monitoring.url, nodeAddress: site?.address });
+  const named = isWildcard(address.host) ? urlOf({ ...address, host: hostname() }, scheme) : endpoint;
+  await site?.beginServing(named, backend);
+  return { endpoint, backend };
 }
 
 /** Returns the parts of the admin service that come from the store and its background jobs. */

@@ -1,17 +1,10 @@
-/** Large transfers through the proxies of deploy/proxy, their speed, and the loss of a server under load. */
+/** Large transfers through the proxies that `copyset balancer` configures, and their speed. */
 
 import { mkdtemp, open, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import {
-  CreateBucketCommand,
-  GetObjectCommand,
-  HeadBucketCommand,
-  HeadObjectCommand,
-  PutObjectCommand,
-  type S3Client,
-} from '@aws-sdk/client-s3';
+import { CreateBucketCommand, GetObjectCommand, HeadObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
@@ -20,14 +13,12 @@ import { shareOf } from '../../tools/long-share.ts';
 import { output } from '../clients/support/presence.ts';
 import { startDev } from '../support/dev-process.ts';
 import { testCertificate } from '../support/test-certificate.ts';
-import { proxyNames, RunningProxy, startUpstream, tlsClient } from './proxy.ts';
+import { proxyNames, RunningProxy, tlsClient } from './proxy.ts';
 
 const partBytes = 64 * MiB;
 const uploadBytes = shareOf(80) * partBytes;
 const downloadBytes = shareOf(1024) * MiB;
 const rounds = 5;
-const requests = shareOf(10_000);
-const clientsAtOnce = 32;
 
 const needed = { nginx: 'nginx-light', haproxy: 'haproxy', curl: 'curl' };
 const missing =
@@ -109,24 +100,5 @@ describe.skipIf(missing.length > 0)(title, () => {
     const median = (name: string) => speeds.get(name)?.toSorted((left, right) => left - right)[rounds >> 1] ?? 0;
     console.log(Object.fromEntries([...speeds.keys()].map((name) => [name, `${Math.round(median(name) / 1e6)} MB/s`])));
     for (const name of proxyNames) expect(median(name) / median('direct')).toBeGreaterThan(0.9);
-  });
-
-  test.each(proxyNames)('%s: 10,000 requests need at most one retry each while a server is killed', async (name) => {
-    await using first = await startUpstream(join(folder, `first-${name}`));
-    await using second = await startUpstream(join(folder, `second-${name}`));
-    await using proxy = await RunningProxy.start(name, { folder, servers: [first.ready, second.ready] });
-    const client = tlsClient(proxy.endpoint, first.ready, 2);
-    let started = 0;
-    const failures: string[] = [];
-    const useStore = async () => {
-      for (let at = started++; at < requests; at = started++) {
-        if (at === Math.floor(requests / 4)) await first.end('SIGKILL');
-        const put = new PutObjectCommand({ Bucket: 'bucket', Key: `key-${at % 100}`, Body: 'x' });
-        const command = at % 2 === 0 ? put : new HeadBucketCommand({ Bucket: 'bucket' });
-        await client.send(command as PutObjectCommand).catch((error: Error) => failures.push(`${at}: ${error}`));
-      }
-    };
-    await Promise.all(Array.from({ length: clientsAtOnce }, useStore));
-    expect(failures).toEqual([]);
   });
 });

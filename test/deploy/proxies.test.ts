@@ -1,6 +1,6 @@
 /**
- * The configurations of deploy/proxy in real proxies, with TLS, in front of two servers. The servers are independent
- * stores, so that the object `name` tells which of them answered.
+ * The configurations of `copyset balancer` in real proxies, with TLS, in front of two servers. The servers are
+ * independent stores, so that the object `name` tells which of them answered.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,16 +8,14 @@ import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
-import { installIfPossible } from '../../tools/engines/debian.ts';
 import { S3Client as PlainClient } from '../support/client.ts';
 import type { DevProcess } from '../support/dev-process.ts';
 import { bytesOf } from '../support/load/content.ts';
-import { proxyNames, RunningProxy, startUpstream, tlsClient } from './proxy.ts';
+import { proxyNames, RunningProxy, startUpstream, tlsClient, whyNoProxies } from './proxy.ts';
 
-const missing = [installIfPossible('nginx', 'nginx-light'), installIfPossible('haproxy', 'haproxy')].filter(Boolean);
-const title = ['proxies', ...missing].join(', skipped: ');
+const missing = whyNoProxies();
 
-describe.skipIf(missing.length > 0)(title, () => {
+describe.skipIf(missing)(`proxies${missing ? `, skipped: ${missing}` : ''}`, () => {
   let folder: string;
   let first: DevProcess;
   let second: DevProcess;

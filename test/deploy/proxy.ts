@@ -1,27 +1,48 @@
-/** nginx or HAProxy with the configuration of deploy/proxy, in front of these servers. */
+/** nginx or HAProxy with the configuration of `copyset balancer`, in front of these servers. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdtemp, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as wait } from 'node:timers/promises';
 import { S3Client } from '@aws-sdk/client-s3';
-import { freePort } from '../../tools/engines/child.ts';
+import { settingNames } from '../../src/balancer/balancer.ts';
+import { haproxy } from '../../src/balancer/haproxy.ts';
+import { nginx } from '../../src/balancer/nginx.ts';
+import { poolOf } from '../../src/balancer/pool.ts';
+import { flagOf, type OptionName } from '../../src/config/options.ts';
+import { resolveOptions } from '../../src/config/resolve.ts';
+import { freePort, hasEnded } from '../../tools/engines/child.ts';
+import { installIfPossible } from '../../tools/engines/debian.ts';
 import { S3Client as PlainClient } from '../support/client.ts';
-import { type DevProcess, startDev } from '../support/dev-process.ts';
+import { copyset, type DevProcess, startDev } from '../support/dev-process.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 
 export const proxyNames = ['nginx', 'haproxy'] as const;
 export type ProxyName = (typeof proxyNames)[number];
 
-type Addresses = { readonly endpoint: string; readonly metrics: string };
+/** Installs the proxies if possible. Returns undefined if they are available, otherwise the reason. */
+export function whyNoProxies(): string | undefined {
+  return installIfPossible('nginx', 'nginx-light') ?? installIfPossible('haproxy', 'haproxy');
+}
+
+export type Upstream = {
+  readonly endpoint: string;
+  readonly metrics: string;
+  readonly name?: string;
+  readonly weight?: number;
+  readonly isDrained?: boolean;
+};
+type Given = Partial<Record<(typeof settingNames)[number], string>>;
 type Credentials = { readonly accessKeyId: string; readonly secretAccessKey: string };
 export type ProxyOptions = {
   /** For its files; may be shared by several proxies. */
   readonly folder: string;
-  /** One or two. */
-  readonly servers: readonly Addresses[];
-  /** Replaces the section `backend` in the configuration of HAProxy. */
+  readonly servers: readonly Upstream[];
+  readonly settings?: Given;
+  /** Whether clients use plain HTTP instead of TLS. */
+  readonly isPlain?: boolean;
+  /** Replaces the section `backend` of HAProxy. In it, the servers are 10.0.0.1, 10.0.0.2 and so on. */
   readonly backend?: string;
 };
 
@@ -48,26 +69,52 @@ export function tlsClient(endpoint: string, credentials: Credentials, maxAttempt
   });
 }
 
+/** Creates a key that can only read the admin API, and returns the beginning of a command that runs with it. */
+export async function withReadOnlyKey(directory: string): Promise<string[]> {
+  const { out } = await copyset('key', 'create', 'balancer', '--admin', 'read-only', '--dir', directory);
+  const { accessKeyId, secretAccessKey } = JSON.parse(out) as Credentials;
+  return ['env', `AWS_ACCESS_KEY_ID=${accessKeyId}`, `AWS_SECRET_ACCESS_KEY=${secretAccessKey}`];
+}
+
+/** The number of GetObject requests that the server with this metrics listener has answered. */
+export async function countReads(metrics: string): Promise<number> {
+  const text = await (await fetch(`${metrics}/metrics`)).text();
+  const counts = text.matchAll(/^copyset_s3_requests_total\{.*GetObject.*\} (\d+)$/gm);
+  return counts.reduce((sum, [, count]) => sum + Number(count), 0);
+}
+
 export class RunningProxy implements AsyncDisposable {
   readonly endpoint: string;
+  /** The command line that keeps the configuration of this proxy up to date, without the store to ask. */
+  readonly watchCommand: readonly string[];
   readonly #process: ChildProcess;
 
-  private constructor(endpoint: string, process: ChildProcess) {
-    this.endpoint = endpoint;
-    this.#process = process;
+  private constructor(endpoint: string, process: ChildProcess, watchCommand: readonly string[]) {
+    [this.endpoint, this.#process, this.watchCommand] = [endpoint, process, watchCommand];
   }
 
   static async start(name: ProxyName, options: ProxyOptions): Promise<RunningProxy> {
     const port = await freePort();
-    const folder = join(options.folder, name);
-    await mkdir(join(folder, 'logs'), { recursive: true });
-    await writeFile(join(folder, 'copyset.crt'), testCertificate.cert);
-    await writeFile(join(folder, 'copyset.key'), testCertificate.key);
-    await writeFile(join(folder, 'copyset.pem'), testCertificate.cert + testCertificate.key);
-    const start = { nginx: startNginx, haproxy: startHaproxy }[name];
-    const child = await start(folder, port, options);
-    while (!(await isListening(port))) await wait(50);
-    return new RunningProxy(`https://localhost:${port}`, child);
+    const folder = await mkdtemp(join(options.folder, `${name}-`));
+    const [file, balancerCert] = [join(folder, 'copyset.conf'), join(folder, 'copyset.pem')];
+    const tls = { balancerCert, balancerKey: `${balancerCert}.key` };
+    await writeFile(tls.balancerCert, testCertificate.cert);
+    await writeFile(tls.balancerKey, testCertificate.key);
+    const given = { balancerListen: `127.0.0.1:${port}`, ...(options.isPlain ? {} : tls), ...options.settings };
+    await writeFile(file, await configure(name, given, options));
+    const child = name === 'nginx' ? await startNginx(folder, file) : startHaproxy(file);
+    while (!(await isListening(port))) {
+      if (hasEnded(child)) throw new Error(`${name} has not started`);
+      await wait(50);
+    }
+    const flags = Object.entries(given).flatMap(([option, value]) => [flagOf(option as OptionName), value]);
+    const reload = `kill -${name === 'nginx' ? 'HUP' : 'USR2'} ${child.pid}`;
+    const watchCommand = ['balancer', name, ...flags, '--watch', '--file', file, '--reload', reload];
+    return new RunningProxy(
+      options.isPlain ? `http://127.0.0.1:${port}` : `https://localhost:${port}`,
+      child,
+      watchCommand,
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -89,37 +136,34 @@ async function isListening(port: number): Promise<boolean> {
   }
 }
 
-type Start = (folder: string, port: number, options: ProxyOptions) => Promise<ChildProcess>;
-
-/** The configuration with the addresses and files of this test. */
-async function configure(file: string, ...[folder, port, options]: Parameters<Start>): Promise<string> {
-  let text = await readFile(new URL(`../../deploy/proxy/${file}`, import.meta.url), 'utf8');
-  if (options.backend !== undefined) text = text.replace(/^backend .*/ms, options.backend);
-  for (const [at, { endpoint, metrics }] of options.servers.entries()) {
-    text = text
-      .replaceAll(
-        `10.0.0.${at + 1}:9000 check port 9101`,
-        `${new URL(endpoint).host} check port ${new URL(metrics).port}`,
-      )
-      .replaceAll(`10.0.0.${at + 1}:9000`, new URL(endpoint).host);
-  }
-  return text
-    .replaceAll(/^ *server .*10\.0\.0\..*\n/gm, '') // not started
-    .replace(':443 ssl', `127.0.0.1:${port} ssl`)
-    .replace('listen 443 ssl', `listen 127.0.0.1:${port} ssl`)
-    .replaceAll(/\/etc\/(nginx|haproxy)\//g, `${folder}/`);
+async function configure(name: ProxyName, given: Given, { servers, backend }: ProxyOptions): Promise<string> {
+  const nodes = servers.map(
+    ({ endpoint, metrics, name, weight = 100, isDrained = false }, at) =>
+      ({
+        name: name ?? `node${at + 1}`,
+        isLeaving: isDrained,
+        backend: { endpoint, metrics, weight },
+      }) as const,
+  );
+  const text = { nginx, haproxy }[name].render(await poolOf(nodes), resolveOptions(settingNames, given, {}));
+  if (backend === undefined) return text;
+  const local = backend.replaceAll(/10\.0\.0\.(\d):9000 check port 9101/g, (_, number) => {
+    const { endpoint, metrics } = servers[Number(number) - 1] as Upstream;
+    return `${new URL(endpoint).host} check port ${new URL(metrics).port}`;
+  });
+  return text.replace(/^backend .*/ms, local);
 }
 
-const startNginx: Start = async (folder, port, options) => {
+async function startNginx(folder: string, file: string): Promise<ChildProcess> {
   const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
   const settings = paths.map((name) => `${name}_temp_path ${folder}/${name};`).join('\n');
   const main = `pid ${folder}/nginx.pid; daemon off; error_log stderr crit; events {}
-    http { access_log off; ${settings} ${await configure('nginx.conf', folder, port, options)} }`;
+    http { access_log off; ${settings} include ${file}; }`;
   await writeFile(join(folder, 'nginx.conf'), main);
   return spawn('nginx', ['-e', 'stderr', '-p', folder, '-c', join(folder, 'nginx.conf')], { stdio: 'inherit' });
-};
+}
 
-const startHaproxy: Start = async (folder, port, options) => {
-  await writeFile(join(folder, 'haproxy.cfg'), await configure('haproxy.cfg', folder, port, options));
-  return spawn('haproxy', ['-db', '-q', '-f', join(folder, 'haproxy.cfg')], { stdio: 'inherit' });
-};
+/** With a master process, as under systemd, so that it can be reloaded. */
+function startHaproxy(file: string): ChildProcess {
+  return spawn('haproxy', ['-W', '-db', '-q', '-f', file], { stdio: 'inherit' });
+}

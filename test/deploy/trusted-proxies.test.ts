@@ -1,4 +1,4 @@
-/** Behind the configurations of deploy/proxy, policies and the audit log see the client and not the proxy. */
+/** Behind the configurations of `copyset balancer`, policies and the audit log see the client and not the proxy. */
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
@@ -7,11 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PutBucketPolicyCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { installIfPossible } from '../../tools/engines/debian.ts';
 import { S3Client } from '../support/client.ts';
 import { startDev } from '../support/dev-process.ts';
 import { testCertificate } from '../support/test-certificate.ts';
-import { proxyNames, RunningProxy, tlsClient } from './proxy.ts';
+import { proxyNames, RunningProxy, tlsClient, whyNoProxies } from './proxy.ts';
 
 /** The proxies connect from 127.0.0.1. Clients use other loopback addresses, which only Linux has by default. */
 const [proxy, office, stranger] = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
@@ -34,11 +33,7 @@ async function statusOf(url: string, localAddress: string, headers = {}): Promis
   return response.resume().statusCode;
 }
 
-const missing = [
-  installIfPossible('nginx', 'nginx-light'),
-  installIfPossible('haproxy', 'haproxy'),
-  process.platform !== 'linux' && 'needs Linux',
-].filter(Boolean);
+const missing = [whyNoProxies(), process.platform !== 'linux' && 'needs Linux'].filter(Boolean);
 
 describe.skipIf(missing.length > 0)(['trusted proxies', ...missing].join(', skipped: '), () => {
   test.each([

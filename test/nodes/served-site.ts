@@ -22,6 +22,7 @@ export type ServedNode = {
   readonly client: S3Client;
   readonly endpoint: string;
   readonly metrics: string;
+  readonly admin: string;
   status(): Promise<StoreStatus>;
   /** Resolves when the process has ended. */
   stop(signal?: NodeJS.Signals): Promise<void>;
@@ -61,8 +62,8 @@ export class ServedSite {
   async start(name: string, choices: NodeChoices = {}): Promise<ServedNode> {
     const program = await this.launch(name, choices);
     await program.printed('\n');
-    const { endpoint, metrics, directory } = JSON.parse(program.out) as Record<
-      'endpoint' | 'metrics' | 'directory',
+    const { endpoint, metrics, admin, directory } = JSON.parse(program.out) as Record<
+      'endpoint' | 'metrics' | 'admin' | 'directory',
       string
     >;
     const secretAccessKey = choices.secret ?? this.key.secretAccessKey;
@@ -72,6 +73,7 @@ export class ServedSite {
       program,
       endpoint,
       metrics,
+      admin,
       client: new S3Client({ ...this.key, secretAccessKey, endpoint }),
       status: () => connectAdmin(directory).status({}),
       stop: async (signal = 'SIGTERM') => {

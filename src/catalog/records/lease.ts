@@ -57,6 +57,10 @@ const heartbeatFields = {
   rack: optional(12, textField),
   /** The highest format level that the node supports. The default is 1. */
   formatLevel: optional(13, uintField),
+  /** The URLs at which a load balancer reaches the node's S3 API and its health checks, and the node's weight. */
+  backendEndpoint: optional(14, textField),
+  backendMetrics: optional(15, textField),
+  backendWeight: optional(16, uintField),
   /** The name under which schedulers know the node's machine. */
   machine: optional(17, textField),
 };

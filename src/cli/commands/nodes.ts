@@ -18,12 +18,19 @@ export function printNodes({ node: asked, nodes = [], survives, volumes }: Store
     isCoordinator && 'coordinator',
   ];
   const levels = (['zone', 'rack'] as const).filter((level) => nodes.some((node) => node[level] !== undefined));
+  const weights = new Set(nodes.flatMap(({ backend }) => backend?.weight ?? []));
+  const weight = {
+    head: 'WEIGHT',
+    cell: ({ backend }: NodeStatus) => String(backend?.weight ?? '-'),
+    right: true,
+  } as const;
   const columns: readonly Column<NodeStatus>[] = [
     { head: 'NODE', cell: ({ name }) => name },
     { head: 'STATE', cell: ({ state }) => state },
     ...levels.map((level) => ({ head: level.toUpperCase(), cell: (node: NodeStatus) => node[level] ?? '-' })),
     { head: 'VOLUMES', cell: (node) => printCount(volumesOf(node).length), right: true },
     { head: 'USED', cell: (node) => (node.state === 'up' ? printBytes(usedOn(node)) : '-'), right: true },
+    ...(weights.size > 1 ? [weight] : []),
     { head: 'VERSION', cell: ({ version }) => version },
     { head: 'ENDPOINT', cell: ({ endpoint }) => endpoint },
     { head: '', cell: (node) => notesOf(node).filter(Boolean).join(', ') },

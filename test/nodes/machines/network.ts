@@ -86,6 +86,15 @@ export class Network {
     return machine;
   }
 
+  /** Adds a port to the switch for a virtual machine, and returns what that machine should use. */
+  async addTap(): Promise<Record<'device' | 'address' | 'mac', string>> {
+    const host = ++this.#hosts;
+    const device = `port${this.#number}-${host}`;
+    await run(['ip', 'tuntap', 'add', device, 'mode', 'tap']);
+    await run(['ip', 'link', 'set', device, 'up', 'master', this.#switch]);
+    return { device, address: this.#addressOf(host), mac: `02:00:00:00:01:${host.toString(16).padStart(2, '0')}` };
+  }
+
   /** No packet passes between the two groups. */
   async cut(left: readonly Machine[], right: readonly Machine[]): Promise<void> {
     await Promise.all([this.dropPackets(left, right), this.dropPackets(right, left)]);

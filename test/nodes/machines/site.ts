@@ -65,9 +65,9 @@ export class SiteNode {
   }
 
   /** Returns before the node serves. */
-  start(): void {
+  start(...args: readonly string[]): void {
     const under = [...this.machine.under, ...this.clock.under];
-    this.#programs.push(new CopysetProgram(['serve', '--config', this.#config], { under }));
+    this.#programs.push(new CopysetProgram(['serve', '--config', this.#config, ...args], { under }));
   }
 
   /** Sends SIGTERM, and returns the exit code. */

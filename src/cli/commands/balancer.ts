@@ -1,0 +1,58 @@
+import { type Balancer, refuse, settingNames } from '../../balancer/balancer.ts';
+import { haproxy } from '../../balancer/haproxy.ts';
+import { install } from '../../balancer/install.ts';
+import { lvs } from '../../balancer/lvs.ts';
+import { nginx } from '../../balancer/nginx.ts';
+import { describePool, poolOf } from '../../balancer/pool.ts';
+import { type WatchEvent, watch } from '../../balancer/watch.ts';
+import { systemClock } from '../../base/clock.ts';
+import { defineCommand, exitCodes } from '../../command/command.ts';
+import type { Output } from '../../command/print.ts';
+import { stopSignal } from '../serving.ts';
+
+const balancers = new Map<string, Balancer>(Object.entries({ nginx, haproxy, lvs }));
+
+export const balancerCommand = defineCommand({
+  name: 'balancer',
+  text: 'print the configuration of a load balancer for the live nodes; --watch keeps it up to date',
+  arguments: [{ name: 'kind', text: '`nginx`, `haproxy` or `lvs`' }],
+  options: [...settingNames, 'file', 'reload', 'watch', 'dir', 'json'],
+  run: async ({ args: [kind = ''], options }, { connect, adminUrls, output, terminal }) => {
+    const balancer = balancers.get(kind) ?? refuse(`unknown load balancer ${kind}; choose nginx, haproxy or lvs`);
+    balancer.checkSettings(options);
+    const { file, reload = `systemctl reload-or-restart ${balancer.service}` } = options;
+    if (file === undefined && (options.watch || options.reload !== undefined))
+      refuse('--watch and --reload need --file with the path of the configuration');
+    const admin = connect(options.dir);
+    if (file !== undefined && options.watch) {
+      const beginningAt = (at: number) => connect(options.dir, [...adminUrls.slice(at), ...adminUrls.slice(0, at)]);
+      const admins = [admin, ...adminUrls.slice(1).map((_, at) => beginningAt(at + 1))];
+      const watching = { balancer, file, reload, settings: options, admins, clock: systemClock };
+      for await (const event of watch(watching, { signal: stopSignal() })) report(event, output);
+      return exitCodes.ok;
+    }
+    const pool = await poolOf(await admin.listBackends({}));
+    const configuration = balancer.render(pool, options);
+    if (file !== undefined) {
+      await install({ balancer, file, reload }, pool, configuration);
+      report({ event: 'reloaded', pool }, output);
+    } else if (options.json) {
+      output.value({ ...pool, configuration }, () => configuration);
+    } else {
+      // Other commands print JSON in a pipe, but this output is meant to be redirected into a file.
+      terminal.out(configuration);
+      if (!terminal.outIsTerminal) for (const note of pool.notes) output.note(note);
+    }
+    return exitCodes.ok;
+  },
+});
+
+function report(event: WatchEvent, output: Output): void {
+  const time = new Date(systemClock.wallMs()).toISOString();
+  output.value({ time, ...event }, () => `${time} ${describe(event)}\n`);
+}
+
+function describe(event: WatchEvent): string {
+  if (event.event === 'reloaded') return [`Reloaded with ${describePool(event.pool)}.`, ...event.pool.notes].join(' ');
+  return event.event === 'failed' ? `The configuration stays as it is: ${event.message}` : 'Following the nodes again.';
+}

@@ -1,0 +1,82 @@
+/** The part of the table of options (options.ts) for load balancers. */
+import { isIP } from 'node:net';
+import { option, optional } from './option.ts';
+import {
+  address,
+  addressRange,
+  anyText,
+  hostName,
+  integer,
+  list,
+  oneOf,
+  path,
+  switchValue,
+  type ValueType,
+} from './value.ts';
+
+/** HAProxy allows no weight above 256. */
+export const balancerWeight = integer(1, 256);
+export const defaultBalancerWeight = 100;
+
+const host: ValueType<string> = {
+  form: 'HOST',
+  read: (text) => (isIP(text) === 0 ? hostName.read(text) : text),
+  print: String,
+};
+
+const interfaceName: ValueType<string> = {
+  form: 'NAME',
+  read: (text) => (/^[\w.-]{1,15}$/.test(text) ? text : undefined),
+  print: String,
+};
+
+export const balancerOptions = {
+  trustedProxies: option(
+    list(addressRange),
+    [],
+    'proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` tell policies and the audit log who the client is',
+  ),
+  balancerWeight: option(
+    balancerWeight,
+    defaultBalancerWeight,
+    'share of the requests that `copyset balancer` gives this node, relative to the others',
+  ),
+  balancerHost: optional(
+    host,
+    'where load balancers reach this node if it listens at 0.0.0.0; by default where other nodes do',
+  ),
+  balancerListen: {
+    ...optional(address, 'address for clients; by default port 443 with TLS, else 8080. For LVS, the shared address'),
+    flag: 'listen',
+  },
+  balancerPolicy: {
+    ...option(
+      oneOf('round-robin', 'weighted', 'least-connections', 'object-hash'),
+      'weighted',
+      'how the load balancer chooses a node',
+    ),
+    flag: 'policy',
+  },
+  balancerCert: {
+    ...optional(path, 'certificate with its chain (PEM) that nginx or HAProxy shows to clients'),
+    flag: 'tlsCert',
+  },
+  balancerKey: { ...optional(path, 'private key (PEM), unless it is in the file of the certificate'), flag: 'tlsKey' },
+  nodeCertName: optional(hostName, 'if the nodes use TLS, a name that all their certificates contain'),
+  nodeCa: option(
+    path,
+    '/etc/ssl/certs/ca-certificates.crt',
+    'authorities (PEM) that sign the certificates of the nodes',
+  ),
+  interface: optional(interfaceName, 'network interface of the LVS directors'),
+  routerId: optional(
+    integer(1, 255),
+    'VRRP id of the LVS directors, unique in their network; by default the last number of the shared address',
+  ),
+  file: optional(path, 'check the configuration, write it to this file and reload the load balancer'),
+  reload: optional(
+    anyText('COMMAND'),
+    'shell command that reloads it; by default `systemctl reload-or-restart SERVICE`',
+  ),
+  watch: option(switchValue, false, 'keep running, and update the file whenever the nodes change'),
+} as const;

@@ -1,0 +1,97 @@
+/** `copyset balancer` for one server that uses TLS, and what it does when a configuration would not work. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { ListBucketsCommand } from '@aws-sdk/client-s3';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { install } from '../../src/balancer/install.ts';
+import { nginx } from '../../src/balancer/nginx.ts';
+import { freePort } from '../../tools/engines/child.ts';
+import { CopysetProgram, copyset, type DevProcess, startDev } from '../support/dev-process.ts';
+import { renewedCertificate, testCertificate } from '../support/test-certificate.ts';
+import { proxyNames, RunningProxy, tlsClient, whyNoProxies } from './proxy.ts';
+
+const missing = whyNoProxies();
+
+describe.skipIf(missing)(`copyset balancer${missing ? `, skipped: ${missing}` : ''}`, () => {
+  let folder: string;
+  let dev: DevProcess;
+  const path = (name: string) => join(folder, name);
+  const store = () => ['--dir', path('store'), '--node-cert-name', 'localhost', '--node-ca', path('cert.pem')];
+  const startStore = (...args: readonly string[]) =>
+    startDev(path('store'), '--volumes', '1', '--tls-cert', path('cert.pem'), '--tls-key', path('key.pem'), ...args);
+
+  beforeAll(async () => {
+    folder = await mkdtemp(join(tmpdir(), 'copyset-balancer-test-'));
+    await writeFile(path('cert.pem'), testCertificate.cert);
+    await writeFile(path('key.pem'), testCertificate.key, { mode: 0o600 });
+    await writeFile(path('other.pem'), renewedCertificate.cert);
+    dev = await startStore();
+  });
+
+  afterAll(async () => {
+    await dev[Symbol.asyncDispose]();
+    await rm(folder, { recursive: true });
+  });
+
+  /** Returns the HTTP status. */
+  async function list({ endpoint }: RunningProxy): Promise<number | undefined> {
+    const client = tlsClient(endpoint, dev.ready, 1);
+    const answer = client.send(new ListBucketsCommand(), { abortSignal: AbortSignal.timeout(3_000) });
+    return (await answer.catch((error) => error).finally(() => client.destroy())).$metadata?.httpStatusCode;
+  }
+
+  test.each(proxyNames)('%s verifies the certificate of a node', async (name) => {
+    const statusWith = async (nodeCa: string, nodeCertName: string) => {
+      await using proxy = await RunningProxy.start(name, {
+        folder,
+        servers: [dev.ready],
+        settings: { nodeCa, nodeCertName },
+      });
+      return await list(proxy);
+    };
+    expect(await statusWith(path('cert.pem'), 'localhost')).toBe(200);
+    const wrong = await Promise.all([
+      statusWith(path('other.pem'), 'localhost'),
+      statusWith(path('cert.pem'), 'other'),
+    ]);
+    expect(wrong).not.toContain(200);
+  });
+
+  test.each(proxyNames)('%s keeps its file if the check or the reload fails', async (name) => {
+    const file = path(`${name}.conf`);
+    await writeFile(file, 'working');
+    const listen = ['--listen', `127.0.0.1:${await freePort()}`];
+    const update = (...args: readonly string[]) =>
+      copyset('balancer', name, ...store(), ...listen, '--file', file, ...args);
+    const invalid = await update('--reload', 'true', '--tls-cert', path('missing.pem'));
+    expect(invalid).toMatchObject({ code: 2, err: expect.stringMatching(/not accepted.*missing\.pem/) });
+    const failed = await update('--reload', 'echo no such service >&2; false');
+    expect(failed).toMatchObject({ code: 2, err: expect.stringContaining('has failed: no such service') });
+    expect(await readFile(file, 'utf8')).toBe('working');
+  });
+
+  test('nodes that this machine cannot reach are not installed', async () => {
+    const address = { host: '127.0.0.1', port: await freePort() };
+    const nodes = [{ name: 'node1', address, health: undefined, weight: 1, isDrained: false }];
+    const target = { balancer: nginx, file: path('unreachable.conf'), reload: 'true' };
+    await expect(install(target, { nodes, usesTls: false, notes: [] }, '')).rejects.toThrow(
+      'reaches none of the nodes',
+    );
+  });
+
+  test('--watch installs what the command prints, and keeps it while the store is down', async () => {
+    const args = ['balancer', 'haproxy', ...store()];
+    const [file, reloads] = [path('watched.cfg'), path('reloads')];
+    const watcher = new CopysetProgram([...args, '--watch', '--file', file, '--reload', `echo once >> ${reloads}`]);
+    onTestFinished(() => watcher.signal('SIGKILL'));
+    const [{ out: printed }] = await Promise.all([copyset(...args), watcher.printed('"reloaded"')]);
+    await dev.end();
+    await watcher.printed('"failed"');
+    expect([await readFile(file, 'utf8'), await readFile(reloads, 'utf8')]).toEqual([printed, 'once\n']);
+    dev = await startStore('--balancer-weight', '7');
+    await expect.poll(() => readFile(file, 'utf8')).toContain('weight 7 ');
+    watcher.signal('SIGTERM');
+    expect(await watcher.ended).toBe(0);
+  });
+});
