@@ -66,7 +66,10 @@ async function readSites(kv: Kv, bucket: BucketRecord, options: CallOptions) {
   };
 }
 
-/** Returns the current versions of the next keys. The versions of a key are sorted newest first. */
+/**
+ * Returns the current versions of the next keys. The versions of a key are sorted newest first. A page ends only at an
+ * object that exists, because `next` must not show the name of a deleted one to a key that may not list versions.
+ */
 async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, options: CallOptions) {
   const { prefix, after, limit = maxPageVersions } = query;
   if (after?.startsWith(prefix) === false)
@@ -77,7 +80,8 @@ async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, option
   let [scanned, blocks] = [0, 0];
   let lastKey: string | undefined;
   for await (const version of scanRecords(kv, versionCodec, range, options)) {
-    if (scanned++ === limit || blocks >= maxPageBlocks) return { versions, next: lastKey };
+    const isFull = scanned++ >= limit || blocks >= maxPageBlocks;
+    if (isFull && versions.length > 0) return { versions, next: versions.at(-1)?.record.key };
     const { key, isDeleteMarker, bytes } = version.record;
     if (key !== lastKey && !isDeleteMarker) {
       versions.push(version);

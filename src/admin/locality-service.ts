@@ -28,7 +28,7 @@ export type ServingNode = {
 };
 
 export type LocatedPage = {
-  /** In the order of their keys. A page can be empty although more pages follow. */
+  /** In the order of their keys. Only the last page can be empty. */
   readonly objects: readonly LocatedObject[];
   /** The value of `after` for the next page. Undefined on the last page. */
   readonly next?: string | undefined;
@@ -43,7 +43,10 @@ export type LocateQuery = {
   readonly bucket: string;
   readonly prefix: string;
   readonly after?: string | undefined;
-  /** The most versions to read, by default `maxPageVersions`. Old versions and delete markers count too. */
+  /**
+   * The most versions to read, by default `maxPageVersions`. Old versions and delete markers count too, but a page goes
+   * on until it has one object.
+   */
   readonly limit?: number | undefined;
 };
 

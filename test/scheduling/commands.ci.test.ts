@@ -52,6 +52,8 @@ test('a data set is the current versions in a directory, one object, or the keys
   expect(await locate(store, 's3://data/train/b')).toMatchObject({ files: 1, bytes: 2 });
   expect(await locate(store, 's3://data/tr')).toMatchObject({ files: 5, bytes: 23 });
   expect((await run(store, 'locate', 's3://data/train/c')).err).toContain('there are no objects');
+  const pastDeleted = await store.admin.locateObjects({ bucket: 'data', prefix: '', after: 'train/bb', limit: 1 });
+  expect(pastDeleted.next, 'the name of a deleted object is not shown').toBe('train/d');
   const outside = store.admin.locateObjects({ bucket: 'data', prefix: 'train2', after: 'a' });
   await expect(outside).rejects.toMatchObject({ code: 'request.invalid' });
 
