@@ -53,8 +53,11 @@ export class LocationCache {
     if (!isFresh && this.#lookups < cacheLimits.lookupsAtOnce) entry = this.#startLookup(name, dataSet);
     if (entry === undefined) return undefined;
     const waitMs = entry.startedMs + cacheLimits.waitMs - clock.monotonicMs();
-    if (entry.location === undefined && waitMs > 0 && !(await settlesWithin(entry.lookup, waitMs, { clock })))
-      log.warn('The store is slow, so pods get no preference until it has answered.', { dataSet: name });
+    // An earlier result may be days old, so it is used only if the store is slow.
+    if (waitMs > 0 && !(await settlesWithin(entry.lookup, waitMs, { clock })))
+      log.warn('The store is slow, so pods get an earlier preference or none until it has answered.', {
+        dataSet: name,
+      });
     return entry.location;
   }
 

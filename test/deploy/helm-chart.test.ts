@@ -79,8 +79,11 @@ describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv
   const { bin, python } = found as { bin: string; python: string };
 
   test.each(['1.25', '1.37'])('version %s accepts the manifests', async (version) => {
+    // Version 1.25 does not have this field.
+    const newer = version === '1.25' ? [] : ['--set', 'service.trafficDistribution=PreferSameNode'];
     for (const [name, values] of Object.entries({ single: [], withDisks, withoutDisks })) {
-      const text = await output(join(bin, 'helm'), ['template', 'copyset', chart, ...values], process.env);
+      const text = await output(join(bin, 'helm'), ['template', 'copyset', chart, ...values, ...newer], process.env);
+      expect(text.includes('trafficDistribution: PreferSameNode')).toBe(newer.length > 0);
       const builtIn = text
         .split(/^---$/m)
         .filter((part) => part.trim() !== '' && !part.includes('kind: ServiceMonitor'));

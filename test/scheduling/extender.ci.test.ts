@@ -87,3 +87,16 @@ test('a store that hangs delays pods for a limited time, and is asked again late
   await find('train');
   expect(calls, 'the oldest data set was forgotten').toBe(cacheLimits.pages);
 });
+
+test('the first pod after a long pause is placed by where the data is now', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  let page = await server.admin.locateObjects({ bucket: 'data', prefix: '' });
+  const admin: LocalityService = { locateObjects: () => clock.sleep(10).then(() => page) };
+  const cache = new LocationCache({ admin, clock, log });
+  const find = () => time.run(cache.find({ bucket: 'data', key: '' }), cacheLimits.waitMs, 'a pod');
+  expect(await find()).toMatchObject({ bytes: 6 });
+  page = { ...page, objects: page.objects.map((object) => ({ ...object, bytes: 7 })) };
+  await time.run(clock.sleep(cacheLimits.keepMs), cacheLimits.keepMs, 'the pause');
+  expect(await find()).toMatchObject({ bytes: 7 });
+});
