@@ -15,6 +15,7 @@ import type { S3Client, S3ClientOptions, S3Credentials } from '../s3-client/clie
 import { storeFlags } from './connect-admin.ts';
 import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
 import { withExactKeys } from './exact-keys.ts';
+import { fencesOf } from './lock-variables.ts';
 import { withHint } from './report-error.ts';
 
 export const endpointOptionNames = [
@@ -31,6 +32,8 @@ export type EndpointCall = Pick<Call<(typeof endpointOptionNames)[number]>, 'opt
 export type Connection = S3Client & {
   /** URL of the S3 service. */
   readonly endpoint: string;
+  /** The fences that writes carry under `copyset lock`, by bucket. */
+  readonly fences?: S3ClientOptions['fences'];
   [Symbol.dispose](): void;
 };
 
@@ -45,7 +48,8 @@ export async function connectS3(
   context: CommandContext,
   use: number | ConnectionUse = 16,
 ): Promise<Connection> {
-  return open(await endpointOf(call, context), typeof use === 'number' ? { maxConnections: use } : use);
+  const endpoint = { ...(await endpointOf(call, context)), fences: fencesOf(context.terminal.environment) };
+  return open(endpoint, typeof use === 'number' ? { maxConnections: use } : use);
 }
 
 /** Returns the endpoint of a command, with its access key and certificates. */
@@ -84,7 +88,12 @@ async function open(endpoint: Endpoint, { userAgent, ...limits }: ConnectionUse)
   const { openS3Client } = await import('../s3-client/open-s3-client.ts');
   const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), limits };
   const client = openS3Client({ ...options, clock: systemClock, random: systemRandom });
-  return { ...withExactKeys(client), endpoint: endpoint.endpoint, [Symbol.dispose]: () => client.close() };
+  return {
+    ...withExactKeys(client),
+    endpoint: endpoint.endpoint,
+    fences: endpoint.fences,
+    [Symbol.dispose]: () => client.close(),
+  };
 }
 
 type Endpoint = Omit<S3ClientOptions, 'clock' | 'random' | 'limits'>;

@@ -1,6 +1,6 @@
 /**
- * Runs a command so that it cannot outlive its lock. The command gets a process group of its own, because the
- * processes that it starts must be stopped as well.
+ * Runs a command so that it cannot outlive its lock. The command gets a session of its own, because the processes
+ * that it starts belong to it: they keep the lock while they run, and are stopped when it is lost.
  */
 
 import { spawn } from 'node:child_process';
@@ -8,8 +8,10 @@ import { once } from 'node:events';
 import { constants } from 'node:os';
 import type { Writable } from 'node:stream';
 import { systemClock } from '../base/clock.ts';
-import type { Terminal } from '../command/terminal.ts';
+import type { CommandContext } from '../command/command.ts';
 import type { Lock } from '../s3-client/locks.ts';
+import { withLock } from './lock-variables.ts';
+import { hasProcesses, signalSession, watchdogScript } from './process-session.ts';
 import { toCommandError } from './report-error.ts';
 
 const forwardedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGWINCH'] as const;
@@ -17,12 +19,16 @@ const forwardedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGWINCH'] 
 /** The part of the TTL between SIGTERM and SIGKILL. A lock counts as lost when a quarter of its TTL is left. */
 const graceShare = 0.15;
 
-/** This script reads a group's id, and kills the group if its input ends before a second line. */
-const watchdogScript = 'read group && ! read line && kill -s KILL -- "-$group"';
+/** How often to look for processes that the command has left behind. */
+const pollMs = 200;
 
 /** Resolves with the command's exit code, or 128 plus the number of the signal that has ended it. */
-export async function runLocked(lock: Lock, [program = '', ...args]: readonly string[], terminal: Terminal) {
-  const env = { ...terminal.environment, COPYSET_LOCK: lock.fence, COPYSET_LOCK_TOKEN: String(lock.token) };
+export async function runLocked(
+  lock: Lock & { readonly bucket: string },
+  [program = '', ...args]: readonly string[],
+  { terminal, output }: CommandContext,
+) {
+  const env = withLock(terminal.environment, lock.bucket, lock);
   using cleanup = new DisposableStack();
   const watchdog = cleanup.adopt(startWatchdog(), (input) => input.end());
   const child = spawn(program, args, { env, stdio: 'inherit', detached: true });
@@ -30,7 +36,7 @@ export async function runLocked(lock: Lock, [program = '', ...args]: readonly st
   const ended = once(child, 'exit') as Promise<[number | null, NodeJS.Signals]>;
   const { pid } = child;
   if (pid === undefined) throw toCommandError(await ended.catch((error: unknown) => error), `cannot run ${program}`);
-  const send = (signal: NodeJS.Signals) => signalGroup(pid, signal);
+  const send = (signal: NodeJS.Signals) => signalSession(pid, signal);
   const listen = (signal: NodeJS.Signals, listener: () => void) => {
     process.on(signal, listener);
     cleanup.defer(() => process.off(signal, listener));
@@ -46,6 +52,10 @@ export async function runLocked(lock: Lock, [program = '', ...args]: readonly st
   lock.signal.addEventListener('abort', stop);
   cleanup.defer(() => lock.signal.removeEventListener('abort', stop));
   const [code, signal] = await ended;
+  if (hasProcesses(pid)) {
+    if (!lock.signal.aborted) output.note(`waiting: ${program} has ended, but processes that it started still run`);
+    while (hasProcesses(pid)) await systemClock.sleep(pollMs);
+  }
   watchdog.write('\n');
   return code ?? 128 + constants.signals[signal];
 }
@@ -59,12 +69,4 @@ function startWatchdog(): Writable {
   // The command also runs in a container without a shell.
   for (const emitter of [watchdog, watchdog.stdin]) emitter.on('error', () => undefined);
   return watchdog.stdin;
-}
-
-function signalGroup(pid: number, signal: NodeJS.Signals): void {
-  try {
-    process.kill(-pid, signal);
-  } catch {
-    // All processes of the group have ended.
-  }
 }

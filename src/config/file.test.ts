@@ -167,3 +167,7 @@ test('a misspelled name is matched to the nearest known one', () => {
     expect([given, nearestName(given ?? '', known)]).toEqual([given, meant]);
   }
 });
+
+test('the variables that `copyset lock` sets do not count as misspelled', () => {
+  expect(() => rejectMisspelledVariables(['rack'], { COPYSET_LOCK: 'job:1' })).not.toThrow();
+});

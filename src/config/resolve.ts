@@ -7,6 +7,8 @@ import { nearestName } from './spelling.ts';
 import { readValue } from './value.ts';
 
 const prefix = 'COPYSET_';
+/** `copyset lock` sets these for its command. They are not options. */
+const lockVariables = ['COPYSET_LOCK', 'COPYSET_LOCKS', 'COPYSET_LOCK_TOKEN'];
 
 export type Given = Readonly<Record<string, string | boolean | undefined>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -49,7 +51,7 @@ export function resolveOptions<Name extends OptionName>(
  * with COPYSET_ are allowed, because Kubernetes creates such variables for a service named "copyset".
  */
 export function rejectMisspelledVariables(names: readonly OptionName[], environment: Environment): void {
-  const known = new Set((Object.keys(options) as OptionName[]).map(variableOf));
+  const known = new Set([...(Object.keys(options) as OptionName[]).map(variableOf), ...lockVariables]);
   const wanted = names.map((name) => variableOf(name).slice(prefix.length));
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(prefix) || known.has(variable)) continue;

@@ -261,6 +261,11 @@ export type S3ClientOptions = {
   readonly addressing?: 'path' | 'virtual-host';
   /** The value of the User-Agent header. By default, the header is not sent. */
   readonly userAgent?: string;
+  /**
+   * For each bucket, the fence of a lock. Writes and deletes of its objects then reject with `conflict` once that lock
+   * is lost. Changes of tags and settings are not fenced.
+   */
+  readonly fences?: ReadonlyMap<string, string>;
   /** CA certificates in PEM format, used instead of those of the system. */
   readonly trustedAuthorities?: string;
   /**

@@ -10,7 +10,7 @@ import type { S3ClientOptions } from './client.ts';
 import { RequestSender, type S3Request } from './wire/request-sender.ts';
 import { isTransient } from './wire/response.ts';
 
-export type LockClientOptions = Omit<S3ClientOptions, 'endpoint' | 'clock' | 'random' | 'limits'> & {
+export type LockClientOptions = Omit<S3ClientOptions, 'endpoint' | 'clock' | 'random' | 'limits' | 'fences'> & {
   /** The URL of the S3 API. With several nodes or sites, the client changes to the next one if one fails. */
   readonly endpoint: string | readonly string[];
 };

@@ -61,8 +61,12 @@ test('the command waits for the lock, gets its token, and passes on its exit cod
   expect(dev.audit.filter(({ code }) => code === 'LockHeld')).toEqual([]);
 });
 
-/** The background process shares the output, so the program counts as ended only when that process has ended too. */
-const stubborn = 'trap "echo terminated" TERM; (trap "" TERM; sleep 100) & echo $COPYSET_LOCK; wait; wait';
+/**
+ * The background process shares the output, so the program counts as ended only when that process has ended too.
+ * `timeout` moves it to another process group.
+ */
+const stubborn =
+  'trap "echo terminated" TERM; timeout 100 sh -c "trap \\"\\" TERM; sleep 100" & echo $COPYSET_LOCK; wait; wait';
 
 test.runIf(isFullRun)(
   'the lock is renewed, and the command and its children are stopped when the server hangs',

@@ -29,7 +29,7 @@ const run = defineCommand({
     };
     const waitMs = noWait ? 0 : waitTimeoutMs;
     await using lock = await locks.acquire(bucket, name, { ttlMs, waitMs, onWait }).catch(explainRefusal);
-    const code = await runLocked(lock, command, context.terminal);
+    const code = await runLocked({ ...lock, bucket }, command, context);
     if (!lock.signal.aborted) return code as ExitCode;
     const lost = new CopysetError('conflict', (lock.signal.reason as CopysetError).message);
     throw withHint(lost, `${command[0]} was stopped; a longer --ttl lets a lock survive longer interruptions`);

@@ -6,12 +6,14 @@
  * A multipart object is copied with the same part boundaries, so its ETag stays the same. Such a copy resumes after an
  * interruption. If the source has stored a checksum, the copy includes it, so that the target verifies and stores it.
  */
+
 import { createHash, type Hash } from 'node:crypto';
 import { type ChecksumKind, isCombinable } from '../../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../../s3-client/client.ts';
 import { checksumOf, isMd5, type ObjectPart } from '../transfer/checksums.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from '../transfer/transfer.ts';
+import { withFence } from '../transfer/upload-states.ts';
 import {
   abandonUpload,
   cutParts,
@@ -168,7 +170,9 @@ type OpenUpload = WithChecksum & { readonly upload: S3UploadPath; readonly uploa
 async function beginOrResume(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<OpenUpload> {
   const { states, partBytes } = context;
   const name = stateName(copy, context);
-  const versionOf = (checksum: S3Checksum | undefined) => `${copy.origin} ${checksum?.kind ?? 'unchecked'}`;
+  const fence = context.client.fences?.get(copy.target.bucket);
+  const versionOf = (checksum: S3Checksum | undefined) =>
+    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}`, fence);
   const state = await states.find(name);
   if (state !== undefined) {
     const upload = { ...copy.target, uploadId: state.uploadId };

@@ -206,5 +206,5 @@ export function endsAll(error: CopysetError): boolean {
   const { code, details } = error;
   if (isDenied(error)) return false;
   const isUnreachable = code === 'not_serving' && details.status === undefined;
-  return isUnreachable || fatalCodes.has(code) || details.what === 'bucket';
+  return isUnreachable || fatalCodes.has(code) || details.what === 'bucket' || details.what === 'lock';
 }

@@ -20,6 +20,11 @@ export type UploadName = {
   readonly path: string;
 };
 
+/** The store completes an upload only under the lock with which it began, so that lock is part of its version. */
+export function withFence(version: string, fence: string | undefined): string {
+  return fence === undefined ? version : `${version} ${fence}`;
+}
+
 export class UploadStates {
   readonly #directory: string;
 

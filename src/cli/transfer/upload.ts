@@ -8,6 +8,7 @@ import { unlessDenied } from '../connect-s3.ts';
 import { checksumOf, hasSameContent, isSameChecksum } from './checksums.ts';
 import type { SourceFile } from './source-file.ts';
 import { maxParts, type Outcome, type TransferContext } from './transfer.ts';
+import { withFence } from './upload-states.ts';
 import {
   abandonUpload,
   cutParts,
@@ -79,7 +80,7 @@ type OpenUpload = { readonly upload: S3UploadPath; readonly partBytes: number; r
 async function beginOrResume(source: SourceFile, target: S3Path, context: TransferContext): Promise<OpenUpload> {
   const { client, states } = context;
   const name = nameOf(source, target, context);
-  const version = `${source.version} ${kind}`;
+  const version = withFence(`${source.version} ${kind}`, client.fences?.get(target.bucket));
   const state = await states.find(name);
   if (state !== undefined) {
     const upload = { ...target, uploadId: state.uploadId };

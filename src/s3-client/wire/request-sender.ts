@@ -16,6 +16,7 @@ import { type HeaderPair, presignTarget, type SignedHeaders, type Signer, signHe
 import { defaultS3ClientLimits, type S3Body, type S3ClientLimits, type S3ClientOptions } from '../client.ts';
 import { type Endpoint, locate, parseEndpoint } from './endpoint.ts';
 import { exchange, type Transport } from './exchange.ts';
+import { fenceHeaders, lostLockError } from './fences.ts';
 import { type Payload, payloadOf } from './payload.ts';
 import { isTransient, responseError, type S3Response } from './response.ts';
 import { findText, type XmlNode } from './xml.ts';
@@ -38,6 +39,7 @@ export class RequestSender {
   readonly region: string;
   readonly #endpoint: Endpoint;
   readonly #ownHeaders: readonly HeaderPair[];
+  readonly #fences: S3ClientOptions['fences'];
   readonly #signer: Signer | undefined;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -52,6 +54,7 @@ export class RequestSender {
     this.region = region;
     this.#endpoint = parseEndpoint(options.endpoint, options.addressing);
     this.#ownHeaders = options.userAgent === undefined ? [] : [['user-agent', options.userAgent]];
+    this.#fences = options.fences;
     this.#signer = credentials && { ...credentials, region };
     this.#clock = clock;
     this.#random = random;
@@ -112,8 +115,7 @@ export class RequestSender {
       request,
       async (response) => {
         const root = await response.document();
-        if (root.name === 'Error')
-          throw errorFrom(request, response, { document: root, endpoint: this.#endpoint.authority });
+        if (root.name === 'Error') throw this.#errorFrom(request, response, root);
         return root;
       },
       options,
@@ -160,10 +162,15 @@ export class RequestSender {
     try {
       const document = request.method === 'HEAD' ? undefined : await errorDocument(response);
       throwIfAborted(signal);
-      throw errorFrom(request, response, { document, endpoint: this.#endpoint.authority });
+      throw this.#errorFrom(request, response, document);
     } finally {
       response.release();
     }
+  }
+
+  #errorFrom(request: S3Request, response: S3Response, document: XmlNode | undefined): CopysetError {
+    const lost = this.#fences?.has(request.bucket ?? '') === true ? lostLockError(document) : undefined;
+    return lost ?? errorFrom(request, response, { document, endpoint: this.#endpoint.authority });
   }
 
   #outgoing(request: S3Request, onFailure: () => void) {
@@ -172,7 +179,8 @@ export class RequestSender {
       const { host, authority, path } = locate(this.#endpoint, request.bucket, request.key);
       const payload = payloadOf(request.body ?? [], isSecure || this.#signer === undefined);
       const target = path + queryText(request.query ?? {});
-      const headers = joinHeaders([['host', authority], ...payload.headers, ...(request.headers ?? [])]);
+      const fence = fenceHeaders(request, this.#fences?.get(request.bucket ?? ''));
+      const headers = joinHeaders([['host', authority], ...payload.headers, ...fence, ...(request.headers ?? [])]);
       const signed = this.#sign({ method: request.method, target, headers }, payload);
       request.beforeSend?.();
       const body = () => payload.open(signed.seed);
