@@ -71,7 +71,7 @@ export const balancerOptions = {
   interface: optional(interfaceName, 'network interface of the LVS directors'),
   routerId: optional(
     integer(1, 255),
-    'VRRP id of the LVS directors, unique in their network; by default the last number of the shared address',
+    'the VRRP id of the LVS directors, unique in their network; by default the last number of the shared address',
   ),
   file: optional(path, 'check the configuration, write it to this file and reload the load balancer'),
   reload: optional(
