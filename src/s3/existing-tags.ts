@@ -38,7 +38,8 @@ export class ExistingTags {
     };
     const tags = this.of(permission) ?? (await store.head(bucket, key, options).then((info) => info.tags, orNone));
     this.#tags.set(nameOf(permission), tags);
-    if (permission.needsPolicy !== true) this.expected = tags;
+    // The source of a copy comes before the permissions to tag or publish its target, which is replaced, not read.
+    if (permission.needsPolicy !== true) this.expected ??= tags;
   }
 
   of(permission: ScopedPermission): Tags | undefined {

@@ -59,6 +59,16 @@ test('the tags of the version that is read, copied or changed decide', async () 
   });
 });
 
+test('a copy that sets tags or an ACL expects the tags of its source, not those of its target', async () => {
+  await using s3Api = await start();
+  const statements = deny('s3:GetObject', { StringEquals: { 's3:ExistingObjectTag/class': 'secret' } });
+  const newTags = [tagged('a=b'), ['x-amz-tagging-directive', 'REPLACE']] as const;
+  await check(s3Api, statements, {
+    denied: [copy('secret', ...newTags)],
+    allowed: [copy('open', ...newTags), copy('plain', ['x-amz-acl', 'public-read'])],
+  });
+});
+
 test('a bucket policy can hide tagged objects even from the root key', async () => {
   await using s3Api = await start();
   const Condition = { StringEquals: { 's3:existingobjecttag/CLASS': 'secret' } };
