@@ -5,7 +5,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3BucketSetting, S3Client } from '../../s3-client/client.ts';
 import { parseXml, type XmlNode } from '../../s3-client/wire/xml.ts';
-import { isDenied } from '../connect-s3.ts';
+import { isDenied, unlessDenied } from '../connect-s3.ts';
 
 export type SettingResult = {
   readonly setting: string;
@@ -26,17 +26,23 @@ export type SettingsCopy = {
 
 const copied = { tagging: 'tags', cors: 'CORS rules', policy: 'bucket policy', lifecycle: 'lifecycle rules' } as const;
 
+const hasObjectLock = /<ObjectLockEnabled>/;
+
 /** Settings that are not copied. `has` matches a document in which the setting is in use. */
-const unsupported = [
-  { setting: 'object-lock', text: 'object lock', has: /<ObjectLockEnabled>/, effect: 'nothing prevents deletion' },
+const leftOut = [
   {
-    setting: 'encryption',
-    text: 'default encryption',
-    has: /<Rule>/,
-    effect: 'objects are encrypted only if the new bucket has its own default',
+    setting: 'object-lock',
+    text: 'object lock',
+    has: hasObjectLock,
+    reason: 'the copies do not get the retention and the legal holds of their sources',
   },
-  { setting: 'notification', text: 'event notifications', has: /Configuration>.*<Event>/s, effect: 'none are sent' },
-  { setting: 'replication', text: 'replication rules', has: /<Rule>/, effect: 'no other service gets copies' },
+  {
+    setting: 'notification',
+    text: 'event notifications',
+    has: /Configuration>.*<Event>/s,
+    reason: 'their targets belong to the source; set them again',
+  },
+  { setting: 'replication', text: 'replication rules', has: /<Rule>/, reason: 'no other service gets copies' },
 ] as const;
 
 export const changedInTarget = 'changed in the target, and kept there (--overwrite takes the setting of the source)';
@@ -56,10 +62,10 @@ export async function copySettings(copy: SettingsCopy): Promise<readonly Setting
   };
   for (const name of Object.keys(copied) as (keyof typeof copied)[])
     results.push(await copySetting(copy, name).catch(noteDenied(copied[name])));
-  for (const { setting, text, has, effect } of unsupported) {
+  results.push(await copyEncryption(copy).catch(noteDenied('default encryption')));
+  for (const { setting, text, has, reason } of leftOut) {
     const document = await readSetting(copy.from, setting).catch(noteDenied(text));
-    if (has.test(document ?? ''))
-      results.push({ setting: text, result: 'not copied', reason: `Copyset does not support it: ${effect}` });
+    if (has.test(document ?? '')) results.push({ setting: text, result: 'not copied', reason });
   }
   return [...results.filter((result) => result !== undefined), ...deniedResults(denied)];
 }
@@ -85,6 +91,10 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
   }
   if (canonical(present) !== canonical(before) && !overwrite)
     return { setting, result: 'not copied', reason: changedInTarget };
+  if (name === 'lifecycle' && wanted !== undefined && (await usesObjectLock(copy.from))) {
+    const reason = 'they could delete versions that object lock keeps at the source; lock the copies, then set them';
+    return { setting, result: 'not copied', reason };
+  }
   if (dryRun) return { setting, result: 'copied' };
   try {
     await to.client.putBucketSetting(to.bucket, name, wanted);
@@ -96,6 +106,37 @@ async function copySetting(copy: SettingsCopy, name: keyof typeof copied): Promi
     if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
     const path = await writeRecord(copy, `not-copied-${file}`, wanted ?? '');
     return { setting, result: 'not copied', reason: `${error.message}; the document is in ${path}` };
+  }
+}
+
+/** A setting that the key may not read is reported by `copySettings`. */
+async function usesObjectLock(end: End): Promise<boolean> {
+  return hasObjectLock.test((await readSetting(end, 'object-lock').catch(unlessDenied)) ?? '');
+}
+
+const sseS3 =
+  '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>' +
+  '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
+
+/**
+ * Keeps the objects of an encrypted bucket from being stored unencrypted. The target gets SSE-S3, because the named
+ * keys of the source do not exist there. A default that the target has is never replaced or removed.
+ */
+async function copyEncryption(copy: SettingsCopy): Promise<SettingResult | undefined> {
+  const { from, to, overwrite, dryRun } = copy;
+  const [setting, file] = ['default encryption', 'encryption.xml'];
+  const encrypts = async (end: End) => /<SSEAlgorithm>/.test((await readSetting(end, 'encryption')) ?? '');
+  if (!(await encrypts(from)) || (await encrypts(to))) return undefined;
+  if (!overwrite && (await readRecord(copy, file))) return { setting, result: 'not copied', reason: changedInTarget };
+  try {
+    if (!dryRun) {
+      await to.client.putBucketSetting(to.bucket, 'encryption', sseS3);
+      await writeRecord(copy, file, sseS3);
+    }
+    return { setting, result: 'copied', reason: 'the target uses SSE-S3' };
+  } catch (error) {
+    if (!isCopysetError(error, 'unsupported', 'request.invalid')) throw error;
+    return { setting, result: 'not copied', reason: `the copies are not encrypted: ${error.message}` };
   }
 }
 

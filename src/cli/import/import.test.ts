@@ -260,6 +260,37 @@ test('settings of the bucket are copied; those that the store does not have are 
   expect((await run(`s3://${bucket}`, 's3://renamed')).last.settings).toMatchObject([{ result: 'not copied' }]);
 });
 
+const encryptedWith = (algorithm: string) =>
+  '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>' +
+  `<SSEAlgorithm>${algorithm}</SSEAlgorithm>` +
+  '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>';
+
+test('the objects of an encrypted bucket are stored encrypted, and the target keeps its own default', async () => {
+  await source.putBucketSetting(bucket, 'encryption', encryptedWith('aws:kms'));
+  await source.put(at('a'), utf8('secret'));
+  const settings = [{ setting: 'default encryption', result: 'copied' }];
+  expect(await importBucket()).toMatchObject({ code: 0, last: { settings } });
+  expect(await target.head(at('a'))).toMatchObject({ encryption: 'AES256' });
+  await target.putBucketSetting(bucket, 'encryption', encryptedWith('aws:kms'));
+  await source.put(at('b'), utf8('secret'));
+  expect(await importBucket('--overwrite')).toMatchObject({ code: 0, last: { settings: [] } });
+  expect(await target.head(at('b'))).toMatchObject({ encryption: 'aws:kms' });
+});
+
+test('lifecycle rules are not copied without the locks that hold them back', async () => {
+  await source.putBucketSetting(bucket, 'versioning', versioning);
+  const lock = '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>';
+  await source.putBucketSetting(bucket, 'object-lock', lock);
+  const expiration = '<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>';
+  const rule = `<Rule><Filter/><Status>Enabled</Status>${expiration}</Rule>`;
+  await source.putBucketSetting(bucket, 'lifecycle', `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`);
+  expect((await importBucket()).last.settings).toMatchObject([
+    { setting: 'lifecycle rules', result: 'not copied' },
+    { setting: 'object lock', result: 'not copied' },
+  ]);
+  expect(await target.getBucketSetting(bucket, 'lifecycle')).toBeUndefined();
+});
+
 test('a dry run changes nothing', async () => {
   await source.put(at('a'), utf8('123'));
   expect(await importBucket('--dry-run')).toMatchObject({ code: 0, last: { dryRun: true, copied: 1, copiedBytes: 3 } });
