@@ -23,9 +23,10 @@ import type { ObjectContext } from '../object/context.ts';
 import { encryptionInfo } from '../object/encryption/encryption.ts';
 import { headersOf } from '../object/info.ts';
 import { tryCommitVersion } from '../object/objects.ts';
-import { blocksOf, DamageList, type NeededBlock } from './records.ts';
+import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
 import type { WorkOptions } from './repository.ts';
+import { needsEncryption, storeEncrypted } from './restore-encrypted.ts';
 import { lostInBackup } from './verify.ts';
 
 /** A batch of versions shares one commit. */
@@ -153,7 +154,9 @@ export class Restore {
     const { kv } = this.#context;
     const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
     const current = found.current?.record;
-    const isSame = current !== undefined && isSameObject(current, saved.version);
+    const encrypts = needsEncryption(bucket.record, saved.version);
+    const isSame =
+      current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
     if (isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current))))
       return isCounted ? undefined : this.#skip(saved, 'unchanged');
     // While versioning is suspended, a write also replaces a null version that a delete marker hides.
@@ -164,10 +167,13 @@ export class Restore {
     );
     if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
     await this.#inSession(bucket, async (session) => {
-      if (!(await this.#copyBlocks(session, saved))) return;
+      const stored = encrypts
+        ? await this.#encryptBlocks(session, bucket.record, saved)
+        : (await this.#copyBlocks(session, saved)) && saved.version;
+      if (!stored) return;
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
       const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.next().modifiedAtMs);
-      const version = { ...saved.version, ...unrelated, lock, classId: session.classId };
+      const version = { ...stored, ...unrelated, lock, classId: session.classId };
       await recordKeyUse(kv, [version], this.#call);
       const expect = overwrites ? [] : stillCurrent(bucket.record, found);
       const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
@@ -231,6 +237,17 @@ export class Restore {
       );
     if (!isWhole) this.damage.add(saved, this.#names, lostInBackup);
     return isWhole;
+  }
+
+  /** Resolves with undefined if the backup lacks a block of the version. */
+  async #encryptBlocks(session: WriteSession, bucket: BucketRecord, saved: Saved): Promise<VersionRecord | undefined> {
+    const { version } = saved;
+    using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, version.bytes)), this.#call);
+    const read: ReadBlock = (name) => this.#reader.read(name);
+    const task = { session, bucket, version, read, onBytes: (bytes: number) => this.#advance(bytes) };
+    const stored = await storeEncrypted(this.#context, task, this.#call);
+    if (stored === undefined) this.damage.add(saved, this.#names, lostInBackup);
+    return stored;
   }
 
   #count({ version }: Saved): void {
