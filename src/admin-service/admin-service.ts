@@ -156,6 +156,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     heldLocks: await countLocks(storage.context.kv, options),
+    objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     jobs: siteJobs(parts, reports),
   };

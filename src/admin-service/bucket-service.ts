@@ -34,7 +34,9 @@ export function bucketService(
     const size = { ...(await sizeOf(storage, bucket, maxCounted, options)), quotaBytes };
     const { rule } = await storage.layouts.current(classOf(bucket), options);
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
-    return { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule), ...size, sites };
+    const settings = { copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule) };
+    const protection = { objectLock: bucket.objectLock, encryption: bucket.encryption?.kind };
+    return { name, createdAtMs, ...settings, ...size, sites, ...protection };
   };
   const read = async (name: string, options?: CallOptions) =>
     statusOf((await findBucket(kv, name, options)).record, maxCountedVersions, options);

@@ -11,6 +11,7 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
+import type { ObjectLockSetting } from '../base/object-lock.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
@@ -162,6 +163,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly openUploads: OpenUploads;
   /** The locks that applications hold in this site. Older Copyset servers omit this field. */
   readonly heldLocks?: number;
+  /** The names of the buckets that have object lock. Older Copyset servers omit this field. */
+  readonly objectLockBuckets?: readonly string[];
   readonly volumes: readonly VolumeStatus[];
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
@@ -228,6 +231,10 @@ export type BucketStatus = {
   readonly quotaBytes?: number | undefined;
   /** The sites that have the bucket, with the home first. Undefined unless the bucket is replicated. */
   readonly sites?: readonly string[] | undefined;
+  /** Undefined unless the bucket has object lock. */
+  readonly objectLock?: ObjectLockSetting | undefined;
+  /** The default encryption of new objects, if there is one. */
+  readonly encryption?: 'sse-s3' | 'sse-kms' | undefined;
 };
 
 export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
 import { findText, type S3Client } from '../support/client.ts';
 import { type DevNode, type DevSite, patiently, startDevSite } from '../support/dev-site.ts';
+import { runWithText } from '../support/run-command.ts';
 import { testCertificate } from '../support/test-certificate.ts';
 
 let site: DevSite;
@@ -36,6 +37,7 @@ export function testConsistency({ usesTls, threads }: { readonly usesTls: boolea
   test('a bucket can be deleted and created again through different nodes', recreatesBucket);
   test('of concurrent conditional writes to a versioned bucket, exactly one wins', hasOneWinner);
   test('all nodes count against the same quota', sharesQuota);
+  test('default encryption and object lock are in force on every node at once', locksAndEncrypts);
   test('a change of keys and policies is in force on every node when its call returns', changesAccess);
   test('a revoked key is refused by all nodes, even by one that was paused meanwhile', revokesWhilePaused);
 }
@@ -87,6 +89,41 @@ async function recreatesBucket(): Promise<void> {
     expect(await nodeAt(turn + 2).s3.ask({ method: 'DELETE', target: '/again' })).toMatchObject({ status: 204 });
     if (turn === 1) expect(await statusesOf(clients, '/again?list-type=2')).toEqual([404]);
   }
+}
+
+async function locksAndEncrypts(): Promise<void> {
+  const set = async (turn: number, target: string, document: string) => {
+    const answer = await nodeAt(turn).s3.ask({ method: 'PUT', target, body: Buffer.from(document) });
+    expect(answer.status).toBe(200);
+  };
+  const element = (path: string, text: string) =>
+    path.split('/').reduceRight((inner, name) => `<${name}>${inner}</${name}>`, text);
+  await nodeAt(0).s3.createBucket('vault');
+  await nodeAt(1).s3.enableVersioning('vault');
+  const rule = element('Rule/DefaultRetention', element('Mode', 'GOVERNANCE') + element('Days', '30'));
+  await set(
+    2,
+    '/vault?object-lock=',
+    element('ObjectLockConfiguration', element('ObjectLockEnabled', 'Enabled') + rule),
+  );
+  const algorithm = 'ServerSideEncryptionConfiguration/Rule/ApplyServerSideEncryptionByDefault/SSEAlgorithm';
+  await set(0, '/vault?encryption=', element(algorithm, 'AES256'));
+  const { headers } = await nodeAt(1).s3.ask({ method: 'PUT', target: '/vault/key', body: content });
+  expect(headers['x-amz-server-side-encryption']).toBe('AES256');
+  expect((await nodeAt(2).s3.get('vault', 'key'))?.body).toEqual(content);
+
+  const target = `/vault/key?versionId=${String(headers['x-amz-version-id'])}`;
+  const remove = async ({ s3 }: DevNode, bypass: string) =>
+    (await s3.ask({ method: 'DELETE', target, headers: [['x-amz-bypass-governance-retention', bypass]] })).status;
+  for (const node of site.nodes) expect(await remove(node, 'false')).toBe(403);
+  await set(0, '/vault/key?legal-hold=', element('LegalHold/Status', 'ON'));
+  for (const node of site.nodes) expect(await remove(node, 'true')).toBe(403);
+  await set(1, '/vault/key?legal-hold=', element('LegalHold/Status', 'OFF'));
+  expect(await remove(nodeAt(2), 'true')).toBe(204);
+
+  const printed = async (...args: string[]) => (await runWithText([...args, '--dir', nodeAt(0).directory])).out;
+  expect(await printed('status')).toContain('Object lock is on in bucket vault');
+  expect(await printed('bucket', 'ls')).toMatch(/^vault .* SSE-S3 +governance, 30 days$/m);
 }
 
 async function hasOneWinner(): Promise<void> {

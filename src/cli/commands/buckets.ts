@@ -1,4 +1,5 @@
 import type { BucketSettings, BucketStatus } from '../../admin/contract.ts';
+import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
 import { type Call, type Command, defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, type Output, printBytes, printCount } from '../../command/print.ts';
@@ -29,14 +30,23 @@ const bucketColumns: readonly Column<BucketStatus>[] = [
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString().slice(0, 10) },
 ];
 
-const siteColumns: readonly Column<BucketStatus>[] = [
+/** Each of these columns is shown only if a bucket has a value for it. */
+const optionalColumns: readonly Column<BucketStatus>[] = [
+  { head: 'ENCRYPTION', cell: ({ encryption = '' }) => encryption.toUpperCase() },
+  { head: 'OBJECT LOCK', cell: describeObjectLock },
   { head: 'HOME', cell: ({ sites = [] }) => sites[0] ?? '' },
   { head: 'REPLICATED TO', cell: ({ sites = [] }) => sites.slice(1).join(', ') },
 ];
 
+function describeObjectLock({ objectLock }: BucketStatus): string {
+  if (objectLock?.defaultRetention === undefined) return objectLock === undefined ? '' : 'on';
+  const { mode, days = 0, years } = objectLock.defaultRetention;
+  return `${mode.toLowerCase()}, ${years === undefined ? counted(days, 'day') : counted(years, 'year')}`;
+}
+
 function printBuckets(output: Output, buckets: readonly BucketStatus[]): void {
-  const isAnyReplicated = buckets.some(({ sites }) => sites !== undefined);
-  output.rows(buckets, isAnyReplicated ? [...bucketColumns, ...siteColumns] : bucketColumns);
+  const used = optionalColumns.filter(({ cell }) => buckets.some((bucket) => cell(bucket) !== ''));
+  output.rows(buckets, [...bucketColumns, ...used]);
   if (output.lines) return;
   if (buckets.length === 0) output.note('There are no buckets yet. `copyset mb s3://NAME` creates one.');
   for (const kind of new Set(buckets.map(({ sizeIs }) => sizeIs)))

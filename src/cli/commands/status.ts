@@ -88,6 +88,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',
     describeCatalogCopies(store),
     describeEncryption(store),
+    describeObjectLock(store),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
@@ -171,6 +172,12 @@ function describeStored(volumes: StoreStatus['volumes']): string {
   const raw = volumes.reduce((sum, { liveBytes, engineCopies }) => sum + liveBytes * engineCopies, 0);
   const onDisks = raw === stored ? '' : `, which take ${printBytes(raw)} with the copies of the storage engines below`;
   return `Stored: ${printBytes(stored)} in all replicas${onDisks}`;
+}
+
+function describeObjectLock({ objectLockBuckets: names = [] }: StoreStatus): string {
+  if (names.length === 0) return '';
+  const which = names.length === 1 ? `bucket ${names[0]}` : counted(names.length, 'bucket');
+  return `Object lock is on in ${which}; see \`copyset bucket ls\`\n`;
 }
 
 /** Describes the unfinished uploads. Returns an empty string if there are none. */
