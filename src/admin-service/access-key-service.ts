@@ -7,6 +7,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { addAccessKey, changeAccessKey, isRefused, listAccessKeys, removeAccessKey } from '../catalog/access-keys.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import { secretKey } from '../config/value.ts';
 import { newAccessKey } from '../storage/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -70,6 +71,11 @@ async function replaceRootKey(
   options: CallOptions,
 ): Promise<{ readonly accessKeyId: string }> {
   const { kv, random } = storage.context;
+  // The catalog stores the data key encrypted with this secret, even if no server can ever be started with it.
+  if (secretAccessKey !== undefined && secretKey.read(secretAccessKey) === undefined)
+    throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKey.form}, without spaces and "`, {
+      details: { field: 'secretAccessKey' },
+    });
   if ((await sites.group.status(options)) !== undefined)
     throw new CopysetError(
       'precondition_failed',

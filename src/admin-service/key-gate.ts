@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from 'node:http';
 import type { Credentials } from '../access/credentials.ts';
-import type { Authorize, Gate } from '../admin/caller.ts';
+import type { Authenticated, Authorize, Gate } from '../admin/caller.ts';
 import type { AccessKeyService } from '../admin/contract.ts';
 import { operations } from '../admin/operations.ts';
 import { isLoopback } from '../admin/wire.ts';
@@ -54,7 +54,7 @@ type Parts = KeyGateOptions & {
 
 type Request = { readonly head: RequestHead; readonly client: Client };
 
-async function authenticate(parts: Parts, { head, client }: Request, options: CallOptions): Promise<Authorize> {
+async function authenticate(parts: Parts, { head, client }: Request, options: CallOptions): Promise<Authenticated> {
   if (!client.isSecure && !isLoopback(client.address))
     throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
   if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');
@@ -63,10 +63,10 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
   if (identity.kind === 'anonymous' || seed === undefined)
     throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
   if (mode.kind !== 'hashed') throw denied('The body must be signed', 'send its SHA-256 in x-amz-content-sha256');
-  // The audit log and the limit of calls rely on the claimed id, so a header must not be able to name two keys.
+  // The audit log relies on the claimed id, so a header must not be able to name two keys.
   if (claimedAccessKeyId(head) !== identity.accessKeyId)
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
-  return async (call, callOptions) => {
+  const authorize: Authorize = async (call, callOptions) => {
     if (call.bodySha256 !== mode.sha256)
       throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');
     const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
@@ -74,6 +74,8 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
     if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
     return input;
   };
+  const topmost = identity.kind === 'user' ? identity.users.at(-1) : undefined;
+  return { owner: (topmost ?? identity).accessKeyId, authorize };
 }
 
 /** The sender is still unknown, so it must not learn the paths and addresses that errors of the catalog contain. */

@@ -12,7 +12,13 @@ export type Caller = {
   /** For the audit log: the IP address of the client, or `socket`. */
   readonly source: string;
   /** Checks the credentials before the body is read. Rejects with `access.denied` or `request.invalid`. */
-  authenticate(options: CallOptions): Promise<Authorize>;
+  authenticate(options: CallOptions): Promise<Authenticated>;
+};
+
+export type Authenticated = {
+  /** Whose limit of running calls applies. Keys count as their topmost parent, because they can create more keys. */
+  readonly owner: string;
+  readonly authorize: Authorize;
 };
 
 /** `bodySha256` is the hash of the input as it was sent, in hex. */
@@ -25,5 +31,5 @@ export type Authorize = (call: AdminCall, options: CallOptions) => Promise<Input
 export const operator: Caller = {
   who: 'operator',
   source: 'socket',
-  authenticate: async () => async (call) => call.input,
+  authenticate: async () => ({ owner: 'operator', authorize: async (call) => call.input }),
 };

@@ -63,8 +63,8 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
   outgoing.once('close', () => hungUp.abort());
   const { signal } = hungUp;
   try {
-    const authorize = await caller.authenticate({ signal });
-    using _ = takeSlot(server.running, caller.who);
+    const { owner, authorize } = await caller.authenticate({ signal });
+    using _ = takeSlot(server.running, owner);
     const body = await readBody(incoming);
     audit.input = parseInput(name, body);
     const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });
@@ -111,26 +111,35 @@ async function readBody(request: IncomingMessage): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-/** Returns false if the stream has ended with an error. A caller that stops listening is no error. */
+/**
+ * Returns false if the stream has ended with an error. A caller that stops listening is no error. An error before the
+ * first value is thrown, so that it gets its own status.
+ */
 async function stream(
   values: AsyncIterable<unknown>,
   response: ServerResponse,
   { signal, audit }: { readonly signal: AbortSignal; readonly audit: CallAudit },
 ): Promise<boolean> {
   // The last header keeps nginx from holding back the progress of a job.
-  response.writeHead(200, { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' });
-  const print = (line: Line) => `${JSON.stringify(line)}\n`;
+  const headers = { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
+  const write = (line: Line) => {
+    if (!response.headersSent) response.writeHead(200, headers);
+    return response.write(`${JSON.stringify(line)}\n`);
+  };
   try {
     for await (const value of values) {
       audit.progressed(value);
-      if (!response.write(print({ value }))) await once(response, 'drain', { signal });
+      if (!write({ value })) await once(response, 'drain', { signal });
     }
-    response.end(print({ end: true }));
+    write({ end: true });
+    response.end();
     return true;
   } catch (error) {
     if (signal.aborted) return true;
+    if (!response.headersSent) throw error;
     audit.failed(error);
-    response.end(print({ error: toWire(error) }));
+    write({ error: toWire(error) });
+    response.end();
     return false;
   }
 }

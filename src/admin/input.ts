@@ -33,7 +33,6 @@ function describe({ type, kind, expected, message }: v.BaseIssue<unknown>, field
   if (type === 'strict_object') return expected === 'never' ? `unknown field "${field}"` : `${field} is missing`;
   if (type === 'regex') return `${field} ${message}`;
   if (type === 'integer') return `${field} must be a whole number`;
-  if (type === 'non_empty') return `${field} must not be empty`;
   const article = kind === 'schema' && type !== 'picklist' ? 'of type ' : '';
   return expected === null ? `${field} is not valid` : `${field} must be ${article}${expected}`;
 }

@@ -10,6 +10,8 @@ export type Handler = (request: IncomingMessage, response: ServerResponse) => Pr
 
 /** This many connections are enough for operators and metrics scrapers. */
 const maxConnections = 256;
+/** A connection with more unanswered requests is closed, because all their responses would be held in memory. */
+const maxPipelined = 4;
 const headTimeoutMs = 10_000;
 
 /** The time in which a whole request must arrive. It does not limit the response. */
@@ -24,8 +26,7 @@ export async function listen(handler: Handler, where: ListenOptions, tls?: TlsOp
     tls === undefined
       ? http.createServer(limits)
       : process.getBuiltinModule('node:https').createServer({ ...limits, ...tls, handshakeTimeout: headTimeoutMs });
-  server.on('request', (request, response) => void handler(request, response));
-  closers.set(server, limitConnections(server));
+  closers.set(server, serveWithinLimits(server, handler));
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   server.once('error', reject).listen(where, resolve);
   try {
@@ -39,35 +40,54 @@ export async function listen(handler: Handler, where: ListenOptions, tls?: TlsOp
   return server;
 }
 
+/** The id is kept, because a socket forgets its addresses when it is closed. */
+type Connection = { readonly id: unknown; readonly socket: Socket; readonly responses: Set<ServerResponse> };
+
 /**
- * When a new connection exceeds the limit, closes the connection that has been idle the longest. Otherwise idle
- * connections could block health checks. Returns a function that closes all connections.
+ * Passes requests to the handler, and keeps one client from using up the server for the others. Returns a function that
+ * closes all connections.
  */
-function limitConnections(server: Server): () => void {
+function serveWithinLimits(server: Server, handler: Handler): () => void {
   // With TLS, requests come with another socket object than the connection did, but with the same addresses.
   const idOf = (socket: Socket) =>
     socket.remotePort === undefined ? socket : `${socket.localAddress} ${socket.remoteAddress} ${socket.remotePort}`;
-  const open = new Map<unknown, Socket>();
-  const idle = new Set<unknown>();
-  const forget = (id: unknown) => open.delete(id) && idle.delete(id);
+  // The connection that was used last is at the end.
+  const open = new Map<unknown, Connection>();
   server.prependListener('connection', (socket: Socket) => {
     const id = idOf(socket);
-    open.set(id, socket);
-    idle.add(id);
-    socket.once('close', () => open.get(id) === socket && forget(id));
-    const [oldest] = idle;
+    const added: Connection = { id, socket, responses: new Set() };
+    open.set(id, added);
+    socket.once('close', () => open.get(id) === added && open.delete(id));
     if (open.size <= maxConnections) return;
-    open.get(oldest)?.destroy();
-    forget(oldest);
+    const evicted = chooseIdle([...open.values()]) ?? added;
+    open.delete(evicted.id);
+    evicted.socket.destroy();
   });
-  server.prependListener('request', ({ socket }: IncomingMessage, response: ServerResponse) => {
-    const id = idOf(socket);
-    idle.delete(id);
-    response.once('close', () => open.has(id) && idle.add(id));
+  server.on('request', (request: IncomingMessage, response: ServerResponse) => {
+    const id = idOf(request.socket);
+    const connection = open.get(id);
+    if (connection === undefined || connection.responses.size === maxPipelined) return void request.socket.destroy();
+    connection.responses.add(response);
+    response.once('close', () => {
+      connection.responses.delete(response);
+      if (open.get(id) === connection && open.delete(id)) open.set(id, connection);
+    });
+    void handler(request, response);
   });
   return () => {
-    for (const socket of open.values()) socket.destroy();
+    for (const { socket } of open.values()) socket.destroy();
   };
+}
+
+/**
+ * Chooses the connection that makes room for a new one. A connection also counts as idle if its client only has to read
+ * the response, because anybody can delay that forever. The address with the most idle connections loses its oldest, so
+ * that a flood from one machine does not end the TLS handshakes of others.
+ */
+function chooseIdle(connections: readonly Connection[]): Connection | undefined {
+  const idle = connections.filter(({ responses }) => responses.values().every(({ writableEnded }) => writableEnded));
+  const byAddress = [...Map.groupBy(idle, ({ socket }) => socket.remoteAddress).values()];
+  return byAddress.toSorted((left, right) => right.length - left.length)[0]?.[0];
 }
 
 export function urlOf(server: Server): string {

@@ -44,7 +44,12 @@ const bucket = v.pipe(text, v.regex(/^[^/]+$/, 'must be the name of a bucket'));
 const kind = v.pipe(text, v.regex(/^(?!any$)[a-z0-9-]{1,32}$/, 'must be 1–32 of a-z, 0-9 and -, and not "any"'));
 const domain = v.pipe(text, v.regex(/^[^/\s]+(?:\/[^/\s]+){4}$/, 'must be SITE/ZONE/RACK/NODE/DISK'));
 const volume = v.pipe(text, v.description('The id of a volume.'));
-const path = v.pipe(text, v.nonEmpty(), v.description('A directory on the node that is called, or a URL.'));
+/** A relative path would depend on the directory in which the server is started. */
+const path = v.pipe(
+  text,
+  v.regex(/^(?:\/|[a-z0-9]+:\/\/)/, 'must be an absolute path or a URL'),
+  v.description('A directory on the node that is called, or a URL.'),
+);
 const policy = v.pipe(text, v.description('A policy document, as JSON text.'));
 const copies = whole(1, 5);
 

@@ -135,6 +135,15 @@ test('the audit log names the key and the address, but no secret', async () => {
     expect(JSON.stringify(store.audit)).not.toContain(secret);
 });
 
+test.each([
+  ['addVolume', { path: 'relative' }, 'path must be an absolute path'],
+  ['replaceRootKey', { secretAccessKey: '' }, 'secretAccessKey must'],
+  ['verifyObject', { bucket: 'team-a', key: '' }, 'the key is empty'],
+])('%s answers %j with status 400', async (name, input, message) => {
+  const request = await sign(`${store.url}/v1/${name}`, JSON.stringify(input), store.server.credentials);
+  expect(await send(request)).toMatchObject({ status: 400, text: expect.stringContaining(message) });
+});
+
 describe('limits', () => {
   test('a large body is refused', async () => {
     const request = await sign(`${store.url}/v1/status`, ' '.repeat(70_000), store.server.credentials);
@@ -144,7 +153,8 @@ describe('limits', () => {
   });
 
   test('neither silent connections nor the stalled calls of one key keep out another', async () => {
-    const key = await store.keyWith({ Action: 'admin:ReadOnly' });
+    const key = await store.keyWith({ Action: ['admin:ReadOnly', 'admin:createKey'] });
+    const child = await store.connect(key).createKey({ name: 'bob', policy: everything });
     const { url, headers } = await sign(`${store.url}/v1/status`, '{}', key);
     let ended = 0;
     const stalled = { url, body: '{', headers: { ...headers, 'content-length': '2' } };
@@ -157,6 +167,8 @@ describe('limits', () => {
     await expect(store.connect(store.server.credentials).status()).resolves.toMatchObject({ state: 'serving' });
     // The stalled calls were not closed to make room.
     await expect(store.connect(key).status()).rejects.toMatchObject({ code: 'busy' });
+    // A key cannot get more calls by creating keys.
+    await expect(store.connect(child).status()).rejects.toMatchObject({ code: 'busy' });
   });
 });
 
