@@ -24,6 +24,10 @@ export type Balancer = {
   readonly service: string;
   /** How long `--watch` waits before it removes a node, so that the balancer's own health check can act first. */
   readonly keepsDeadNodesMs: number;
+  /** Whether it asks the nodes for /readyz. */
+  readonly checksHealth: boolean;
+  /** Whether it makes its own connections to the nodes, and so verifies their certificates. */
+  readonly isProxy: boolean;
   /** Throws `request.invalid` for settings that fit no pool. */
   checkSettings(settings: Settings): void;
   /** Returns the configuration. Throws `request.invalid` if the settings do not fit these nodes. */

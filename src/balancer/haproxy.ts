@@ -22,6 +22,8 @@ export const haproxy: Balancer = {
   // After a reload, the old process checks no nodes, so it would not end the requests that wait for one that hangs.
   // The checks below need up to 13 s, and a node's lease lasts 4 s.
   keepsDeadNodesMs: 10_000,
+  checksHealth: true,
+  isProxy: true,
   checkSettings: (settings) => {
     checkProxySettings(settings);
     const { balancerCert: cert = '', balancerKey: key } = settings;

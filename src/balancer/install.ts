@@ -1,44 +1,40 @@
 /**
  * Replaces the configuration of a running load balancer, unless that would break it:
  *
- * 1. At least one of the nodes must accept a connection from this machine.
+ * 1. At least one of the nodes must accept the connections that the balancer will make from this machine.
  * 2. The balancer's own check must accept the new file.
  * 3. The file replaces the old one in one step, and the balancer is reloaded.
  * 4. If the reload fails, the old file is put back, so that the balancer can still be restarted.
  */
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { connect } from 'node:net';
+import { chmod, chown, mkdtemp, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
-import { deadline, systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { Balancer } from './balancer.ts';
-import { describePool, type Pool, type PoolNode } from './pool.ts';
+import type { Balancer, Settings } from './balancer.ts';
+import type { Pool } from './pool.ts';
+import { reachAny } from './reach.ts';
 
 export type Target = {
   readonly balancer: Balancer;
+  readonly settings: Settings;
   /** The file that the balancer reads. */
   readonly file: string;
   /** The shell command that makes the balancer read it again. */
   readonly reload: string;
 };
 
-const connectMs = 3_000;
 const commandMs = 60_000;
 
 /** Rejects with `precondition_failed` if a step fails. The file is then as it was before. */
 export async function install(target: Target, pool: Pool, text: string, options: CallOptions = {}): Promise<void> {
-  const { balancer, file, reload } = target;
-  await reachAny(pool, options);
+  const { balancer, settings, file, reload } = target;
+  await reachAny(pool, { balancer, settings }, options);
   await check(balancer, text, options);
   try {
-    const previous = await readFile(file).catch((error) =>
-      error.code === 'ENOENT' ? undefined : Promise.reject(error),
-    );
+    const previous = await readFile(file).catch(ifMissing);
     await replace(file, text);
     // The reload is not cancelled, because it would be unknown which file the balancer has read.
     await run(['/bin/sh', '-c', reload], `\`${reload}\` has failed`).catch(async (error: unknown) => {
@@ -48,24 +44,6 @@ export async function install(target: Target, pool: Pool, text: string, options:
   } catch (cause) {
     if (cause instanceof CopysetError) throw cause;
     throw new CopysetError('precondition_failed', `cannot replace ${file}: ${(cause as Error).message}`, { cause });
-  }
-}
-
-async function reachAny(pool: Pool, options: CallOptions): Promise<void> {
-  using limit = deadline(systemClock, connectMs, 'connecting to a node', options);
-  const reach = async ({ address }: PoolNode) => {
-    const socket = connect(address);
-    await once(socket, 'connect', { signal: limit.signal }).finally(() => socket.destroy());
-  };
-  try {
-    await Promise.any(pool.nodes.filter(({ isDrained }) => !isDrained).map(reach));
-  } catch (cause) {
-    throwIfAborted(options.signal);
-    const advice = 'check `listen` and `balancer-host` on the nodes, and the firewall';
-    const message = `this machine reaches none of the nodes ${describePool(pool)}; ${advice}`;
-    throw new CopysetError('precondition_failed', message, { cause });
-  } finally {
-    limit.abort(undefined);
   }
 }
 
@@ -83,11 +61,24 @@ async function check(balancer: Balancer, text: string, options: CallOptions): Pr
   }
 }
 
-/** The temporary name does not match patterns such as `*.conf`, with which balancers include files. */
-async function replace(file: string, content: string | Uint8Array): Promise<void> {
+/**
+ * Follows a symbolic link, and keeps the mode and, if it may, the owner. The temporary name does not match patterns
+ * such as `*.conf`, with which balancers include files.
+ */
+async function replace(path: string, content: string | Uint8Array): Promise<void> {
+  const file = (await realpath(path).catch(ifMissing)) ?? path;
+  const old = await stat(file).catch(ifMissing);
   const temporary = join(dirname(file), `.${basename(file)}.new`);
   await writeFile(temporary, content, { flush: true });
+  if (old !== undefined) {
+    await chown(temporary, old.uid, old.gid).catch(() => undefined); // Only root can give a file away.
+    await chmod(temporary, old.mode);
+  }
   await rename(temporary, file);
+}
+
+function ifMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== 'ENOENT') throw error;
 }
 
 async function run(

@@ -11,6 +11,8 @@ import type { Pool, PoolNode } from './pool.ts';
 export const lvs: Balancer = {
   service: 'keepalived',
   keepsDeadNodesMs: 0,
+  checksHealth: true,
+  isProxy: false,
   checkSettings: (settings) => void directorOf(settings),
   render,
   checkCommand: async (file) => ['keepalived', '--config-test', '--use-file', file],

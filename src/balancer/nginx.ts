@@ -19,6 +19,8 @@ import type { Pool, PoolNode } from './pool.ts';
 export const nginx: Balancer = {
   service: 'nginx',
   keepsDeadNodesMs: 0,
+  checksHealth: false,
+  isProxy: true,
   checkSettings: checkProxySettings,
   render: (pool, settings) =>
     [heading('nginx', pool, trustedProxiesAdvice), upstream(pool, settings), server(pool, settings)].join('\n'),

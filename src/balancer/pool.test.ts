@@ -39,6 +39,11 @@ test('does not check a port that only the node itself can reach', async () => {
   expect(haproxy.render(pool, settingsOf({}))).not.toContain('port 9101');
 });
 
+test('says so if a node has a loopback address', async () => {
+  const pool = await poolOf([node(1), node(2, {}, { endpoint: 'http://127.0.1.1:9000' })]);
+  expect(pool.notes).toEqual([expect.stringContaining('loopback address of node2')]);
+});
+
 test('a node cannot put lines of its own into a configuration', async () => {
   await expect(poolOf([node(1, { name: 'a\nb' })])).rejects.toThrow('the name of a node');
   await expect(poolOf([node(1, {}, { weight: '1\nb' })])).rejects.toThrow('the weight of a node');

@@ -21,7 +21,7 @@ export type Pool = {
   /** At least one of them is not drained. */
   readonly nodes: readonly PoolNode[];
   readonly usesTls: boolean;
-  /** One sentence for each node that is left out or not fully checked. */
+  /** Says which nodes are left out, not fully checked, or of no use on other machines. */
   readonly notes: readonly string[];
 };
 
@@ -53,6 +53,12 @@ export async function poolOf(members: readonly BalancedNode[]): Promise<Pool> {
   );
   for (const { name } of found.filter(({ health }) => health === undefined))
     notes.push(`The readiness of ${name} cannot be checked. Set \`metrics-listen: 0.0.0.0:9101\` there.`);
+  const local = found.filter(({ address }) => isLoopback(address)).map(({ name }) => name);
+  if (local.length > 0)
+    notes.push(
+      `A load balancer on another machine cannot reach the loopback address of ${local.join(', ')}. ` +
+        'For that, set `listen: 0.0.0.0:9000` and `balancer-host` there.',
+    );
   return { nodes: found, usesTls, notes };
 }
 

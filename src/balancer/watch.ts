@@ -4,7 +4,6 @@ import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, deadline } from '../base/clock.ts';
 import { isCopysetError } from '../base/errors.ts';
-import type { Settings } from './balancer.ts';
 import { install, type Target } from './install.ts';
 import { type Pool, poolOf } from './pool.ts';
 
@@ -16,7 +15,6 @@ export type WatchEvent =
   | { readonly event: 'recovered' };
 
 export type WatchOptions = Target & {
-  readonly settings: Settings;
   /**
    * One client for each node that can be asked. After a failure the next one is used, because a node that is cut off
    * from the catalog still accepts calls.
@@ -57,7 +55,7 @@ export async function* watch(options: WatchOptions, { signal }: CallOptions): As
 
 class Follower {
   readonly #options: WatchOptions;
-  #installed: { readonly pool: Pool; readonly text: string } | undefined;
+  #installed: { readonly pool: Pool; readonly text: string | undefined } | undefined;
   /** The time since which a node of the installed configuration has been missing. */
   #missingSinceMs: number | undefined;
   #failedCalls = 0;
@@ -72,6 +70,8 @@ class Follower {
     const pool = await this.#askForPool(call);
     const text = balancer.render(pool, settings);
     if (this.#waitsForHealthCheck(pool) || text === this.#installed?.text) return undefined;
+    // A reload that fails may still have taken effect, so afterwards not even the old text counts as loaded.
+    this.#installed &&= { ...this.#installed, text: undefined };
     await install(this.#options, pool, text, call);
     this.#installed = { pool, text };
     this.#missingSinceMs = undefined;

@@ -1,11 +1,17 @@
 /** `copyset balancer` for one server that uses TLS, and what it does when a configuration would not work. */
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { type Balancer, settingNames } from '../../src/balancer/balancer.ts';
 import { install } from '../../src/balancer/install.ts';
+import { lvs } from '../../src/balancer/lvs.ts';
 import { nginx } from '../../src/balancer/nginx.ts';
+import type { PoolNode } from '../../src/balancer/pool.ts';
+import { watch } from '../../src/balancer/watch.ts';
+import { systemClock } from '../../src/base/clock.ts';
+import { resolveOptions } from '../../src/config/resolve.ts';
 import { freePort } from '../../tools/engines/child.ts';
 import { CopysetProgram, copyset, type DevProcess, startDev } from '../support/dev-process.ts';
 import { renewedCertificate, testCertificate } from '../support/test-certificate.ts';
@@ -71,13 +77,47 @@ describe.skipIf(missing)(`copyset balancer${missing ? `, skipped: ${missing}` : 
     expect(await readFile(file, 'utf8')).toBe('working');
   });
 
-  test('nodes that this machine cannot reach are not installed', async () => {
-    const address = { host: '127.0.0.1', port: await freePort() };
-    const nodes = [{ name: 'node1', address, health: undefined, weight: 1, isDrained: false }];
-    const target = { balancer: nginx, file: path('unreachable.conf'), reload: 'true' };
-    await expect(install(target, { nodes, usesTls: false, notes: [] }, '')).rejects.toThrow(
-      'reaches none of the nodes',
-    );
+  const addressOfStore = () => ({ host: '127.0.0.1', port: Number(new URL(dev.ready.endpoint).port) });
+  const targetOf = (balancer: Balancer, name: string, given = {}) => {
+    const trust = { nodeCertName: 'localhost', nodeCa: path('cert.pem') };
+    const settings = resolveOptions(settingNames, { ...trust, ...given }, {});
+    return { balancer, settings, file: path(name), reload: 'true' };
+  };
+  const poolWith = (changes: Partial<PoolNode> = {}) => {
+    const node = { name: 'node1', address: addressOfStore(), health: undefined, weight: 1, isDrained: false };
+    return { nodes: [{ ...node, ...changes }], usesTls: true, notes: [] };
+  };
+
+  test('nodes that the balancer could not use are not installed', async () => {
+    const closed = { host: '127.0.0.1', port: await freePort() };
+    const refusals = [
+      [targetOf(nginx, 'unused'), poolWith({ address: closed }), '`balancer-host`'],
+      [targetOf(lvs, 'unused'), poolWith({ health: closed }), '`metrics-listen`'],
+      [targetOf(nginx, 'unused', { nodeCertName: 'other' }), poolWith(), '--node-cert-name'],
+      [targetOf(nginx, 'unused', { nodeCa: path('other.pem') }), poolWith(), '--node-ca'],
+    ] as const;
+    for (const [target, pool, advice] of refusals) await expect(install(target, pool, '')).rejects.toThrow(advice);
+  });
+
+  test('a symbolic link stays, and its file keeps its mode', async () => {
+    await writeFile(path('available'), 'old', { mode: 0o600 });
+    await symlink(path('available'), path('enabled'));
+    await install(targetOf(nginx, 'enabled'), poolWith(), '# new');
+    expect(await readFile(path('available'), 'utf8')).toBe('# new');
+    expect((await stat(path('enabled'))).mode & 0o777).toBe(0o600);
+  });
+
+  test('--watch reloads after a failed reload, even if the nodes are as before', async () => {
+    const weights = [1, 2, 1];
+    const listBackends = async () => [
+      { name: 'node1', isLeaving: false, backend: { endpoint: dev.ready.endpoint, weight: weights.shift() ?? 1 } },
+    ];
+    const target = targetOf(nginx, 'partly.conf', { balancerListen: `127.0.0.1:${await freePort()}` });
+    const clock = { ...systemClock, sleep: async () => undefined };
+    const watching = { ...target, reload: `! grep -q weight=2 ${target.file}`, admins: [{ listBackends }], clock };
+    const events: string[] = [];
+    for await (const { event } of watch(watching, {})) if (events.push(event) === 3) break;
+    expect(events).toEqual(['reloaded', 'failed', 'reloaded']);
   });
 
   test('--watch installs what the command prints, and keeps it while the store is down', async () => {

@@ -34,7 +34,7 @@ export const balancerCommand = defineCommand({
     const pool = await poolOf(await admin.listBackends({}));
     const configuration = balancer.render(pool, options);
     if (file !== undefined) {
-      await install({ balancer, file, reload }, pool, configuration);
+      await install({ balancer, settings: options, file, reload }, pool, configuration);
       report({ event: 'reloaded', pool }, output);
     } else if (options.json) {
       output.value({ ...pool, configuration }, () => configuration);
