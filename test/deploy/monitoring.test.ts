@@ -32,8 +32,6 @@ const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr })
 const siteMetrics = [
   'copyset_conflicts',
   'copyset_lifecycle_behind',
-  'copyset_webhook_delay_seconds',
-  'copyset_webhook_missed',
   'copyset_catalog_copy_age_seconds',
   'copyset_node_up',
   'copyset_node_lost',
