@@ -64,14 +64,14 @@ const argumentExamples: Readonly<Record<string, string>> = {
 
 /** The extender runs until it is stopped. */
 const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
-const local = ['catalog rebuild', 'catalog migrate', 'catalog accept-loss', 'catalog restore'];
+const local = /^(catalog (rebuild|migrate|accept-loss|restore)|encryption (ls|add-key|rotate))$/;
 
 test.each(clients)('$name calls the admin API, or says that it needs the directory', async (command) => {
   const { name } = command;
   const required = command.arguments.filter(({ optional }) => !optional);
   const args = lines[name] ?? required.map((each) => argumentExamples[each.name] ?? 'x').join(' ');
   const { code, err } = await run(powerless, `${name} ${args}`.trim());
-  expect(err).toContain(local.includes(name) ? 'Run it on the server' : 'does not allow admin:');
+  expect(err).toContain(local.test(name) ? 'Run it on the server' : 'does not allow admin:');
   expect(code).toBe(2);
   expect(existsSync(inFolder('nowhere'))).toBe(false);
 });

@@ -13,11 +13,15 @@ import {
   defaultMasterKeyFile,
   readMasterKeys,
 } from '../../storage/master-key-file.ts';
+import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 
 const onFile = { options: ['masterKeyFile', 'dir', 'json'], fromServerFile: ['masterKeyFile'] } as const;
 
-function pathOf({ masterKeyFile, dir }: { readonly masterKeyFile: string | undefined; readonly dir: string }): string {
+type FileOptions = { readonly masterKeyFile: string | undefined; readonly dir: string };
+
+function pathOf({ masterKeyFile, dir }: FileOptions, context: CommandContext): string {
+  if (masterKeyFile === undefined) refuseRemote(context, 'Without --master-key-file, this command');
   return resolve(masterKeyFile ?? defaultMasterKeyFile(dir));
 }
 
@@ -55,7 +59,10 @@ const list = defineCommand({
   text: 'list the master keys and the named keys of the key ring, without secrets',
   arguments: [],
   ...onFile,
-  run: async ({ options }, context) => show(context, pathOf(options), await readMasterKeys(pathOf(options))),
+  run: async ({ options }, context) => {
+    const path = pathOf(options, context);
+    return show(context, path, await readMasterKeys(path));
+  },
 });
 
 const addKey = defineCommand({
@@ -67,7 +74,8 @@ const addKey = defineCommand({
     if (!isKeyName(name))
       throw new CopysetError('request.invalid', 'the name of a key has up to 128 letters, digits, _, . and -');
     const add = ({ keys, names }: MasterKeys) => ({ keys, names: [...new Set([...names, name])] });
-    return show(context, pathOf(options), await changeMasterKeys(pathOf(options), add));
+    const path = pathOf(options, context);
+    return show(context, path, await changeMasterKeys(path, add));
   },
 });
 
@@ -79,11 +87,12 @@ const rotate = defineCommand({
   options: ['prepare', ...onFile.options],
   run: async ({ options }, context) => {
     const change = options.prepare ? withNextKey : rotated;
-    const keys = await changeMasterKeys(pathOf(options), (before) => change(before, systemRandom));
+    const path = pathOf(options, context);
+    const keys = await changeMasterKeys(path, (before) => change(before, systemRandom));
     const note = options.prepare
       ? 'Copy this file to all nodes, all sites and your safe place. Then run `copyset encryption rotate`.'
       : 'New objects use the new key. Update all copies of this file. For older objects, see `encryption rewrap`.';
-    return show(context, pathOf(options), keys, note);
+    return show(context, path, keys, note);
   },
 });
 
