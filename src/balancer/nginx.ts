@@ -1,4 +1,5 @@
 /** nginx. The configuration belongs into its `http` section, usually as a file in /etc/nginx/conf.d. */
+import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { address } from '../config/value.ts';
@@ -29,10 +30,24 @@ export const nginx: Balancer = {
     const kinds = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
     const paths = kinds.map((kind) => `${kind}_temp_path ${kind};`).join(' ');
     const main = join(folder, 'main.conf');
-    await writeFile(main, `pid nginx.pid; events {} http { access_log off; ${paths} include ${quoted(file)}; }`);
+    // The default user of some builds has a group that does not exist. The check starts no workers.
+    const user = process.platform === 'linux' && process.getuid?.() === 0 ? 'user root;' : '';
+    const http = `http { access_log off; ${paths} include ${quoted(file)}; }`;
+    await writeFile(main, `${user} pid nginx.pid; events {} ${http}`);
     return ['nginx', '-t', '-q', '-e', 'stderr', '-p', folder, '-c', main, '-g', 'error_log stderr;'];
   },
 };
+
+let installedVersion: string | undefined;
+
+/**
+ * At a reload, nginx closes all idle connections at once. A client with several of them can then fail twice in a row.
+ * Since version 1.27.4, `keepalive_min_timeout` prevents that, but older versions reject the directive.
+ */
+function canKeepIdleConnections(): boolean {
+  installedVersion ??= /nginx\/([\d.]+)/.exec(String(spawnSync('nginx', ['-v'], { timeout: 10_000 }).stderr))?.[1];
+  return (installedVersion ?? '0').localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
+}
 
 const methods = {
   'round-robin': undefined,
@@ -71,6 +86,8 @@ function server(pool: Pool, settings: Settings): string {
     cert && `ssl_certificate ${quoted(cert)};`,
     key && `ssl_certificate_key ${quoted(key)};`,
     cert && 'ssl_protocols TLSv1.2 TLSv1.3;',
+    '# This keeps a reload from closing connections that clients are about to use. It needs nginx 1.27.4.',
+    `${canKeepIdleConnections() ? '' : '# '}keepalive_min_timeout 10s;`,
   ];
   const tls = nodeTls(pool, settings);
   const pass =

@@ -3,23 +3,29 @@
  * serve at the same time. The watchers have only a read-only key, and the node that they ask first is the one that
  * fails.
  */
-import { setTimeout as wait } from 'node:timers/promises';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { describePool } from '../../src/balancer/pool.ts';
 import type { WatchEvent } from '../../src/balancer/watch.ts';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
-import { isFullRun, shareOf } from '../../tools/long-share.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { patiently } from '../nodes/machines/site.ts';
 import { type ServedNode, ServedSite } from '../nodes/served-site.ts';
 import { CopysetProgram } from '../support/dev-process.ts';
+import { programsOf } from './conda.ts';
 import { countReads, proxyNames, RunningProxy, tlsClient, whyNoProxies, withReadOnlyKey } from './proxy.ts';
 
-const missing = whyNoProxies() ?? whyNoEtcd();
-/** In a short run, the clients must not slow down the nodes that start and move data. */
-const pauseMs = isFullRun ? 0 : 100;
-const clientsAtOnce = shareOf(16, 2);
+const missing = isFullRun ? (whyNoProxies() ?? whyNoEtcd() ?? (await useNewNginx())) : 'only in a full run';
+const clientsAtOnce = 16;
+
+/** Debian's nginx is too old to keep idle connections during a reload. Returns the reason if no newer one is found. */
+async function useNewNginx(): Promise<string | undefined> {
+  const found = await programsOf('nginx', ['nginx=1.31']);
+  if ('missing' in found) return found.missing;
+  process.env.PATH = `${found.bin}:${process.env.PATH}`;
+  return undefined;
+}
 
 /** Clients that write objects and read them back. They repeat a failed request once. */
 class Load implements AsyncDisposable {
@@ -44,7 +50,6 @@ class Load implements AsyncDisposable {
           this.failures.push(`${name}, request ${this.sent}: ${String(error)}`);
         }
         this.sent += 2;
-        await wait(pauseMs);
       }
     };
     this.#running = Promise.all(Array.from({ length: clientsAtOnce }, work)).finally(() => client.destroy());
@@ -79,9 +84,9 @@ describe.skipIf(missing)(`a site behind proxies${missing ? `, skipped: ${missing
   // Each proxy gets at least this many requests, and more until the site has stopped changing.
   // A node that hangs keeps its connections open. nginx cannot end the requests that wait for it.
   const cases = [
-    { signal: 'SIGKILL', names: proxyNames, requests: shareOf(10_000) } as const,
-    ...(isFullRun ? [{ signal: 'SIGSTOP', names: ['haproxy'], requests: 400 } as const] : []),
-  ];
+    { signal: 'SIGKILL', names: proxyNames, requests: 10_000 },
+    { signal: 'SIGSTOP', names: ['haproxy'], requests: 400 },
+  ] as const;
 
   test.each(cases)(
     'clients that retry once see no error: a node is added, one drained, one gets $signal',
@@ -133,7 +138,7 @@ describe.skipIf(missing)(`a site behind proxies${missing ? `, skipped: ${missing
       // A request that had waited for the node until the proxy's timeout would have taken five minutes.
       if (signal === 'SIGSTOP') expect(performance.now() - failedAtMs).toBeLessThan(290_000);
       expect(loads.flatMap(({ failures }) => failures)).toEqual([]);
-      if (isFullRun) console.log(loads.map(({ sent, retried }, at) => ({ proxy: names[at], sent, retried })));
+      console.log(loads.map(({ sent, retried }, at) => ({ proxy: names[at], sent, retried })));
     },
   );
 });
