@@ -209,6 +209,8 @@ describeClient({ name: 'Encryption', debianPackage: 'python3-venv' }, await pyth
       return 'true';
     });
   });
+
+  test('works together with object lock', () => runPage('object-lock'));
 });
 
 /** Whether the program has this command with these options. */

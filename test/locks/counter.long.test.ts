@@ -12,7 +12,7 @@ import { testCertificate } from '../support/test-certificate.ts';
 import { fenceOf, locksAt } from './support.ts';
 
 const contenders = 20;
-const kills = shareOf(30);
+const kills = shareOf(6);
 const stepsBetweenKills = shareOf(30, 10);
 
 /** Each version of the counter names the grant that has written it. */

@@ -17,7 +17,9 @@ import { bytesOf, type Defect, otherLastDigit, type Wire, withHeader } from './w
 import { WireStore } from './wire-store.ts';
 
 const routes: readonly AnyOperation[] = operations;
-const takingBodies = routes.filter(({ body }) => body !== 'none');
+/** PostObject refuses a body that is not a form before it reads it. The tests of the form reader send damaged forms. */
+const withoutForms = routes.filter(({ name }) => name !== 'PostObject');
+const takingBodies = withoutForms.filter(({ body }) => body !== 'none');
 const takingDocuments = routes.filter(({ body }) => body === 'document');
 const takingNone = routes.filter(({ body }) => body === 'none');
 const byName = (route: AnyOperation) => [route.name, route] as const;
@@ -85,7 +87,7 @@ describe('a manipulated body', () => {
 });
 
 describe('a request that is not valid HTTP', () => {
-  test.concurrent.each(routes.map(byName))('%s', (_, route) => attack(route, framingDefects));
+  test.concurrent.each(withoutForms.map(byName))('%s', (_, route) => attack(route, framingDefects));
 });
 
 /** All documents except policies are XML. Some are read as text first. */
