@@ -38,15 +38,14 @@ export const nginx: Balancer = {
   },
 };
 
-let installedVersion: string | undefined;
-
 /**
  * At a reload, nginx closes all idle connections at once. A client with several of them can then fail twice in a row.
  * Since version 1.27.4, `keepalive_min_timeout` prevents that, but older versions reject the directive.
  */
 function canKeepIdleConnections(): boolean {
-  installedVersion ??= /nginx\/([\d.]+)/.exec(String(spawnSync('nginx', ['-v'], { timeout: 10_000 }).stderr))?.[1];
-  return (installedVersion ?? '0').localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
+  const { stderr } = spawnSync('nginx', ['-v'], { timeout: 10_000 });
+  const [, version = '0'] = /nginx\/([\d.]+)/.exec(String(stderr)) ?? [];
+  return version.localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
 }
 
 const methods = {

@@ -157,7 +157,8 @@ async function configure(name: ProxyName, given: Given, { servers, backend }: Pr
 async function startNginx(folder: string, file: string): Promise<ChildProcess> {
   const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
   const settings = paths.map((name) => `${name}_temp_path ${folder}/${name};`).join('\n');
-  const main = `${process.getuid?.() === 0 ? 'user root;' : ''} pid ${folder}/nginx.pid; daemon off; error_log stderr crit; events {}
+  const user = process.getuid?.() === 0 ? 'user root;' : '';
+  const main = `${user} pid ${folder}/nginx.pid; daemon off; error_log stderr crit; events {}
     http { access_log off; ${settings} include ${file}; }`;
   await writeFile(join(folder, 'nginx.conf'), main);
   return spawn('nginx', ['-e', 'stderr', '-p', folder, '-c', join(folder, 'nginx.conf')], { stdio: 'inherit' });
