@@ -1,6 +1,6 @@
 /** Sends signed messages to one URL. The signature follows Standard Webhooks (standardwebhooks.com), version 1. */
 import { unescape as percentDecode } from 'node:querystring';
-import { Pool } from 'undici';
+import type { Pool } from 'undici';
 import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
 import { asBuffer, utf8 } from '../base/bytes.ts';
 import { type Clock, deadline } from '../base/clock.ts';
@@ -18,13 +18,13 @@ export class Webhook {
   readonly #url: URL;
   readonly #secret: Uint8Array;
   readonly #clock: Clock;
-  readonly #pool: Pool;
+  /** The HTTP client is loaded on first use, because that would slow down the start of every server. */
+  #pool: Promise<Pool> | undefined;
 
   constructor({ url, secret }: WebhookSettings, clock: Clock) {
     this.#url = new URL(url);
     this.#secret = secret;
     this.#clock = clock;
-    this.#pool = new Pool(this.#url.origin);
   }
 
   /** Resolves with undefined if the receiver answers with a status of 2xx. Redirects are not followed. */
@@ -33,7 +33,8 @@ export class Webhook {
     const path = this.#url.pathname + this.#url.search;
     try {
       const request = { path, method: 'POST', headers: this.#headers(id, body), body, signal: limit.signal } as const;
-      const { statusCode, body: reply } = await this.#pool.request(request);
+      this.#pool ??= import('undici').then((undici) => new undici.Pool(this.#url.origin));
+      const { statusCode, body: reply } = await (await this.#pool).request(request);
       await reply.dump();
       if (statusCode >= 200 && statusCode < 300) return undefined;
       return { reason: `it answers with status ${statusCode}`, isDown: downStatuses.includes(statusCode) };
@@ -44,8 +45,8 @@ export class Webhook {
     }
   }
 
-  close(): Promise<void> {
-    return this.#pool.destroy();
+  async close(): Promise<void> {
+    await (await this.#pool)?.destroy();
   }
 
   #headers(id: string, body: string): Record<string, string> {

@@ -6,7 +6,6 @@ import { printCount } from '../../command/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
 import type { RestoredCatalog } from '../../storage/catalog/restore-catalog.ts';
 import { makeDirectory } from '../../storage/directory/make-directory.ts';
-import { keyOfDirectory } from '../../storage/directory/root-key.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 
@@ -22,6 +21,7 @@ export const catalogRestore = defineCommand({
     refuseRemote(context, 'catalog restore');
     const { output } = context;
     const directory = resolve(options.dir);
+    const { keyOfDirectory } = await import('../../storage/directory/root-key.ts');
     const key = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
     if (key === undefined) {
       const hint = `set root-access-key-id and root-secret-key-file, or put root-key.json back into ${directory}`;
