@@ -11,7 +11,9 @@ import { withFolder } from './with-folder.ts';
 
 const waiting = { timeout: 180_000, interval: 1000 };
 
-test('volumes with the last copies are kept, others are given up, and all are used when the network returns', () =>
+const longTest = test.runIf(isFullRun);
+
+longTest('volumes with the last copies are kept, others are given up, and all are used when the network returns', () =>
   withFolder(async (folder) => {
     await using engine = await startDev(join(folder, 'engine'), '--volumes', '1');
     const urlOf = await volumesIn(engine.ready, folder);
@@ -43,9 +45,9 @@ test('volumes with the last copies are kept, others are given up, and all are us
     await expectRecovery();
 
     // lost-volumes.test.ts covers volumes that are given up, and does not have to wait for a network.
-    if (!isFullRun) return;
     relays[0]?.cut();
     await expect.poll(async () => (await remote()).map(({ isLost }) => isLost), waiting).toEqual([true, false, false]);
     await objects.write(dev, 5);
     await expectRecovery();
-  }));
+  }),
+);

@@ -14,13 +14,13 @@ import { seededRandom, systemRandom } from '../../src/base/random.ts';
 import { openWebHdfs } from '../../src/webhdfs/open-webhdfs.ts';
 import type { WebHdfs } from '../../src/webhdfs/webhdfs.ts';
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../tools/engines/hdfs.ts';
-import { shareOf } from '../../tools/long-share.ts';
+import { isFullRun, shareOf } from '../../tools/long-share.ts';
 import { findProgram, output } from '../clients/support/presence.ts';
 import { S3Client } from '../support/client.ts';
 import { CopysetProgram, type DevProcess, startDev } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
 
-const missing = await whyNoHdfs();
+const missing = isFullRun ? await whyNoHdfs() : 'only in a full run';
 const rclone = findProgram('rclone');
 const atOnce = 32;
 

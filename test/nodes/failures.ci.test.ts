@@ -3,6 +3,7 @@
  * with other tests. `COPYSET_TRACE=1` prints each failure and how long clients waited.
  */
 import { test } from 'vitest';
+import { isFullRun } from '../../tools/long-share.ts';
 import { etcdMembers, patroniPair } from './machines/databases.ts';
 import { whyNoSite } from './machines/site.ts';
 import { type Plan, surviveFailures } from './survive-failures.ts';
@@ -23,7 +24,9 @@ const plans: readonly Plan[] = [
 ];
 
 for (const plan of plans) {
-  const missing = whyNoSite() ?? plan.database.whyMissing();
+  // Each plan takes almost two minutes, so CI has time for only one.
+  const isLeftOut = !isFullRun && plan.database === patroniPair;
+  const missing = isLeftOut ? 'only in a full run' : (whyNoSite() ?? plan.database.whyMissing());
   const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
   test.skipIf(missing !== undefined)(
     `a site with ${plan.database.name} survives failures${skipped}`,
