@@ -2,10 +2,10 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type TimedSite, withTimedSite } from '../../test/support/timed-site.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import { dayMs } from '../base/units.ts';
 import { allDuties } from '../maintenance/duties.ts';
 import { GrowthRecorder } from '../maintenance/growth.ts';
 import { earlyWarnings, type WarningSources } from './early-warnings.ts';
-import { dayMs } from './forecast.ts';
 
 const nothing: Observations = { slow: [], diskErrors: [] };
 

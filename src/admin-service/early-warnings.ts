@@ -5,11 +5,11 @@ import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import type { VolumeId } from '../base/ids.ts';
-import { KiB } from '../base/units.ts';
+import { dayMs, KiB } from '../base/units.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import { wasDrainedForErrors } from '../maintenance/failing-disks.ts';
 import type { Storage } from '../storage/storage.ts';
-import { dayMs, type FillingVolume, forecastSpace } from './forecast.ts';
+import { type FillingVolume, forecastSpace } from './forecast.ts';
 
 export type WarningSources = {
   readonly volumes: readonly (FillingVolume & Pick<VolumeStatus, 'name'>)[];

@@ -1,14 +1,14 @@
 /** Forecasts when the first volume will be full. Writes to its partitions fail then, however empty the others are. */
+
 import type { VolumeStatus } from '../admin/contract.ts';
 import type { SpaceForecast } from '../admin/early-warnings.ts';
 import { diskOf } from '../admin/shared-disks.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { partitionCount } from '../base/block-name.ts';
+import { dayMs } from '../base/units.ts';
 import { copysetOfPartition } from '../layout/layout.ts';
 import { readGrowth } from '../maintenance/growth.ts';
 import type { Storage } from '../storage/storage.ts';
-
-export const dayMs = 86_400_000;
 
 export type FillingVolume = Pick<VolumeStatus, 'id' | 'node' | 'device' | 'state' | 'freeBytes'>;
 

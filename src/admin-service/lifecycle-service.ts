@@ -4,7 +4,7 @@ import type { LifecycleEffect, LifecycleService, LifecycleStatus } from '../admi
 import type { CallOptions } from '../base/async/abort.ts';
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
-import { dayMs } from '../base/object-lock.ts';
+import { dayMs } from '../base/units.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { keepsVersions } from '../catalog/find-version.ts';
 import { isPermanent } from '../catalog/lifecycle/expire.ts';

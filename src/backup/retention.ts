@@ -1,4 +1,5 @@
 /** Decides which snapshots are kept. Days and weeks are those of UTC, and weeks begin on Monday. */
+import { dayMs } from '../base/units.ts';
 
 export type Retention = {
   /** Every snapshot is kept for this long. */
@@ -10,7 +11,6 @@ export type Retention = {
 
 type Dated = { readonly atMs: number; readonly unreadable: number };
 
-const dayMs = 24 * 60 * 60_000;
 /** The first day of 1970 was a Thursday. */
 const daysSinceMonday = 3;
 

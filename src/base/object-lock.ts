@@ -22,5 +22,3 @@ export type DefaultRetention = {
 
 /** The setting of a bucket that has object lock. */
 export type ObjectLockSetting = { readonly defaultRetention?: DefaultRetention | undefined };
-
-export const dayMs = 24 * 60 * 60_000;

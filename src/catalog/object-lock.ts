@@ -3,14 +3,10 @@
  * expects that record to be unchanged. The check and the removal are therefore one step, and a version whose record
  * cannot be read is never removed. docs/decisions/object-lock.md lists all paths that remove versions.
  */
+
 import { CopysetError } from '../base/errors.ts';
-import {
-  type DefaultRetention,
-  dayMs,
-  type ObjectLockSetting,
-  type Retention,
-  type VersionLock,
-} from '../base/object-lock.ts';
+import type { DefaultRetention, ObjectLockSetting, Retention, VersionLock } from '../base/object-lock.ts';
+import { dayMs } from '../base/units.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import type { VersionRecord } from './records/version.ts';
 

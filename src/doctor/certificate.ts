@@ -1,12 +1,13 @@
 /** Checks a certificate of the server: whether it matches its key, and when it expires. */
+
 import { X509Certificate } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { systemClock } from '../base/clock.ts';
+import { dayMs } from '../base/units.ts';
 import { readCertificate } from '../s3/http/certificate-files.ts';
 import type { ServerOptions } from '../server/running-server.ts';
 import type { Diagnosis } from './diagnosis.ts';
 
-const dayMs = 86_400_000;
 /** Warn this many days before expiry. Tools usually renew 30 days ahead, so by then the renewal is overdue. */
 const warnDays = 21;
 const readableByOthers = 0o004;

@@ -3,9 +3,11 @@
  * Instead, a job counts each queue and drops its oldest events. It records the loss before it deletes them, so the
  * number of dropped events can be too high after a crash, but never too low.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { allDone } from '../base/async/promises.ts';
 import { compareBytes, equalBytes, successor } from '../base/bytes.ts';
+import { dayMs } from '../base/units.ts';
 import {
   allEventQueues,
   allEvents,
@@ -20,7 +22,6 @@ import { asRead, collectRecords, readRecord, transact, unchanged } from '../cata
 import type { Entry, Kv } from '../kv/kv.ts';
 import { timeOf } from './message.ts';
 
-const dayMs = 86_400_000;
 /** An event is dropped when it has waited this long. */
 const maxWaitMs = 7 * dayMs;
 /** Dropped events count as a problem for this long. */

@@ -4,7 +4,7 @@ import { lifecycleOf, passesOf } from '../../test/support/lifecycle.ts';
 import { startMemoryStorage } from '../../test/support/memory-storage.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
-import { dayMs } from '../base/object-lock.ts';
+import { dayMs } from '../base/units.ts';
 import { changeBucket, findBucket } from '../catalog/buckets.ts';
 import { rangeOf } from '../catalog/codec/keys.ts';
 import { quotaUsage, setQuota } from '../catalog/quotas.ts';

@@ -4,6 +4,7 @@ import { type MemoryStorage, startMemoryStorage } from '../../test/support/memor
 import { type ChecksumKind, checksumBytes, type ObjectChecksum, startChecksum } from '../base/checksum.ts';
 import { steadyClock, systemClock } from '../base/clock.ts';
 import { seededRandom } from '../base/random.ts';
+import { dayMs } from '../base/units.ts';
 import { allFinishedUploads } from '../catalog/records/finished-upload.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { collectRecords } from '../catalog/stored.ts';
@@ -13,7 +14,6 @@ import type { Body, CompletedPart, PartInfo, UploadPath } from './store.ts';
 
 const noHeaders = { metadata: {} };
 const partBytes = 20 * 1024;
-const dayMs = 24 * 60 * 60 * 1000;
 
 let storage: MemoryStorage;
 let laterMs = 0;

@@ -1,9 +1,10 @@
 /** Policy conditions on the tags and the lock of objects. */
+
 import { expect, test } from 'vitest';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type Ask, elementTexts, startTestS3Api, type TestS3Api, testKey } from '../../test/support/s3-api.ts';
 import type { HeaderList } from '../../test/support/s3-signer.ts';
-import { dayMs } from '../base/object-lock.ts';
+import { dayMs } from '../base/units.ts';
 
 const everything = { Effect: 'Allow', Action: 's3:*', Resource: '*' };
 const allow = (Action: string | string[], Condition: object) => ({ ...everything, Action, Condition });

@@ -2,7 +2,7 @@
  * Computes when lifecycle rules make something expire. If several rules apply, the earliest time wins. Source:
  * "Lifecycle configuration elements" and "Expiring objects" in the Amazon S3 User Guide.
  */
-import { dayMs } from '../../base/object-lock.ts';
+import { dayMs } from '../../base/units.ts';
 import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
 import type { UploadRecord } from '../records/upload.ts';
 import type { VersionRecord } from '../records/version.ts';

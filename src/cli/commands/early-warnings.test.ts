@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import { dayMs } from '../../base/units.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 
-const dayMs = 86_400_000;
 const week = { historyMs: 7 * dayMs, bytesPerDay: 2 ** 30 };
 const fullIn = (days: number) => ({ ...week, firstFull: { volume: 'disk3', inMs: days * dayMs } });
 

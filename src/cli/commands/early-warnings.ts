@@ -1,10 +1,10 @@
 /** The lines of `status` about growth and disk errors. */
+
 import type { StoreStatus } from '../../admin/contract.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
 import { counted } from '../../base/counted.ts';
+import { dayMs } from '../../base/units.ts';
 import { printBytes, printDuration } from '../../command/print.ts';
-
-const dayMs = 86_400_000;
 
 /** Returns an empty string if there is nothing to say. */
 export function printEarlyWarnings(store: Pick<StoreStatus, 'forecast' | 'diskErrors' | 'volumes'>): string {

@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest';
+import { dayMs } from '../../base/units.ts';
 import { areGrowing, type DiskError, ErrorHistory } from './error-history.ts';
-
-const dayMs = 86_400_000;
 
 /** Records one error in a different block on each of 12 days. `errorOn` says what else is known about it. */
 function countAfter(errorOn: (atMs: number) => Partial<DiskError>, minGapMs = 600_000) {

@@ -1,7 +1,8 @@
 /** The headers and values of object lock. Source: "Locking objects with Object Lock", Amazon S3 User Guide. */
 
 import type { ConditionValues } from '../../access/action.ts';
-import { dayMs, type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../base/object-lock.ts';
+import { type Retention, type RetentionMode, retentionModes, type VersionLock } from '../../base/object-lock.ts';
+import { dayMs } from '../../base/units.ts';
 import { type S3Code, s3Error } from '../errors.ts';
 import type { Call, Permission } from '../operation.ts';
 import type { HeaderFields } from '../request.ts';

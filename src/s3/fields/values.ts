@@ -1,5 +1,7 @@
 /** Values that several headers, query parameters and documents have in common: counts, ids, times and digests. */
+
 import { parseId, type UploadId } from '../../base/ids.ts';
+import { dayMs } from '../../base/units.ts';
 import type { UploadPath } from '../../object/store.ts';
 import { uriEncode } from '../../sigv4/canonical.ts';
 import { s3Error } from '../errors.ts';
@@ -85,8 +87,6 @@ export function versionHeaders(version: { readonly versionId: string | undefined
 export function isoTime(atMs: number): string {
   return new Date(atMs).toISOString();
 }
-
-const dayMs = 86_400_000;
 
 /** Returns a faster `isoTime` for listings, in which a time usually falls on the same day as the previous time. */
 export function isoTimes(): (atMs: number) => string {

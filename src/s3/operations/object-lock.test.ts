@@ -1,9 +1,10 @@
 /** Object lock, as the AWS SDK for JavaScript sees it. */
+
 import { type PutObjectCommandInput, S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { errorCode, startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import type { AccessKey } from '../../access/credentials.ts';
-import { dayMs } from '../../base/object-lock.ts';
+import { dayMs } from '../../base/units.ts';
 import { findBucket } from '../../catalog/buckets.ts';
 import { versionsIn } from '../../catalog/records/version.ts';
 

@@ -1,12 +1,12 @@
 /** Lists and verifies backups in a process that has no store. Nothing is written to them. */
+
 import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../admin/backup-service.ts';
 import { startJob } from '../../backup/service/backup-job.ts';
 import { type Location, readRepository } from '../../backup/service/repositories.ts';
 import { checkSnapshot, chooseSnapshot, failIfDamaged, listSnapshots } from '../../backup/service/snapshots.ts';
 import { systemClock } from '../../base/clock.ts';
+import { dayMs } from '../../base/units.ts';
 import { Jobs } from '../../jobs/jobs.ts';
-
-const dayMs = 86_400_000;
 
 /** Rejects with `not_found` if there are no backups, because the URL is probably wrong. */
 export function listBackups(location: Location): Promise<SnapshotList> {

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { dayMs } from '../../../src/base/object-lock.ts';
+import { dayMs } from '../../../src/base/units.ts';
 import { Stamps } from '../../../src/catalog/stamps.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
