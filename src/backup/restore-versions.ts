@@ -188,7 +188,7 @@ export class Restore {
     const { classId } = version;
     try {
       for await (const { ref } of walkContent(blocks, version, this.#call)) {
-        using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, ref.bytes)), this.#call);
+        using _ = await this.#reserveMemory(ref.bytes);
         await blocks.read({ name: ref.name, classId }, { ...this.#call, skipsTiers: true });
       }
       return true;
@@ -219,7 +219,7 @@ export class Restore {
   async #copyBlocks(session: WriteSession, saved: Saved): Promise<boolean> {
     let isWhole = true;
     const store = async (block: NeededBlock) => {
-      using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, block.bytes)), this.#call);
+      using _ = await this.#reserveMemory(block.bytes);
       const content = block.isManifest ? block.content : await this.#reader.read(block.name);
       if (content === undefined) isWhole = false;
       else if ((await session.write([content], this.#call)).ref.name !== block.name)
@@ -242,12 +242,17 @@ export class Restore {
   /** Resolves with undefined if the backup lacks a block of the version. */
   async #encryptBlocks(session: WriteSession, bucket: BucketRecord, saved: Saved): Promise<VersionRecord | undefined> {
     const { version } = saved;
-    using _ = await this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, version.bytes)), this.#call);
+    using _ = await this.#reserveMemory(version.bytes);
     const read: ReadBlock = (name) => this.#reader.read(name);
     const task = { session, bucket, version, read, onBytes: (bytes: number) => this.#advance(bytes) };
     const stored = await storeEncrypted(this.#context, task, this.#call);
     if (stored === undefined) this.damage.add(saved, this.#names, lostInBackup);
     return stored;
+  }
+
+  /** A request for more than the limit takes all of it, so that it can still run. */
+  #reserveMemory(bytes: number) {
+    return this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, bytes)), this.#call);
   }
 
   #count({ version }: Saved): void {

@@ -1,7 +1,9 @@
 /** Decides which nodes a load balancer uses. */
+
 import { lookup } from 'node:dns/promises';
 import type { BalancedNode } from '../admin/node-service.ts';
 import type { Backend } from '../admin/site-status.ts';
+import { isLoopback } from '../admin/wire.ts';
 import { CopysetError } from '../base/errors.ts';
 import { balancerWeight } from '../config/balancer-options.ts';
 import { type Address, nodeName, readValue } from '../config/value.ts';
@@ -53,7 +55,7 @@ export async function poolOf(members: readonly BalancedNode[]): Promise<Pool> {
   );
   for (const { name } of found.filter(({ health }) => health === undefined))
     notes.push(`The readiness of ${name} cannot be checked. Set \`metrics-listen: 0.0.0.0:9101\` there.`);
-  const local = found.filter(({ address }) => isLoopback(address)).map(({ name }) => name);
+  const local = found.filter(({ address }) => isLoopback(address.host)).map(({ name }) => name);
   if (local.length > 0)
     notes.push(
       `A load balancer on another machine cannot reach the loopback address of ${local.join(', ')}. ` +
@@ -65,16 +67,12 @@ export async function poolOf(members: readonly BalancedNode[]): Promise<Pool> {
 async function locate({ endpoint, metrics, weight }: Backend): Promise<Omit<PoolNode, 'name' | 'isDrained'>> {
   const address = await addressOf(endpoint);
   const health = metrics === undefined ? undefined : await addressOf(metrics);
-  const isHidden = health !== undefined && isLoopback(health) && !isLoopback(address);
+  const isHidden = health !== undefined && isLoopback(health.host) && !isLoopback(address.host);
   return {
     address,
     health: isHidden ? undefined : health,
     weight: readValue(balancerWeight, String(weight), 'the weight of a node'),
   };
-}
-
-function isLoopback({ host }: Address): boolean {
-  return host.startsWith('127.') || host === '::1';
 }
 
 /** Names are resolved here, because LVS needs addresses, and because the proxies would resolve them only once. */

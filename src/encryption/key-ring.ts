@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
-import { memoize } from '../base/memoize.ts';
+import { getOrCreate, memoize } from '../base/memoize.ts';
 import { deriveKey } from './cipher.ts';
 import { defaultKeyName, type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';
 import { currentKey, type MasterKey, type MasterKeys } from './master-keys.ts';
@@ -60,8 +60,5 @@ export class KeyRing implements KeySource {
 const derivedFrom = memoize<MasterKey, Map<string, Uint8Array>>(() => new Map());
 
 function keyOf(master: MasterKey, name: string): Uint8Array {
-  const derived = derivedFrom(master);
-  const key = derived.get(name) ?? deriveKey(master.secret, `copyset key ring v1 ${name}`);
-  derived.set(name, key);
-  return key;
+  return getOrCreate(derivedFrom(master), name, () => deriveKey(master.secret, `copyset key ring v1 ${name}`));
 }

@@ -4,6 +4,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
+import { getOrCreate } from '../base/memoize.ts';
 import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
 import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
 import { type Scanned, scanRecords } from '../catalog/stored.ts';
@@ -22,8 +23,7 @@ export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
   // All grants and releases change the ledger. Those of one owner take turns, so a burst does not starve the others.
   const queues = new Map<string, Semaphore>();
   const inTurn = async <T>({ owner, signal }: ByOwner, work: (call: CallOptions) => Promise<T>) => {
-    const queue = queues.get(owner) ?? new Semaphore('requests for locks', 1, maxWaitingPerOwner);
-    queues.set(owner, queue);
+    const queue = getOrCreate(queues, owner, () => new Semaphore('requests for locks', 1, maxWaitingPerOwner));
     try {
       return await queue.use(1, () => work({ signal }), { signal });
     } finally {

@@ -38,7 +38,7 @@ function parseRule(element: XmlElement, index: number): LifecycleRule {
   const status = textIn(element, 'Status')?.trim();
   if (status !== 'Enabled' && status !== 'Disabled')
     throw s3Error('MalformedXML', 'The Status of a rule must be Enabled or Disabled');
-  const [expiration, noncurrent, abort] = actions.map((name) => childOf(element, name));
+  const [expiration, noncurrent, abort] = actions.map((name) => element.child(name));
   if (expiration === undefined && noncurrent === undefined && abort === undefined)
     throw s3Error('InvalidRequest', 'At least one action needs to be specified in a rule');
   const content = {
@@ -56,12 +56,12 @@ function parseRule(element: XmlElement, index: number): LifecycleRule {
 type Filter = Pick<LifecycleRule, 'form' | 'prefix' | 'tags' | 'largerThanBytes' | 'smallerThanBytes'>;
 
 function parseFilter(rule: XmlElement): Filter {
-  const filter = childOf(rule, 'Filter');
-  if ((filter === undefined) === (childOf(rule, 'Prefix') === undefined))
+  const filter = rule.child('Filter');
+  if ((filter === undefined) === (rule.child('Prefix') === undefined))
     throw s3Error('MalformedXML', 'A rule needs either a Filter or a Prefix. An empty Filter selects all objects');
   if (filter === undefined) return { form: 'Prefix', prefix: prefixIn(rule) };
   if (filter.children.length > 1) throw s3Error('MalformedXML', 'Several conditions of a Filter must be inside <And>');
-  const and = childOf(filter, 'And');
+  const and = filter.child('And');
   const conditions = and ?? filter;
   conditions.expectOnly('Prefix', 'Tag', 'ObjectSizeGreaterThan', 'ObjectSizeLessThan');
   // Otherwise <Filter>logs/</Filter> would select the whole bucket.
@@ -142,14 +142,8 @@ function checkCombination(rule: LifecycleRule): LifecycleRule {
   return rule;
 }
 
-function childOf(element: XmlElement, name: string): XmlElement | undefined {
-  // This call throws if there are several.
-  element.textOf(name);
-  return element.all(name)[0];
-}
-
 function textIn(element: XmlElement, name: string): string | undefined {
-  const child = childOf(element, name);
+  const child = element.child(name);
   if (child !== undefined && child.children.length > 0) throw s3Error('MalformedXML', `<${name}> must contain text`);
   return child?.text;
 }

@@ -17,9 +17,14 @@ export class XmlElement {
 
   /** The text of the child with this name; undefined if there is none. Throws if there are several. */
   textOf(name: string): string | undefined {
+    return this.child(name)?.text;
+  }
+
+  /** Returns the child with this name, or undefined if there is none. Throws if there are several. */
+  child(name: string): XmlElement | undefined {
     const found = this.all(name);
     if (found.length > 1) throw s3Error('MalformedXML', `<${name}> must appear only once in <${this.name}>`);
-    return found[0]?.text;
+    return found[0];
   }
 
   all(name: string): readonly XmlElement[] {

@@ -8,9 +8,11 @@
  * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
  * 4. The retiring keys that nothing needs any more are removed from the record.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
 import { allUploads, uploadCodec } from '../../catalog/records/upload.ts';
 import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
@@ -93,10 +95,10 @@ function outdatedCheck({ keys }: ObjectContext, currentId: string | undefined, o
   const latest = new Map<string, Promise<{ readonly id: string }>>();
   return async ({ masterKeyId, serviceKeyId, kmsKeyId }: EncryptionRecord): Promise<boolean> => {
     if (serviceKeyId === undefined) return masterKeyId !== undefined && masterKeyId !== currentId;
-    if (keys?.service === undefined) return true;
+    const service = keys?.service;
+    if (service === undefined) return true;
     const name = keyNameOf(kmsKeyId);
-    const current = latest.get(name) ?? keys.service.current(name, options);
-    latest.set(name, current);
+    const current = getOrCreate(latest, name, () => service.current(name, options));
     return versionOf((await current).id) !== versionOf(serviceKeyId);
   };
 }

@@ -41,7 +41,7 @@ const putBucketEncryption = {
   async handle({ target, store, body, signal }) {
     const document = readXml(await readDocument(body), root);
     document.expectOnly('Rule');
-    const rule = onlyChild(document, 'Rule');
+    const rule = document.child('Rule');
     if (rule === undefined) throw s3Error('MalformedXML', 'The document must contain one <Rule>');
     await store.changeBucket(target.bucket, { encryption: parseRule(rule) }, { signal });
     return emptyReply(200);
@@ -50,14 +50,14 @@ const putBucketEncryption = {
 
 function parseRule(rule: XmlElement): BucketEncryption {
   rule.expectOnly('ApplyServerSideEncryptionByDefault', 'BucketKeyEnabled', 'BlockedEncryptionTypes');
-  const usual = onlyChild(rule, 'ApplyServerSideEncryptionByDefault');
+  const usual = rule.child('ApplyServerSideEncryptionByDefault');
   usual?.expectOnly('SSEAlgorithm', 'KMSMasterKeyID');
   const kind = usual && parseAlgorithm(usual.textOf('SSEAlgorithm')?.trim() ?? '', 'MalformedXML');
   const kmsKeyId = usual?.textOf('KMSMasterKeyID')?.trim() || undefined;
   if (kmsKeyId !== undefined && kind !== 'sse-kms')
     throw s3Error('InvalidArgument', '<KMSMasterKeyID> is allowed only if <SSEAlgorithm> is aws:kms');
   const hasBucketKey = parseFlag(rule.textOf('BucketKeyEnabled')?.trim(), '<BucketKeyEnabled>');
-  return { kind, kmsKeyId, hasBucketKey, blocksCustomerKeys: parseBlocked(onlyChild(rule, 'BlockedEncryptionTypes')) };
+  return { kind, kmsKeyId, hasBucketKey, blocksCustomerKeys: parseBlocked(rule.child('BlockedEncryptionTypes')) };
 }
 
 function parseBlocked(blocked: XmlElement | undefined): boolean | undefined {
@@ -66,11 +66,6 @@ function parseBlocked(blocked: XmlElement | undefined): boolean | undefined {
   if (type === undefined) return undefined;
   if (type !== 'SSE-C' && type !== 'NONE') throw s3Error('MalformedXML', '<EncryptionType> must be SSE-C or NONE');
   return type === 'SSE-C';
-}
-
-function onlyChild(parent: XmlElement, name: string): XmlElement | undefined {
-  // `textOf` throws if there are several.
-  return parent.textOf(name) === undefined ? undefined : parent.all(name)[0];
 }
 
 const deleteBucketEncryption = {
