@@ -2,6 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { memoize } from '../base/memoize.ts';
 import { address } from '../config/value.ts';
 import {
   type Balancer,
@@ -41,12 +42,14 @@ export const nginx: Balancer = {
 /**
  * At a reload, nginx closes all idle connections at once. A client with several of them can then fail twice in a row.
  * Since version 1.27.4, `keepalive_min_timeout` prevents that, but older versions reject the directive.
+ * `--watch` renders every two seconds with the same settings, so nginx is asked only once for them.
  */
-function canKeepIdleConnections(): boolean {
+const idleDirectiveFor = memoize((_: Settings): string => {
   const { stderr } = spawnSync('nginx', ['-v'], { timeout: 10_000 });
   const [, version = '0'] = /nginx\/([\d.]+)/.exec(String(stderr)) ?? [];
-  return version.localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
-}
+  const isSupported = version.localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
+  return `${isSupported ? '' : '# '}keepalive_min_timeout 10s;`;
+});
 
 const methods = {
   'round-robin': undefined,
@@ -86,7 +89,7 @@ function server(pool: Pool, settings: Settings): string {
     key && `ssl_certificate_key ${quoted(key)};`,
     cert && 'ssl_protocols TLSv1.2 TLSv1.3;',
     '# This keeps a reload from closing connections that clients are about to use. It needs nginx 1.27.4.',
-    `${canKeepIdleConnections() ? '' : '# '}keepalive_min_timeout 10s;`,
+    idleDirectiveFor(settings),
   ];
   const tls = nodeTls(pool, settings);
   const pass =
