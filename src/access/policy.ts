@@ -156,7 +156,7 @@ function expandAction(pattern: string, known: readonly AnyAction[]): readonly An
 }
 
 function expandAdminAction(pattern: string, scope: Scope, isStored: boolean): readonly AnyAction[] {
-  if (scope.adminActions.length === 0) throw malformed(`Action ${pattern} belongs into the policy of an access key`);
+  if (scope.adminActions.length === 0) throw malformed(`Action ${pattern} belongs in the policy of an access key`);
   if (pattern.toLowerCase() === readOnlyGroup.toLowerCase()) return readOnlyActions;
   const named = scope.adminActions.filter(matcherOf(pattern));
   if (named.length > 0 || isStored) return named;

@@ -1,4 +1,4 @@
-/** Who calls the admin API. The HTTP server asks these questions; `admin-service` answers them for access keys. */
+/** Identifies and authorizes callers of the admin API. `admin-service` implements these types for access keys. */
 import type { IncomingMessage } from 'node:http';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Input, OperationName } from './operations.ts';
@@ -16,7 +16,7 @@ export type Caller = {
 };
 
 export type Authenticated = {
-  /** Whose limit of running calls applies. Keys count as their topmost parent, because they can create more keys. */
+  /** The key whose limit of running calls applies. It is the topmost parent, because a key can create child keys. */
   readonly owner: string;
   readonly authorize: Authorize;
 };
@@ -27,7 +27,7 @@ export type AdminCall = { readonly name: OperationName; readonly input: Input; r
 /** Resolves with the input to use, which may be narrower than the given one. Rejects with `access.denied`. */
 export type Authorize = (call: AdminCall, options: CallOptions) => Promise<Input>;
 
-/** Whoever can open the Unix socket can also read the root key, and so may do everything. */
+/** A user who can open the Unix socket can also read the root key, so calls on the socket need no authorization. */
 export const operator: Caller = {
   who: 'operator',
   source: 'socket',

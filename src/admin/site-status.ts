@@ -26,7 +26,7 @@ export type NodeStatus = {
   readonly backend?: Backend | undefined;
 };
 
-/** What a load balancer needs to know about a server. */
+/** The addresses and the weight of a server, for load balancers. */
 export type Backend = {
   /** The URL of the S3 API, with a host that other machines can use. */
   readonly endpoint: string;

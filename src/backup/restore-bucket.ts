@@ -73,7 +73,7 @@ export async function openBucket(
   return open(isPartial ? 'partial' : 'existing');
 }
 
-/** `isDamaged` says that the backup lacked some of the versions. */
+/** Ends the restore of a bucket. `isDamaged` is true if the backup lacked some of the versions. */
 export async function closeBucket(
   { kv, clock }: ObjectContext,
   task: BucketTask & Pick<OpenedBucket, 'state'> & { readonly isDamaged: boolean },

@@ -1,4 +1,4 @@
-/** What the module needs to know about each kind of load balancer, and the helpers that their configurations share. */
+/** The interface that each kind of load balancer implements, and the helpers that their configurations share. */
 import { isIPv6 } from 'node:net';
 import { resolve } from 'node:path';
 import { CopysetError } from '../base/errors.ts';

@@ -1,4 +1,4 @@
-/** nginx. The configuration belongs into its `http` section, usually as a file in /etc/nginx/conf.d. */
+/** nginx. The configuration belongs in its `http` section, usually as a file in /etc/nginx/conf.d. */
 import { spawnSync } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -33,7 +33,7 @@ export type NotificationRule = {
   readonly suffix?: string | undefined;
 };
 
-/** Who has asked for a write. Events report it. */
+/** The sender and the request of a write, as events report them. */
 export type WriteOrigin = {
   /** The name of the S3 operation, or `Lifecycle`. */
   readonly operation: string;

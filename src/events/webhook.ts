@@ -18,7 +18,7 @@ export class Webhook {
   readonly #url: URL;
   readonly #secret: Uint8Array;
   readonly #clock: Clock;
-  /** The HTTP client is loaded on first use, because that would slow down the start of every server. */
+  /** The HTTP client is loaded on first use, so that it does not slow down the start of every server. */
   #pool: Promise<Pool> | undefined;
 
   constructor({ url, secret }: WebhookSettings, clock: Clock) {

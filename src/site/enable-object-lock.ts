@@ -69,7 +69,7 @@ function prepared(bucket: BucketRecord): BucketRecord {
   return { ...bucket, lockPreparedAt: bucket.lockPreparedAt ?? bucket.settingsCount };
 }
 
-/** Step 1. A site also takes it before it gets a bucket that has object lock. */
+/** Performs step 1. It also runs before a site is added to a bucket that has object lock. */
 export async function raiseLevels({ peers }: SiteParts, sites: readonly string[], options: CallOptions): Promise<void> {
   const raise = (site: string) =>
     ask({ peers, site }, raiseLevel, {}, { ...options, reachMs }).catch((cause: unknown) => {

@@ -54,7 +54,7 @@ describe('policies', () => {
     expect(() => parseKeyPolicy(policy({ Action: 'admin:drainVolum' }))).toThrow('matches no operation');
     expect(() => parseKeyPolicy(policy({ Action: 'admin:ofALaterVersion' }), { isStored: true })).not.toThrow();
     const open = policy({ Principal: '*', Action: 'admin:*', Resource: 'arn:aws:s3:::team-a' });
-    expect(() => parsePolicy(open, 'team-a')).toThrow('belongs into the policy of an access key');
+    expect(() => parsePolicy(open, 'team-a')).toThrow('belongs in the policy of an access key');
   });
 });
 

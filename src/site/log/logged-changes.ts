@@ -8,7 +8,7 @@ import { tombstoneCodec } from '../../catalog/records/tombstone.ts';
 import { versionCodec } from '../../catalog/records/version.ts';
 import type { Change, Put, Revision } from '../../kv/kv.ts';
 
-/** A record that a commit wrote, and that belongs into the log of `bucket` if the bucket has one. */
+/** A record that a commit wrote, and that belongs in the log of `bucket` if the bucket has one. */
 export type LoggedPut = Put & {
   readonly bucket: BucketId;
   readonly revision: Revision;
