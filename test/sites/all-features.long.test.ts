@@ -1,12 +1,14 @@
 /**
  * Our worst bugs were two features that each worked alone. Here a narrow key uploads in parts to a versioned bucket,
  * over TLS, in a site of three nodes and in a site on one machine, while the bucket goes through all its roles.
+ * A second run adds default encryption and object lock.
  */
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
+import { createMasterKeys } from '../../src/storage/master-key-file.ts';
 import { isFullRun } from '../../tools/long-share.ts';
 import { S3Client } from '../support/client.ts';
 import { patiently, startDevSite } from '../support/dev-site.ts';
@@ -17,17 +19,36 @@ import { createKey } from './raw-site.ts';
 const bucket = 'runs';
 const key = 'narrow/model';
 const statements = [
-  { Effect: 'Allow', Action: ['s3:PutObject', 's3:GetObject'], Resource: `arn:aws:s3:::${bucket}/narrow/*` },
+  {
+    Effect: 'Allow',
+    Action: ['s3:PutObject', 's3:GetObject', 's3:DeleteObjectVersion'],
+    Resource: `arn:aws:s3:::${bucket}/narrow/*`,
+  },
   { Effect: 'Allow', Action: 's3:ListBucketVersions', Resource: `arn:aws:s3:::${bucket}` },
 ];
 
-test.skipIf(!isFullRun)('TLS, nodes, versions, parts and a narrow key work in every role of a bucket', async () => {
+const protections = {
+  encryption:
+    '<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>' +
+    '</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>',
+  'object-lock':
+    '<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>' +
+    '<Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>',
+};
+
+const title = 'TLS, nodes, versions, parts and a narrow key work in every role of a bucket (protected: %s)';
+
+test.skipIf(!isFullRun).each([false, true])(title, async (isProtected) => {
   await using running = new AsyncDisposableStack();
   const files = running.adopt(await mkdtemp(join(tmpdir(), 'copyset-tls-')), (path) => rm(path, { recursive: true }));
   const [tlsCert, tlsKey] = [join(files, 'cert'), join(files, 'key')];
   await Promise.all([writeFile(tlsCert, testCertificate.cert), writeFile(tlsKey, testCertificate.key)]);
-  const a = running.use(await TestSite.start('a', { tlsCert, tlsKey }));
-  const b = running.use(await startDevSite('--tls-cert', tlsCert, '--tls-key', tlsKey));
+  const masterKeyFile = join(files, 'master-key');
+  await createMasterKeys(masterKeyFile);
+  const a = running.use(await TestSite.start('a', { tlsCert, tlsKey, masterKeyFile }));
+  const b = running.use(
+    await startDevSite('--tls-cert', tlsCert, '--tls-key', tlsKey, '--master-key-file', masterKeyFile),
+  );
   const { admin } = b.nodes[0];
   await admin.joinSite({ invitation: (await a.admin.inviteSite({ name: 'b', as: 'a' })).invitation });
   const connect = (credentials: { accessKeyId: string; secretAccessKey: string }) =>
@@ -35,6 +56,10 @@ test.skipIf(!isFullRun)('TLS, nodes, versions, parts and a narrow key work in ev
   const root = connect(a.server.credentials);
   await root.createBucket(bucket);
   await root.enableVersioning(bucket);
+  for (const [setting, document] of isProtected ? Object.entries(protections) : []) {
+    const request = { method: 'PUT', target: `/${bucket}?${setting}=`, body: Buffer.from(document) };
+    expect((await root.ask(request)).status).toBe(200);
+  }
   const narrow = await createKey(a, 'narrow', statements);
   const inB = b.nodes.map((node) => node.clientWith(narrow));
   let clients = [connect(narrow), ...inB];
@@ -51,6 +76,7 @@ test.skipIf(!isFullRun)('TLS, nodes, versions, parts and a narrow key work in ev
         const hasArrived = async () => whole.equals((await reader.get(bucket, key))?.body ?? Buffer.alloc(0));
         await expect.poll(hasArrived, patiently).toBe(true);
       }
+      if (isProtected) await expectProtected(client);
     }
     const [first, ...others] = await Promise.all(clients.map((client) => client.listVersions(bucket)));
     expect(first).toHaveLength(uploads);
@@ -79,3 +105,11 @@ test.skipIf(!isFullRun)('TLS, nodes, versions, parts and a narrow key work in ev
   clients = inB;
   await uploadEverywhere();
 });
+
+async function expectProtected(client: S3Client): Promise<void> {
+  const { headers } = await client.ask({ method: 'HEAD', target: `/${bucket}/${key}` });
+  expect(headers['x-amz-server-side-encryption']).toBe('AES256');
+  const target = `/${bucket}/${key}?versionId=${String(headers['x-amz-version-id'])}`;
+  const { status, body } = await client.ask({ method: 'DELETE', target });
+  expect([status, body.toString()]).toEqual([403, expect.stringContaining('compliance retention')]);
+}
