@@ -44,7 +44,7 @@ export const nginx: Balancer = {
  * Since version 1.27.4, `keepalive_min_timeout` prevents that, but older versions reject the directive.
  * `--watch` renders every two seconds with the same settings, so nginx is asked only once for them.
  */
-const idleDirectiveFor = memoize((_: Settings): string => {
+const idleDirectiveFor = memoize<Settings, string>(() => {
   const { stderr } = spawnSync('nginx', ['-v'], { timeout: 10_000 });
   const [, version = '0'] = /nginx\/([\d.]+)/.exec(String(stderr)) ?? [];
   const isSupported = version.localeCompare('1.27.4', 'en', { numeric: true }) >= 0;
