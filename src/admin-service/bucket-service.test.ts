@@ -27,7 +27,32 @@ test('the size of a bucket is counted, or says how it is known', async () => {
   expect(await size()).toEqual(['at least', 2, 20]);
   await memory.collector.collect();
   await put('d');
-  expect(await size()).toEqual(['earlier', 3, 30]);
+  expect(await size({ withoutCounting: true })).toEqual(['earlier', 3, 30]);
+});
+
+test('a large bucket is counted in the background, and again only when that count is old', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const work = async () => {
+    const memory = await startMemoryStorage({ volumes: 3, clock });
+    const service = bucketService({ storage: { ...memory, layouts: memory.repair.layouts }, jobs: new Jobs(clock) });
+    const sizeAfter = async (ms: number) => {
+      await clock.sleep(ms);
+      const [bucket] = await service.listBuckets({ countAtMost: 2 });
+      return [bucket?.sizeIs, bucket?.objects];
+    };
+    const put = (key: string) => memory.store.put('models', key, { body: bodyOf(Buffer.alloc(1)), headers: noHeaders });
+    await memory.store.createBucket('models');
+    for (const key of 'abcd') await put(key);
+    expect(await sizeAfter(0)).toEqual(['at least', 2]);
+    expect(await sizeAfter(1_000)).toEqual(['earlier', 4]);
+    await put('e');
+    for (const ms of [1_000, 1_000, 30_000]) expect(await sizeAfter(ms)).toEqual(['earlier', 4]);
+    expect(await sizeAfter(1_000)).toEqual(['earlier', 5]);
+    for (const key of 'abcd') await memory.store.delete('models', key);
+    expect(await sizeAfter(0)).toEqual(['exact', 1]);
+  };
+  await time.run(work(), 10 * 60_000, 'counting a bucket');
 });
 
 test('a move to full volumes ends after a while and names them; the same command continues it', async () => {

@@ -3,14 +3,12 @@
 import type { BucketService, BucketStatus, JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
-import { findBucket, isEmpty, listBuckets, placeBucket } from '../catalog/buckets.ts';
+import { findBucket, listBuckets, placeBucket } from '../catalog/buckets.ts';
 import { expiringAfter } from '../catalog/lifecycle/rules.ts';
-import { quotaUsage, setQuota } from '../catalog/quotas.ts';
+import { setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
-import { listedVersionDecoder, versionsIn } from '../catalog/records/version.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isReplicated, sitesOf } from '../catalog/replicated.ts';
-import { scanRecords } from '../catalog/stored.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { type PlacementRule, parseRule, printRule } from '../layout/layout.ts';
 import { startMove } from '../maintenance/move-buckets.ts';
@@ -18,6 +16,7 @@ import { changeBucket, createBucket, defaultQuorum } from '../object/buckets.ts'
 import { createObjectStore } from '../object/object-store.ts';
 import { classWithRule } from '../replica/change-volumes.ts';
 import type { Storage } from '../storage/storage.ts';
+import { BucketSizes } from './bucket-sizes.ts';
 
 /**
  * Creates the bucket operations. A call counts at most `maxCountedVersions` object versions to determine sizes, which
@@ -29,9 +28,10 @@ export function bucketService(
 ): BucketService {
   const store = createObjectStore(storage.context);
   const { kv, clock } = storage.context;
+  const sizes = new BucketSizes(storage);
   const statusOf = async (bucket: BucketRecord, maxCounted: number, options?: CallOptions): Promise<BucketStatus> => {
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
-    const size = { ...(await sizeOf(storage, bucket, maxCounted, options)), quotaBytes };
+    const size = { ...(await sizes.of(bucket, maxCounted, options)), quotaBytes };
     const { rule } = await storage.layouts.current(classOf(bucket), options);
     const sites = isReplicated(bucket) ? sitesOf(bucket.sites) : undefined;
     const settings = { copies, writeQuorum, blockBytes, md5Etags, placement: printRule(rule) };
@@ -47,9 +47,9 @@ export function bucketService(
       await createBucket(storage.context, bucket, { ...options, lifecycle, set: withoutUndefined(set) });
       return read(bucket, options);
     },
-    listBuckets: async ({ withoutCounting }, options) => {
+    listBuckets: async ({ withoutCounting, countAtMost = maxCountedVersions }, options) => {
       const buckets = await listBuckets(kv, options);
-      const maxCounted = withoutCounting ? 0 : Math.ceil(maxCountedVersions / buckets.length);
+      const maxCounted = withoutCounting ? 0 : Math.min(countAtMost, Math.ceil(maxCountedVersions / buckets.length));
       return Promise.all(buckets.map((bucket) => statusOf(bucket, maxCounted, options)));
     },
     setBucket: async ({ bucket, ...set }, options) => {
@@ -69,29 +69,6 @@ export function bucketService(
       return status;
     },
   };
-}
-
-async function sizeOf(
-  { context: { kv }, collector }: Storage,
-  bucket: BucketRecord,
-  maxCounted: number,
-  options: CallOptions = {},
-): Promise<Pick<BucketStatus, 'usedBytes' | 'objects' | 'sizeIs'>> {
-  const tracked = await quotaUsage(kv, bucket, options);
-  if (tracked !== undefined) return { usedBytes: tracked.bytes, objects: tracked.objects, sizeIs: 'exact' };
-  if (maxCounted === 0 && (await isEmpty(kv, bucket, options))) return { usedBytes: 0, objects: 0, sizeIs: 'exact' };
-  const collected = collector.usageOf(bucket.id);
-  const earlier = { usedBytes: collected?.bytes, objects: collected?.objects, sizeIs: 'earlier' } as const;
-  if (maxCounted === 0) return earlier;
-  let [versions, objects, usedBytes] = [0, 0, 0];
-  for await (const { record } of scanRecords(kv, listedVersionDecoder, versionsIn(bucket.id), options)) {
-    if (versions === maxCounted)
-      return (collected?.objects ?? 0) > objects ? earlier : { usedBytes, objects, sizeIs: 'at least' };
-    versions += 1;
-    objects += record.isDeleteMarker ? 0 : 1;
-    usedBytes += record.bytes;
-  }
-  return { usedBytes, objects, sizeIs: 'exact' };
 }
 
 /** Removes undefined values. */

@@ -1,6 +1,6 @@
 /** Finds and verifies the copies of an object, for `object locations` and `object verify`. */
 
-import type { ObjectPath } from '../admin/contract.ts';
+import type { VersionPath } from '../admin/contract.ts';
 import type { BlockCopies, BlockCopy, BlockPlacement, CopyState } from '../admin/object-data.ts';
 import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
@@ -31,8 +31,12 @@ type ObjectBlock = {
 };
 
 /** Yields manifests first, then the data in order. Throws `not_found` if the object does not exist. */
-export async function* objectCopies(storage: Storage, path: ObjectPath, query: CopyQuery): AsyncGenerator<BlockCopies> {
-  const found = await findObject(storage.context, path, query);
+export async function* objectCopies(
+  storage: Storage,
+  path: VersionPath,
+  query: CopyQuery,
+): AsyncGenerator<BlockCopies> {
+  const found = await findObject(storage.context, path, { ...query, versionId: path.versionId });
   const { record: version } = found.version;
   const movesTo = await nextRule(storage, found.bucket.record, version, query);
   const manifests: ObjectBlock[] = [];

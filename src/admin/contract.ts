@@ -195,6 +195,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
 };
 
 export type ObjectPath = { readonly bucket: string; readonly key: string };
+/** Without `versionId`, the current version is meant. */
+export type VersionPath = ObjectPath & { readonly versionId?: string | undefined };
 export type NewVolume = {
   readonly path: string;
   readonly weight?: number;
@@ -224,10 +226,12 @@ export type BucketStatus = {
   readonly usedBytes?: number | undefined;
   readonly objects?: number | undefined;
   /**
-   * How accurate the size is. A large bucket without a quota reports the size that the last garbage collection found
-   * (`earlier`), or else a lower bound (`at least`).
+   * How accurate the size is. A large bucket without a quota is counted in the background. It reports the size that
+   * the last count or garbage collection found (`earlier`), or else a lower bound (`at least`).
    */
   readonly sizeIs: 'exact' | 'earlier' | 'at least';
+  /** When the background count began, if the size comes from one. */
+  readonly countedAtMs?: number | undefined;
   readonly quotaBytes?: number | undefined;
   /** The sites that have the bucket, with the home first. Undefined unless the bucket is replicated. */
   readonly sites?: readonly string[] | undefined;
@@ -248,8 +252,14 @@ export type NewBucket = BucketSettings & {
 export type BucketService = {
   /** Settings that are not given get the store's defaults. */
   createBucket(input: NewBucket, options?: CallOptions): Promise<BucketStatus>;
-  /** `withoutCounting` is for frequent callers: it returns only sizes that are known already. */
-  listBuckets(input: { readonly withoutCounting?: boolean }, options?: CallOptions): Promise<readonly BucketStatus[]>;
+  /**
+   * `withoutCounting` returns only sizes that are known already. `countAtMost` limits the versions of each bucket that
+   * the call reads, and leaves larger buckets to the background count. Both are for frequent callers.
+   */
+  listBuckets(
+    input: { readonly withoutCounting?: boolean; readonly countAtMost?: number },
+    options?: CallOptions,
+  ): Promise<readonly BucketStatus[]>;
   /** Changes the given settings for later writes. */
   setBucket(input: BucketSettings & { readonly bucket: string }, options?: CallOptions): Promise<BucketStatus>;
   /**
@@ -368,9 +378,9 @@ export type AdminService = CatalogService &
     /** Lists all object versions that have a block without an intact copy. Reads the whole catalog. */
     lostObjects(input: Nothing, options?: CallOptions): AsyncIterable<LostObject>;
     /** Reports each copy as `present`, `missing` or `unreachable`, without reading it. */
-    objectLocations(input: ObjectPath, options?: CallOptions): AsyncIterable<BlockCopies>;
+    objectLocations(input: VersionPath, options?: CallOptions): AsyncIterable<BlockCopies>;
     /** Reads every copy, and reports it as `good`, `damaged`, `missing` or `unreachable`. */
-    verifyObject(input: ObjectPath, options?: CallOptions): AsyncIterable<BlockCopies>;
+    verifyObject(input: VersionPath, options?: CallOptions): AsyncIterable<BlockCopies>;
   };
 
 export type Nothing = Readonly<Record<never, never>>;

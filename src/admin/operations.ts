@@ -53,6 +53,7 @@ const path = v.pipe(
 const policy = v.pipe(text, v.description('A policy document, as JSON text.'));
 const copies = whole(1, 5);
 
+const version = { bucket, key: text, versionId: maybeText };
 const bucketSettings = { writeQuorum: copies, blockBytes: whole(1), md5Etags: flag };
 const backupLocation = { url: v.optional(path), secret: maybeText };
 const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
@@ -109,15 +110,19 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'List objects with their bytes on each node and in each zone; also needs s3:ListBucket',
     input: { bucket, prefix: text, after: maybeText, limit: whole(1, maxPageVersions) },
   },
-  objectLocations: { ...list, summary: 'Show where the copies of an object are', input: { bucket, key: text } },
-  verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: { bucket, key: text } },
+  objectLocations: { ...list, summary: 'Show where the copies of an object are', input: version },
+  verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: version },
 
   createBucket: {
     ...change,
     summary: 'Create a bucket',
     input: { bucket, copies, expireDays: whole(1, 36_500), ...bucketSettings },
   },
-  listBuckets: { ...read, summary: 'List the buckets with their settings and sizes', input: { withoutCounting: flag } },
+  listBuckets: {
+    ...read,
+    summary: 'List the buckets with their settings and sizes',
+    input: { withoutCounting: flag, countAtMost: whole(1) },
+  },
   setBucket: { ...change, summary: 'Change the settings of a bucket', input: { bucket, ...bucketSettings } },
   placeBucket: {
     ...job,

@@ -226,7 +226,7 @@ describe('bucket', () => {
   test('ls prints a table', async () => {
     const { out, err } = await run('bucket ls');
     expect(out).toMatch(/^models +3 +any +2 +8\.0 MiB +on +~1,234 +~1\.0 GiB +1970-01-01$/m);
-    expect(err).toContain('~ marks the size at the last garbage collection');
+    expect(err).toContain('~ marks the size at an earlier count');
   });
 
   test('placement shows the rule, or changes it and follows the move', async () => {

@@ -286,7 +286,7 @@ export const options = {
   ),
   versionId: optional(
     anyText('ID'),
-    'read, copy or delete this version; deleting a delete marker restores the object. `ls --versions` shows the ids',
+    'use this version of the object; deleting a delete marker restores the object. `ls --versions` shows the ids',
   ),
   yes: { ...option(switchValue, false, 'apply the changes without showing a preview first'), short: 'y' },
   siteCount: {

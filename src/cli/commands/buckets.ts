@@ -13,7 +13,7 @@ import { replicationCommands } from './replication.ts';
 
 const marks = { exact: '', earlier: '~', 'at least': '>' } as const;
 const explanations = {
-  earlier: '~ marks the size at the last garbage collection. `copyset du s3://BUCKET` counts a large bucket now.',
+  earlier: '~ marks the size at an earlier count. `copyset du s3://BUCKET` counts a large bucket now.',
   'at least': '> marks a bucket that is too large to count here. `copyset du s3://BUCKET` counts it.',
 } as const;
 

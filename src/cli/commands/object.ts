@@ -13,9 +13,10 @@ const objectLocations = defineCommand({
   name: 'object locations',
   text: 'show every block of an object and the volumes that hold it',
   arguments: [objectArgument],
-  options: ['dir', 'json'],
+  options: ['versionId', 'dir', 'json'],
   run: async ({ args: [object = ''], options }, context) => {
-    await printBlockCopies(context.connect(options.dir).objectLocations(parseObjectPath(object)), context);
+    const version = { ...parseObjectPath(object), versionId: options.versionId };
+    await printBlockCopies(context.connect(options.dir).objectLocations(version), context);
     return exitCodes.ok;
   },
 });
@@ -24,10 +25,10 @@ const objectVerify = defineCommand({
   name: 'object verify',
   text: 'read and verify every copy of an object',
   arguments: [objectArgument],
-  options: ['dir', 'json'],
+  options: ['versionId', 'dir', 'json'],
   run: async ({ args: [object = ''], options }, context) => {
-    const { bucket, key } = parseObjectPath(object);
-    const states = await printBlockCopies(context.connect(options.dir).verifyObject({ bucket, key }), context);
+    const version = { ...parseObjectPath(object), versionId: options.versionId };
+    const states = await printBlockCopies(context.connect(options.dir).verifyObject(version), context);
     const summary = [...states].map(([state, count]) => `${count} ${state}`).join(', ');
     context.terminal.err(`copies: ${summary || 'none, because the object is empty'}\n`);
     return [...states.keys()].every((state) => state === 'good') ? exitCodes.ok : exitCodes.notMet;
