@@ -76,6 +76,13 @@ export const modules = {
     imports: [],
     purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, backups, `import` and `export` use it.'],
   },
+  transfer: {
+    imports: ['s3-client', 'webhdfs'],
+    purpose: [
+      'Copies one object to an S3 service or to HDFS, and verifies the copy.',
+      'The commands and the server share this code.',
+    ],
+  },
   volume: {
     imports: ['observe', 'disk', 'rpc', 's3-client', 'webhdfs'],
     purpose: [
@@ -327,6 +334,7 @@ export const modules = {
       'server',
       'doctor',
       'cache-client',
+      'transfer',
       'observe',
       'scheduling',
       'command',
@@ -372,6 +380,7 @@ export const ioFolders: readonly string[] = [
   'sigv4',
   's3-client',
   'webhdfs',
+  'transfer',
   'admin',
   'balancer',
   'config',

@@ -11,10 +11,11 @@ import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import type { Call, CommandContext } from '../command/command.ts';
 import type { OptionName } from '../config/options.ts';
-import type { S3Client, S3ClientOptions, S3Credentials } from '../s3-client/client.ts';
+import type { S3ClientOptions, S3Credentials } from '../s3-client/client.ts';
+import { withExactKeys } from '../transfer/exact-keys.ts';
+import type { Connection } from '../transfer/transfer.ts';
 import { storeFlags } from './connect-admin.ts';
 import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
-import { withExactKeys } from './exact-keys.ts';
 import { fencesOf } from './lock-variables.ts';
 import { withHint } from './report-error.ts';
 
@@ -28,14 +29,6 @@ export const endpointOptionNames = [
   'json',
 ] as const satisfies readonly OptionName[];
 export type EndpointCall = Pick<Call<(typeof endpointOptionNames)[number]>, 'options' | 'origins'>;
-
-export type Connection = S3Client & {
-  /** URL of the S3 service. */
-  readonly endpoint: string;
-  /** The fences that writes carry under `copyset lock`, by bucket. */
-  readonly fences?: S3ClientOptions['fences'];
-  [Symbol.dispose](): void;
-};
 
 export type ConnectionUse = {
   readonly maxConnections: number;
@@ -205,18 +198,4 @@ export function isSameEndpoint(left: string, right: string): boolean {
 /** Normalizes an endpoint, so that different spellings of the same address compare as equal. */
 export function normalEndpoint(endpoint: string): string {
   return new URL(reachable(endpoint)).origin.replace('//localhost', '//127.0.0.1');
-}
-
-/**
- * Whether the access key is valid but its policy forbids this request. Other requests may still be allowed. A response
- * to HEAD has no error code, so an invalid key also counts as denied until a later request reveals the problem.
- */
-export function isDenied(error: unknown): boolean {
-  return isCopysetError(error, 'access.denied') && (error.details.s3 ?? 'AccessDenied') === 'AccessDenied';
-}
-
-/** Handles the error of an optional request. Returns undefined if the request was denied, and rethrows other errors. */
-export function unlessDenied(error: unknown): undefined {
-  if (!isDenied(error)) throw error;
-  return undefined;
 }

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import { checksumOf } from '../../src/cli/transfer/checksums.ts';
 import type { S3Client } from '../../src/s3-client/client.ts';
 import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
+import { checksumOf } from '../../src/transfer/checksums.ts';
 import {
   minio as minioService,
   type RunningS3Service,

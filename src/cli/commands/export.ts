@@ -3,8 +3,9 @@ import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
+import type { Connection, TransferContext } from '../../transfer/transfer.ts';
 import { isHdfsLocation } from '../../webhdfs/location.ts';
-import { blameService, type Connection, connectForeignS3, connectS3 } from '../connect-s3.ts';
+import { blameService, connectForeignS3, connectS3 } from '../connect-s3.ts';
 import { exportFiles } from '../export/export-files.ts';
 import { ExportedFiles } from '../export/exported-files.ts';
 import { type FileTarget, hdfsTarget, localTarget } from '../export/file-target.ts';
@@ -16,7 +17,6 @@ import { createListingFile } from '../import/sorted-listing.ts';
 import { parseS3Location } from '../s3-location.ts';
 import { refuseMountedOverlap } from '../transfer/bucket-mounts.ts';
 import { contextOf } from '../transfer/run-transfers.ts';
-import type { TransferContext } from '../transfer/transfer.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 
 const options = ['toEndpoint', 'toCredentials', ...copyOptionNames] as const;

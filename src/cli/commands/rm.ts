@@ -5,7 +5,8 @@ import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes
 import { printBytes } from '../../command/print.ts';
 import type { Values } from '../../config/options.ts';
 import type { S3Client } from '../../s3-client/client.ts';
-import { connectS3, endpointOptionNames, unlessDenied } from '../connect-s3.ts';
+import { unlessDenied } from '../../transfer/denied.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';
 import { objectsWithVersions } from '../import/s3-objects.ts';
 import { parentOf, parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';

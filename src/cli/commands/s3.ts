@@ -4,7 +4,8 @@ import { type Command, defineCommand, exitCodes } from '../../command/command.ts
 import { type Column, type Output, printBytes, printCount, printLine } from '../../command/print.ts';
 import type { Values } from '../../config/options.ts';
 import type { S3Client, S3ListedObject, S3ListedVersion } from '../../s3-client/client.ts';
-import { connectS3, endpointOptionNames, isDenied, unlessDenied } from '../connect-s3.ts';
+import { isDenied, unlessDenied } from '../../transfer/denied.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';
 import { withHint } from '../report-error.ts';
 import { parseBucket, parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';

@@ -10,7 +10,9 @@ import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { printDuration } from '../../command/print.ts';
 import type { S3Client } from '../../s3-client/client.ts';
-import { type Connection, connectS3, type EndpointCall, endpointOptionNames, isDenied } from '../connect-s3.ts';
+import { isDenied } from '../../transfer/denied.ts';
+import type { Connection } from '../../transfer/transfer.ts';
+import { connectS3, type EndpointCall, endpointOptionNames } from '../connect-s3.ts';
 import { explainDenial } from '../head-object.ts';
 import { withHint } from '../report-error.ts';
 import { parseS3Location, printS3Location, type S3Location } from '../s3-location.ts';

@@ -10,10 +10,10 @@ import { CopysetError, fromWire, isCopysetError } from '../../base/errors.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes } from '../../command/print.ts';
 import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
+import type { Transfer } from '../../transfer/transfer.ts';
 import { connectS3, endpointOptionNames, statusAt } from '../connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { runOne } from '../transfer/run-transfers.ts';
-import type { Transfer } from '../transfer/transfer.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 
 type TierRow = { readonly tier: string; bytes: number; cachedBytes: number };

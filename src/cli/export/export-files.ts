@@ -5,10 +5,10 @@
  */
 import { eachBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { type ImportSource, isSourceChanged, type SourceObject, type SourceVersion } from '../../transfer/source.ts';
 import type { Findings } from '../import/findings.ts';
 import { findChanges } from '../import/import-objects.ts';
 import type { ListingFile } from '../import/sorted-listing.ts';
-import { type ImportSource, isSourceChanged, type SourceObject, type SourceVersion } from '../import/source.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, type S3Location } from '../s3-location.ts';
 import { endsAll } from '../transfer/run-transfers.ts';

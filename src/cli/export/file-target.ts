@@ -5,13 +5,13 @@ import { lstat, mkdir, stat, utimes } from 'node:fs/promises';
 import { join, posix } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3Path } from '../../s3-client/client.ts';
-import type { WebHdfs } from '../../webhdfs/webhdfs.ts';
-import { expectSameContent, verifiedContent } from '../import/copy-version.ts';
+import { expectSameContent } from '../../transfer/copy-version.ts';
+import { forbiddenNames, isFileName, writeVerified } from '../../transfer/files.ts';
+import type { ImportSource, SourceVersion } from '../../transfer/source.ts';
+import type { TransferContext } from '../../transfer/transfer.ts';
 import type { HdfsDirectory } from '../import/hdfs-source.ts';
-import type { ImportSource, SourceVersion } from '../import/source.ts';
 import { type DownloadContext, downloadObject } from '../transfer/download.ts';
 import { TargetDirectory } from '../transfer/target-directory.ts';
-import type { TransferContext } from '../transfer/transfer.ts';
 import type { FileState } from './exported-files.ts';
 import { UnfinishedFiles, unfinishedName } from './unfinished-files.ts';
 
@@ -55,7 +55,7 @@ export function localTarget(directory: string, context: TransferContext): FileTa
     return found && { bytes: found.size, modifiedAtMs: Math.round(found.mtimeMs) };
   };
   return {
-    forbidden: /[\0\\]/,
+    forbidden: forbiddenNames.local,
     urlOf: pathOf,
     find: async (file) => find(await files.claim(file)),
     write: async (file, object) => {
@@ -96,7 +96,7 @@ async function verifyFile(path: string, { source, name, version }: ExportedObjec
 export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: TransferContext): FileTarget {
   const unfinished = new UnfinishedFiles(client);
   return {
-    forbidden: /[\0\\:]|^\.snapshot$/,
+    forbidden: forbiddenNames.hdfs,
     urlOf,
     find: async (file) => {
       const found = await client.stat(pathOf(file));
@@ -126,29 +126,12 @@ export function hdfsTarget({ client, pathOf, urlOf }: HdfsDirectory, context: Tr
   };
 }
 
-async function writeVerified(client: WebHdfs, path: string, object: ExportedObject): Promise<void> {
-  let sent = '';
-  const open = () =>
-    verifiedContent(object, (md5) => {
-      sent = md5;
-    });
-  await client.write(path, { bytes: object.version.bytes, open }, { replace: true });
-  const hash = createHash('md5');
-  for await (const piece of client.read(path)) hash.update(piece);
-  if (hash.digest('hex') === sent) return;
-  throw new CopysetError(
-    'request.digest_mismatch',
-    `HDFS stored other content than ${object.source.urlOf(object.name)} has`,
-  );
-}
-
 /**
  * The directory for objects whose keys are not valid file names. Such objects are stored there under percent-encoded
  * names, such as `copyset-renamed/a%2Fb`, so that none of them is lost.
  */
 export const renamedDirectory = 'copyset-renamed';
 
-const maxNameBytes = 255;
 /**
  * An encoded name that is longer than this is split into nested directories. Their names end with `+`, which never
  * occurs in an encoded name.
@@ -172,18 +155,12 @@ export async function* withFileNames<T extends { readonly name: string; readonly
     const { name, isDirectory } = item;
     files = files.filter((file) => name.startsWith(file));
     const isRenamed =
+      name.split('/')[0] === renamedDirectory ||
       !isFileName(isDirectory ? name.slice(0, -1) : name, forbidden) ||
       files.some((file) => name.startsWith(`${file}/`));
     if (!isRenamed && !isDirectory) files.push(name);
     yield { item, isRenamed, file: isRenamed ? encodedName(name) : name };
   }
-}
-
-function isFileName(key: string, forbidden: RegExp): boolean {
-  const names = key.split('/');
-  const isName = (name: string) =>
-    !['', '.', '..'].includes(name) && !forbidden.test(name) && Buffer.byteLength(name) <= maxNameBytes;
-  return names[0] !== renamedDirectory && names.every(isName);
 }
 
 function encodedName(name: string): string {

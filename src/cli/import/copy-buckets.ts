@@ -11,7 +11,11 @@ import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../
 import { printBytes, printCount } from '../../command/print.ts';
 import type { OptionName } from '../../config/options.ts';
 import type { S3Client } from '../../s3-client/client.ts';
-import { type Connection, endpointOptionNames, isDenied, isSameEndpoint } from '../connect-s3.ts';
+import { isDenied } from '../../transfer/denied.ts';
+import type { ImportSource } from '../../transfer/source.ts';
+import type { Connection } from '../../transfer/transfer.ts';
+import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
+import { endpointOptionNames, isSameEndpoint } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
 import {
   overlaps,
@@ -23,14 +27,12 @@ import {
 } from '../s3-location.ts';
 import { contextOf, endsAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
-import { unlessMissingOrDenied } from '../transfer/uploaded-parts.ts';
 import { copySettings, deniedResults, type SettingResult } from './copy-settings.ts';
 import { enableVersioning } from './copy-versioning.ts';
 import { Findings } from './findings.ts';
 import { type ImportJob, importObjects } from './import-objects.ts';
 import { openS3Source, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
-import type { ImportSource } from './source.ts';
 
 export const copyOptionNames = [
   ...(['allBuckets', 'currentOnly', 'delete', 'overwrite', 'dryRun', 'parallel', 'partBytes', 'stateDir'] as const),

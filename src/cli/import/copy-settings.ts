@@ -5,7 +5,7 @@ import { utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3BucketSetting, S3Client } from '../../s3-client/client.ts';
 import { parseXml, type XmlNode } from '../../s3-client/wire/xml.ts';
-import { isDenied, unlessDenied } from '../connect-s3.ts';
+import { isDenied, unlessDenied } from '../../transfer/denied.ts';
 
 export type SettingResult = {
   readonly setting: string;

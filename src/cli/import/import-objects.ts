@@ -5,17 +5,8 @@
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3Condition, S3Path, S3Tags } from '../../s3-client/client.ts';
-import { unlessDenied } from '../connect-s3.ts';
-import { toCommandError } from '../report-error.ts';
-import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { endsAll } from '../transfer/run-transfers.ts';
-import type { TransferContext } from '../transfer/transfer.ts';
-import type { TransferProgress } from '../transfer/transfer-progress.ts';
-import { copyVersion, type VersionCopy } from './copy-version.ts';
-import type { Findings } from './findings.ts';
-import { type ObjectPlan, planObject, type TargetVersion } from './plan-object.ts';
-import { currentObjects, objectsWithVersions } from './s3-objects.ts';
-import { joinByName, type ListingFile } from './sorted-listing.ts';
+import { copyVersion, type VersionCopy } from '../../transfer/copy-version.ts';
+import { unlessDenied } from '../../transfer/denied.ts';
 import {
   type ImportSource,
   isSourceChanged,
@@ -24,7 +15,16 @@ import {
   type SourceObject,
   type SourceVersion,
   versionIdIn,
-} from './source.ts';
+} from '../../transfer/source.ts';
+import type { TransferContext } from '../../transfer/transfer.ts';
+import { toCommandError } from '../report-error.ts';
+import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
+import { endsAll } from '../transfer/run-transfers.ts';
+import type { TransferProgress } from '../transfer/transfer-progress.ts';
+import type { Findings } from './findings.ts';
+import { type ObjectPlan, planObject, type TargetVersion } from './plan-object.ts';
+import { currentObjects, objectsWithVersions } from './s3-objects.ts';
+import { joinByName, type ListingFile } from './sorted-listing.ts';
 
 type ImportOptions = {
   /** Whether to delete imported objects that the source no longer has. */

@@ -14,15 +14,15 @@ import { MiB } from '../../base/units.ts';
 import { createOutput } from '../../command/print.ts';
 import type { S3Client } from '../../s3-client/client.ts';
 import { openS3Client } from '../../s3-client/open-s3-client.ts';
+import type { ImportSource } from '../../transfer/source.ts';
+import type { ByteRange } from '../../transfer/transfer.ts';
 import { contextOf } from '../transfer/run-transfers.ts';
-import type { ByteRange } from '../transfer/transfer.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import type { SettingResult } from './copy-settings.ts';
 import { Findings } from './findings.ts';
 import { importObjects } from './import-objects.ts';
 import { openS3Source, setVersioning, versioningOf } from './s3-objects.ts';
 import { createListingFile } from './sorted-listing.ts';
-import type { ImportSource } from './source.ts';
 
 const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>';
 const large = seededRandom(5).bytes(10 * MiB + 7);

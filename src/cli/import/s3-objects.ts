@@ -4,10 +4,11 @@
  */
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
-import { normalEndpoint, unlessDenied } from '../connect-s3.ts';
+import { partsOf } from '../../transfer/checksums.ts';
+import { unlessDenied } from '../../transfer/denied.ts';
+import { type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from '../../transfer/source.ts';
+import { normalEndpoint } from '../connect-s3.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { partsOf } from '../transfer/checksums.ts';
-import { type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from './source.ts';
 
 export type Versioning = 'never' | 'Enabled' | 'Suspended';
 

@@ -11,9 +11,9 @@ import { rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3Client, S3Path } from '../../s3-client/client.ts';
-import { isDenied } from '../connect-s3.ts';
+import { isDenied } from '../../transfer/denied.ts';
+import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
 import { overlaps, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
-import { unlessMissingOrDenied } from './uploaded-parts.ts';
 
 /** The file system type that statfs(2) reports for FUSE on Linux (`FUSE_SUPER_MAGIC`). */
 const fuseType = 0x65735546;

@@ -4,9 +4,9 @@
  */
 import { isCopysetError } from '../../base/errors.ts';
 import type { S3Path } from '../../s3-client/client.ts';
-import { partsOf, type StoredObject } from './checksums.ts';
-import { maxPutBytes, type Outcome, type TransferContext } from './transfer.ts';
-import { cutParts, type SendPart, uploadParts } from './uploaded-parts.ts';
+import { partsOf, type StoredObject } from '../../transfer/checksums.ts';
+import { maxPutBytes, type Outcome, type TransferContext } from '../../transfer/transfer.ts';
+import { cutParts, type SendPart, uploadParts } from '../../transfer/uploaded-parts.ts';
 
 export async function copyWithinEndpoint(source: StoredObject, to: S3Path, context: TransferContext): Promise<Outcome> {
   const { client, pieces, onBytes } = context;

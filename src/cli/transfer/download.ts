@@ -9,12 +9,12 @@ import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3ObjectInfo, S3Path } from '../../s3-client/client.ts';
+import { type Fingerprint, fingerprintOf, Verifier } from '../../transfer/checksums.ts';
+import type { Outcome, TransferContext } from '../../transfer/transfer.ts';
 import { toCommandError } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
-import { type Fingerprint, fingerprintOf, Verifier } from './checksums.ts';
 import { refuseStoreFiles } from './store-files.ts';
 import { syncDirectory } from './target-directory.ts';
-import type { Outcome, TransferContext } from './transfer.ts';
 
 const pieceBytes = 8 * 2 ** 20;
 const maxNameBytes = 255;

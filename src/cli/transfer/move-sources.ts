@@ -2,10 +2,10 @@
 import { realpath, unlink } from 'node:fs/promises';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Client, S3Path } from '../../s3-client/client.ts';
+import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
 import { localFiles } from './local-files.ts';
 import { nameFilter } from './name-filter.ts';
 import { versionAt } from './source-file.ts';
-import { unlessMissingOrDenied } from './uploaded-parts.ts';
 
 /**
  * Deletes an object if it still has `etag`, the ETag of the copied content. An endpoint that ignores `If-Match` deletes

@@ -3,7 +3,9 @@ import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../s3-client/client.ts';
-import type { Connection } from '../connect-s3.ts';
+import { hasSameContent, isSameChecksum } from '../../transfer/checksums.ts';
+import type { Connection, Transfer, TransferContext } from '../../transfer/transfer.ts';
+import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
 import { headObject } from '../head-object.ts';
 import {
   type LocalLocation,
@@ -14,7 +16,6 @@ import {
   type S3Location,
 } from '../s3-location.ts';
 import { type Move, refuseMountedObject, refuseUnsafeMove } from './bucket-mounts.ts';
-import { hasSameContent, isSameChecksum } from './checksums.ts';
 import { copyWithinEndpoint } from './copy-remote.ts';
 import { downloadObject } from './download.ts';
 import { localFiles } from './local-files.ts';
@@ -22,9 +23,7 @@ import { deleteMovedFile, deleteMovedObject, type MovedFiles } from './move-sour
 import type { NameFilter } from './name-filter.ts';
 import { openSource } from './source-file.ts';
 import { pathBelow, type TargetDirectory } from './target-directory.ts';
-import type { Transfer, TransferContext } from './transfer.ts';
 import { uploadFile } from './upload.ts';
-import { unlessMissingOrDenied } from './uploaded-parts.ts';
 
 export type TransferPlan = {
   readonly from: Location;

@@ -11,7 +11,10 @@ import { CopysetError, type ErrorCode } from '../../base/errors.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../command/command.ts';
 import type { OptionName, Values } from '../../config/options.ts';
 import type { S3Client } from '../../s3-client/client.ts';
-import { connectS3, endpointOptionNames, isDenied } from '../connect-s3.ts';
+import { isDenied } from '../../transfer/denied.ts';
+import type { Transfer, TransferContext } from '../../transfer/transfer.ts';
+import { UploadStates } from '../../transfer/upload-states.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
 import { parseLocation } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
@@ -22,9 +25,7 @@ import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
 import { refuseStoreFiles } from './store-files.ts';
 import { TargetDirectory } from './target-directory.ts';
-import type { Transfer, TransferContext } from './transfer.ts';
 import { TransferProgress } from './transfer-progress.ts';
-import { UploadStates } from './upload-states.ts';
 
 export const sharedNames = [
   'parallel',

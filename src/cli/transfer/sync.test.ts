@@ -9,7 +9,7 @@ import type { ChecksumKind } from '../../base/checksum.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
 import type { S3UploadChecksum } from '../../s3-client/client.ts';
-import { checksumOf } from './checksums.ts';
+import { checksumOf } from '../../transfer/checksums.ts';
 
 const large = seededRandom(1).bytes(11 * MiB + 3);
 

@@ -4,7 +4,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import { createOutput } from '../../command/print.ts';
 import type { Terminal } from '../../command/terminal.ts';
-import type { Transfer } from './transfer.ts';
+import type { Transfer } from '../../transfer/transfer.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
 const transfer = (bytes: number): Transfer => ({

@@ -2,7 +2,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { type Output, printBytes, printCount, printDuration } from '../../command/print.ts';
-import type { Outcome, Transfer } from './transfer.ts';
+import type { Outcome, Transfer } from '../../transfer/transfer.ts';
 
 const showEveryMs = 100;
 const lineEveryMs = 1_000;

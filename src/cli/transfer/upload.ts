@@ -4,11 +4,10 @@
  */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { S3Path, S3UploadPath } from '../../s3-client/client.ts';
-import { unlessDenied } from '../connect-s3.ts';
-import { checksumOf, hasSameContent, isSameChecksum } from './checksums.ts';
-import type { SourceFile } from './source-file.ts';
-import { maxParts, type Outcome, type TransferContext } from './transfer.ts';
-import { withFence } from './upload-states.ts';
+import { checksumOf, hasSameContent, isSameChecksum } from '../../transfer/checksums.ts';
+import { unlessDenied } from '../../transfer/denied.ts';
+import { maxParts, type Outcome, type TransferContext } from '../../transfer/transfer.ts';
+import { withFence } from '../../transfer/upload-states.ts';
 import {
   abandonUpload,
   cutParts,
@@ -16,7 +15,8 @@ import {
   type SendPart,
   type UploadedParts,
   uploadParts,
-} from './uploaded-parts.ts';
+} from '../../transfer/uploaded-parts.ts';
+import type { SourceFile } from './source-file.ts';
 
 const kind = 'sha256';
 

@@ -4,11 +4,11 @@
  * content.
  */
 import { createReadStream } from 'node:fs';
-import { mapBounded } from '../../base/async/promises.ts';
-import { equalBytes } from '../../base/bytes.ts';
-import { type ChecksumHasher, type ChecksumKind, compositeChecksum, startChecksum } from '../../base/checksum.ts';
-import { isCopysetError } from '../../base/errors.ts';
-import type { S3Checksum, S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../../s3-client/client.ts';
+import { mapBounded } from '../base/async/promises.ts';
+import { equalBytes } from '../base/bytes.ts';
+import { type ChecksumHasher, type ChecksumKind, compositeChecksum, startChecksum } from '../base/checksum.ts';
+import { isCopysetError } from '../base/errors.ts';
+import type { S3Checksum, S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../s3-client/client.ts';
 import type { ByteRange } from './transfer.ts';
 
 /** What the content of an object must hash to. */

@@ -1,6 +1,7 @@
 /** The types and limits that all transfers share. */
-import type { Semaphore } from '../../base/async/semaphore.ts';
-import type { Connection } from '../connect-s3.ts';
+
+import type { Semaphore } from '../base/async/semaphore.ts';
+import type { S3Client, S3ClientOptions } from '../s3-client/client.ts';
 import type { UploadStates } from './upload-states.ts';
 
 export type TransferContext = {
@@ -8,7 +9,7 @@ export type TransferContext = {
   /** Limits how many small objects and parts of large ones are transferred in parallel. */
   readonly pieces: Semaphore;
   readonly partBytes: number;
-  readonly states: UploadStates;
+  readonly states: Pick<UploadStates, 'find' | 'keep' | 'forget'>;
   /** Reports that this many more bytes have been copied. */
   readonly onBytes: (bytes: number) => void;
 };
@@ -45,3 +46,11 @@ export type Transfer = {
  */
 export const maxPutBytes = 5 * 2 ** 30;
 export const maxParts = 10_000;
+
+export type Connection = S3Client & {
+  /** URL of the S3 service. */
+  readonly endpoint: string;
+  /** The fences that writes carry under `copyset lock`, by bucket. */
+  readonly fences?: S3ClientOptions['fences'];
+  [Symbol.dispose](): void;
+};

@@ -1,8 +1,8 @@
 /** Sends the parts of a multipart upload, and finds the parts that an interrupted run has already sent. */
-import { mapBounded } from '../../base/async/promises.ts';
-import { isCopysetError } from '../../base/errors.ts';
-import type { S3CompletedPart, S3UploadPath } from '../../s3-client/client.ts';
-import { unlessDenied } from '../connect-s3.ts';
+import { mapBounded } from '../base/async/promises.ts';
+import { isCopysetError } from '../base/errors.ts';
+import type { S3CompletedPart, S3UploadPath } from '../s3-client/client.ts';
+import { unlessDenied } from './denied.ts';
 import type { ByteRange, TransferContext } from './transfer.ts';
 
 /** Splits an object into parts of `partBytes` each. The last part may be smaller. */

@@ -2,13 +2,13 @@
  * What an import reads from: a bucket of any S3 service, or a directory in HDFS. If an object was changed or deleted
  * after it was listed, reading it fails with `sourceChanged`.
  */
-import type { CallOptions } from '../../base/async/abort.ts';
-import { hex, utf8 } from '../../base/bytes.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { sha256 } from '../../base/hash.ts';
-import type { S3Checksum, S3NewObject, S3ObjectInfo, S3Path, S3Tags } from '../../s3-client/client.ts';
-import { isMd5, type ObjectPart } from '../transfer/checksums.ts';
-import type { ByteRange } from '../transfer/transfer.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { hex, utf8 } from '../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { sha256 } from '../base/hash.ts';
+import type { S3Checksum, S3NewObject, S3ObjectInfo, S3Path, S3Tags } from '../s3-client/client.ts';
+import { isMd5, type ObjectPart } from './checksums.ts';
+import type { ByteRange } from './transfer.ts';
 
 export type SourceVersion = {
   /** The version id, which is the string `null` for a version that was written without versioning. */

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError } from '../base/errors.ts';
 
 export type UploadState = {
   readonly uploadId: string;

@@ -5,7 +5,6 @@
  */
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { S3Client, S3Path } from '../s3-client/client.ts';
-import { printS3Location } from './s3-location.ts';
 
 /** The patterns that path normalization removes: a leading slash, a repeated slash, and the segments `.` and `..`. */
 const oddities = [/^\//, /\/\//, /(^|\/)\.(\/|$)/, /(^|\/)\.\.(\/|$)/];
@@ -45,6 +44,6 @@ function unlessRefused(error: unknown): undefined {
 }
 
 function renamed(path: S3Path, stored: string): CopysetError {
-  const problem = `this service takes ${printS3Location(path)} for ${printS3Location({ ...path, key: stored })}`;
+  const problem = `this service takes s3://${path.bucket}/${path.key} for s3://${path.bucket}/${stored}`;
   return new CopysetError('request.invalid', `${problem}; use a key without extra slashes and dots`);
 }

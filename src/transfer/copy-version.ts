@@ -8,12 +8,13 @@
  */
 
 import { createHash, type Hash } from 'node:crypto';
-import { type ChecksumKind, isCombinable } from '../../base/checksum.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../../s3-client/client.ts';
-import { checksumOf, isMd5, type ObjectPart } from '../transfer/checksums.ts';
-import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from '../transfer/transfer.ts';
-import { withFence } from '../transfer/upload-states.ts';
+import { type ChecksumKind, isCombinable } from '../base/checksum.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3-client/client.ts';
+import { checksumOf, isMd5, type ObjectPart } from './checksums.ts';
+import { type ImportSource, type Origin, type SourceVersion, withOrigin } from './source.ts';
+import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
+import { withFence } from './upload-states.ts';
 import {
   abandonUpload,
   cutParts,
@@ -21,8 +22,7 @@ import {
   type SendPart,
   type UploadedParts,
   uploadParts,
-} from '../transfer/uploaded-parts.ts';
-import { type ImportSource, type Origin, type SourceVersion, withOrigin } from './source.ts';
+} from './uploaded-parts.ts';
 
 export type VersionCopy = {
   readonly source: ImportSource;
@@ -75,7 +75,7 @@ async function putWhole(
   return etag;
 }
 
-type Content = Pick<VersionCopy, 'source' | 'name' | 'version'>;
+export type Content = Pick<VersionCopy, 'source' | 'name' | 'version'>;
 
 /**
  * Yields the content of a version. Throws before the last piece if the content fails verification against the source.
