@@ -2,7 +2,7 @@
  * Calls and statements that are not allowed, with what to use instead. Most of them would make a seeded simulation
  * unpredictable. Default exports, `any`, enums and others are rejected by Biome and the compiler.
  */
-import { clockFiles, environmentFolders, ioFolders } from '../layers.ts';
+import { clockFiles, environmentFolders, ioFolders } from '../folder-rules.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 type Ban = {

@@ -1,5 +1,6 @@
 /** Checks that imports follow tools/layers.ts, and that no files import each other in a cycle. */
-import { driverFolders, driverUsers, type Module, modules } from '../layers.ts';
+import { driverFolders, driverUsers } from '../folder-rules.ts';
+import { type Module, modules } from '../layers.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 const table: Readonly<Record<string, Module>> = modules;

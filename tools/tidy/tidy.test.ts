@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
-import { ioFolders, modules } from '../layers.ts';
+import { ioFolders } from '../folder-rules.ts';
+import { modules } from '../layers.ts';
 import { layering } from './layering.ts';
 import { findViolations, readTree } from './main.ts';
 import { longFiles } from './sizes.ts';
