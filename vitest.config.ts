@@ -5,7 +5,7 @@ import { isFullRun } from './tools/long-share.ts';
 /** Tests that `npm test` leaves out, but `.ci/run` runs: they need installed programs, or take minutes. */
 const onlyInCi = [
   '{src,planner,tools,test}/**/*.ci.test.ts',
-  'test/{bench,clients,commands,deploy,engines,failover}/**/*.test.ts',
+  'test/{bench,clients,commands,console,deploy,engines,failover}/**/*.test.ts',
   'test/{cli,dev,serve,upgrade/newer-store}.test.ts',
   'test/{clock,disks,durability,faults,models,overload,planted,predict,simulation,threads,wire}/**/*.test.ts',
 ];
@@ -26,7 +26,7 @@ export default defineConfig({
       {
         test: {
           name: 'unit',
-          include: ['{src,planner,tools}/**/*.test.ts'],
+          include: ['{src,planner,console,tools}/**/*.test.ts'],
           exclude: ['**/*.{process,ci,long}.test.ts'],
           pool: 'threads',
           isolate: false,

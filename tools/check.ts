@@ -6,6 +6,7 @@ type Check = { readonly name: string; readonly command: string; readonly args: r
 
 const checks: readonly Check[] = [
   { name: 'types', command: packaged('tsc'), args: ['-p', '.'] },
+  { name: 'types of the console', command: packaged('tsc'), args: ['-p', 'console'] },
   { name: 'format and lint', command: packaged('biome'), args: ['check', '--error-on-warnings'] },
   { name: 'lint with types', command: packaged('oxlint'), args: ['--type-aware', '--deny-warnings'] },
   { name: 'tidy', command: process.execPath, args: ['tools/tidy/main.ts'] },

@@ -53,10 +53,11 @@ export const ioFolders: readonly string[] = [
   'command',
   'cli',
   'planner',
+  'console/build.ts',
 ];
 
-/** Only these files may read the system clock and random numbers. Everything else gets a Clock and a Random. */
-export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts'];
+/** Only these files and the browser's code may read the system clock and random numbers. Everything else gets a Clock and a Random. */
+export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts', 'console'];
 
 /** Only these folders may read process.env. */
-export const environmentFolders: readonly string[] = ['config', 'storage', 'server', 'command', 'cli'];
+export const environmentFolders: readonly string[] = ['config', 'storage', 'server', 'command', 'cli', 'console/build.ts'];

@@ -320,6 +320,13 @@ export const modules = {
     imports: ['config', 'layout', 'admin', 'command'],
     purpose: ['The capacity planner, a workspace beside `src/`.', 'The command line loads it for `copyset plan`.'],
   },
+  console: {
+    imports: ['admin', 'command'],
+    purpose: [
+      'The web console, a workspace beside `src/`.',
+      'It runs in the browser, and calls the admin API and the S3 API.',
+    ],
+  },
   cli: {
     imports: [
       'backup',

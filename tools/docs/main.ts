@@ -35,7 +35,7 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'docs/reference/s3.md', name: 'refused headers', print: printRefusedHeaders },
   { path: 'docs/reference/s3.md', name: 'codes', print: printCodes },
   ...Object.entries<Module>(modules).map(([module, { purpose }]) => ({
-    path: `${module === 'planner' ? module : `src/${module}`}/README.md`,
+    path: `${['planner', 'console'].includes(module) ? module : `src/${module}`}/README.md`,
     name: 'purpose',
     print: () => purpose.join(' '),
   })),

@@ -5,7 +5,7 @@ import { wrapComments } from './wrap-comments.ts';
 
 const paths = process.argv.slice(2);
 
-for await (const path of glob('{src,planner,deploy,tools,test,bench}/**/*.ts', { cwd: root })) {
+for await (const path of glob('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}', { cwd: root })) {
   if (path.includes('/generated/') || (paths.length > 0 && !paths.some((each) => path.startsWith(each)))) continue;
   const text = await readFile(root + path, 'utf8');
   const wrapped = wrapComments(path, text);

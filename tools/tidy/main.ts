@@ -11,7 +11,7 @@ const rules: readonly Rule[] = [layering, noCycles, sizes, bannedUses, noLeftove
 /** All source files except generated ones. */
 export async function readTree(): Promise<Source[]> {
   const sources: Source[] = [];
-  for await (const path of glob('{src,planner,deploy,tools,test,bench}/**/*.ts', { cwd: root })) {
+  for await (const path of glob('{src,planner,console,deploy,tools,test,bench}/**/*.{ts,tsx}', { cwd: root })) {
     if (!path.includes('/generated/')) sources.push(parseSource(path, await readFile(root + path, 'utf8')));
   }
   return sources.sort((left, right) => (left.path < right.path ? -1 : 1));

@@ -66,7 +66,7 @@ export function isTestCode(path: string): boolean {
 
 /** `src/kv/sqlite/x.ts` -> `kv/sqlite/x.ts`; `planner/x.ts` stays; undefined outside the product. */
 export function productPath(path: string): string | undefined {
-  if (path.startsWith('planner/')) return path;
+  if (isWithin(path, ['planner', 'console'])) return path;
   return path.startsWith('src/') ? path.slice('src/'.length) : undefined;
 }
 

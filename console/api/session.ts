@@ -1,0 +1,76 @@
+/** Who is signed in, and what that user may do. */
+import { queryOptions, useQuery } from '@tanstack/react-query';
+import { createContext, use } from 'react';
+import {
+  consolePaths,
+  type Permission,
+  type Session,
+  type SignedOut,
+  type SignIn,
+} from '../../src/admin/console-contract.ts';
+import { queryClient } from './query-client.ts';
+import { errorOf, post, send } from './request.ts';
+
+export const SessionContext = createContext<Session | undefined>(undefined);
+
+/** Pages are shown only while somebody is signed in. */
+export function useSession(): Session {
+  return use(SessionContext) as Session;
+}
+
+export const sessionQuery = queryOptions({
+  queryKey: ['session'],
+  queryFn: async ({ signal }) => {
+    const response = await send(consolePaths.session, { signal });
+    if (!response.ok) throw await errorOf(response);
+    return (await response.json()) as Session | SignedOut;
+  },
+});
+
+export async function signIn(credentials: SignIn): Promise<void> {
+  await post(consolePaths.session, credentials);
+  await queryClient.resetQueries();
+}
+
+/** The page is loaded anew, so that nothing of this user stays in its memory. */
+export async function signOut(): Promise<void> {
+  const response = await send(consolePaths.session, { method: 'DELETE' });
+  if (!response.ok && response.status !== 401) throw await errorOf(response);
+  location.assign('/');
+}
+
+const maxPermissionsPerRequest = 200;
+
+/** Collects the permissions that one rendering asks for, and checks them with one request. */
+function createPermissionBatcher(): (permission: Permission) => Promise<boolean> {
+  let open: { readonly asked: Permission[]; readonly answers: Promise<boolean[]> } | undefined;
+  const ask = async (asked: readonly Permission[]) => {
+    await new Promise((resolve) => setTimeout(resolve));
+    if (open?.asked === asked) open = undefined;
+    return (await (await post(consolePaths.permissions, asked)).json()) as boolean[];
+  };
+  return async (permission) => {
+    if (open === undefined || open.asked.length === maxPermissionsPerRequest) {
+      const asked: Permission[] = [];
+      open = { asked, answers: ask(asked) };
+    }
+    const at = open.asked.push(permission) - 1;
+    return (await open.answers)[at] === true;
+  };
+}
+
+const checkPermission = createPermissionBatcher();
+
+const permissionQuery = (permission: Permission) =>
+  queryOptions({ queryKey: ['can', permission], queryFn: () => checkPermission(permission), staleTime: 30_000 });
+
+export function can(permission: Permission): Promise<boolean> {
+  return queryClient.fetchQuery(permissionQuery(permission));
+}
+
+/**
+ * Returns undefined until the answer is known. The server still checks every request; this only hides what would fail.
+ */
+export function useCan(action: string, resource: Omit<Permission, 'action'> = {}): boolean | undefined {
+  return useQuery(permissionQuery({ action, ...resource })).data;
+}

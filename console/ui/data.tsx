@@ -1,0 +1,78 @@
+/** Tables, lists of facts and times. */
+import { Table, VisuallyHidden } from '@mantine/core';
+import { useInterval } from '@mantine/hooks';
+import { Fragment, type ReactNode, useState } from 'react';
+import { printDuration } from '../../src/command/print.ts';
+
+export type Column<Row> = {
+  readonly head: string;
+  readonly cell: (row: Row) => ReactNode;
+  /** Numbers and buttons are aligned to the right. */
+  readonly right?: boolean;
+  /** Only screen readers get the head of a column with buttons. */
+  readonly isHeadHidden?: boolean;
+};
+
+type TableProps<Row> = {
+  readonly label: string;
+  readonly columns: readonly Column<Row>[];
+  readonly rows: readonly Row[];
+  readonly keyOf: (row: Row) => string;
+};
+
+export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>) {
+  return (
+    <div style={{ overflowX: 'auto', position: 'relative' }}>
+      <Table aria-label={label}>
+        <Table.Thead>
+          <Table.Tr>
+            {columns.map(({ head, right, isHeadHidden }) => (
+              <Table.Th key={head} ta={right ? 'right' : 'left'}>
+                {isHeadHidden ? <VisuallyHidden>{head}</VisuallyHidden> : head}
+              </Table.Th>
+            ))}
+          </Table.Tr>
+        </Table.Thead>
+        <Table.Tbody>
+          {rows.map((row) => (
+            <Table.Tr key={keyOf(row)}>
+              {columns.map(({ head, cell, right }) => (
+                <Table.Td key={head} ta={right ? 'right' : 'left'}>
+                  {cell(row)}
+                </Table.Td>
+              ))}
+            </Table.Tr>
+          ))}
+        </Table.Tbody>
+      </Table>
+    </div>
+  );
+}
+
+/** Names with their values. A fact whose value is undefined is left out. */
+export function Facts({ facts }: { readonly facts: Readonly<Record<string, ReactNode>> }) {
+  const known = Object.entries(facts).filter(([, value]) => value !== undefined);
+  return (
+    <dl className="facts">
+      {known.map(([name, value]) => (
+        <Fragment key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </Fragment>
+      ))}
+    </dl>
+  );
+}
+
+/** A time relative to now, such as `3 min ago` or `in 2 h 5 min`. Hovering shows the exact time. */
+export function Ago({ ms }: { readonly ms: number }) {
+  const [, setTick] = useState(0);
+  useInterval(() => setTick((tick) => tick + 1), 5000, { autoInvoke: true });
+  const agoMs = Date.now() - ms;
+  const relative = agoMs > 0 ? `${printDuration(agoMs)} ago` : `in ${printDuration(-agoMs)}`;
+  return (
+    <time dateTime={new Date(ms).toISOString()} title={new Date(ms).toLocaleString()} style={{ whiteSpace: 'nowrap' }}>
+      {Math.abs(agoMs) < 3000 ? 'just now' : relative}
+    </time>
+  );
+}

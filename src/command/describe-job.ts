@@ -1,0 +1,28 @@
+/** Describes the progress of a job, for the command line and the console. */
+import type { JobProgress } from '../admin/contract.ts';
+import { counted } from '../base/counted.ts';
+import { printBytes, printCount, printDuration } from './print.ts';
+
+/** Returns a number from 0 to 1. It is 0 while the total is unknown. */
+export function fractionDone({ done, total }: JobProgress): number {
+  return total === undefined || total === 0 ? 0 : Math.min(1, done / total);
+}
+
+/** Describes a job in one line, such as `drain of v2: 1,200 of 4,800 blocks, 25 %, 12 s left`. */
+export function describeProgress(progress: JobProgress): string {
+  const { kind, volume, ofNode, bucket, state, total, etaMs, error } = progress;
+  const subject = volume ?? ofNode ?? bucket;
+  const name = subject === undefined ? kind : `${kind} of ${subject}`;
+  if (state === 'failed') return `${name} failed: ${error ?? 'unknown reason'}`;
+  if (state === 'done') return `${name} done: ${amountOf(progress)}`;
+  const part = total === undefined || total === 0 ? '' : `, ${Math.floor(fractionDone(progress) * 100)} %`;
+  const eta = etaMs === undefined ? '' : `, ${printDuration(etaMs)} left`;
+  return `${name}: ${amountOf(progress)}${part}${eta}`;
+}
+
+/** Formats how much of a job is done, such as `1,200 of 4,800 blocks` or `3.0 GiB of 5.0 GiB`. */
+function amountOf({ unit, done, total }: JobProgress): string {
+  const print = unit === 'bytes' ? printBytes : printCount;
+  const withUnit = (count: number) => (unit === 'bytes' ? printBytes(count) : counted(count, unit.slice(0, -1)));
+  return total === undefined || total === done ? withUnit(done) : `${print(done)} of ${withUnit(total)}`;
+}
