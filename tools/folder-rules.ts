@@ -56,8 +56,18 @@ export const ioFolders: readonly string[] = [
   'console/build.ts',
 ];
 
-/** Only these files and the browser's code may read the system clock and random numbers. Everything else gets a Clock and a Random. */
+/**
+ * Only these files and the browser's code may read the system clock and random numbers. Everything else gets a Clock
+ * and a Random.
+ */
 export const clockFiles: readonly string[] = ['base/clock.ts', 'base/random.ts', 'console'];
 
 /** Only these folders may read process.env. */
-export const environmentFolders: readonly string[] = ['config', 'storage', 'server', 'command', 'cli', 'console/build.ts'];
+export const environmentFolders: readonly string[] = [
+  'config',
+  'storage',
+  'server',
+  'command',
+  'cli',
+  'console/build.ts',
+];
