@@ -3,7 +3,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { fromUtf8, hex, utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
-import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import { type AccessKeyRecord, isRoleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
 import { decrypt, deriveKey, encrypt } from '../encryption/cipher.ts';
 import { type Policy, parseKeyPolicy } from './policy.ts';
 
@@ -15,8 +15,35 @@ export type User = {
   readonly policy: Policy;
 };
 
+/** `trust` is missing if an earlier version has restored the role from a backup. Nobody may assume such a role. */
+export type Role = User & { readonly trust: TrustRecord | undefined };
+
+/** The facts about temporary credentials (see temporary-credentials.ts). */
+export type Session = {
+  /** The temporary access key id, with which requests are signed. */
+  readonly accessKeyId: string;
+  /** The name of the access key, or of whoever has assumed the roles. */
+  readonly name: string;
+  /** The requester chooses this name, so it proves nothing. */
+  readonly sessionName: string;
+  readonly expiresAtMs: number;
+  /** If there is a session policy, it must allow each request too. */
+  readonly policy: Policy | undefined;
+};
+
+/**
+ * `accessKeyId` names the sender in logs and for fair shares. With temporary credentials it is the id of the permanent
+ * key, or `role:ROLES/HOLDER`, so that more sessions do not get a larger share.
+ */
 export type Identity =
-  | { readonly kind: 'root'; readonly accessKeyId: string }
+  | { readonly kind: 'root'; readonly accessKeyId: string; readonly arn?: string; readonly session?: Session }
+  | {
+      readonly kind: 'role';
+      readonly accessKeyId: string;
+      /** A request is allowed if one of these roles is allowed to send it. */
+      readonly roles: readonly [Role, ...Role[]];
+      readonly session?: Session;
+    }
   | {
       readonly kind: 'user';
       readonly accessKeyId: string;
@@ -25,8 +52,15 @@ export type Identity =
        * it.
        */
       readonly users: readonly [User, ...User[]];
+      readonly session?: Session;
     }
-  | { readonly kind: 'anonymous' };
+  | { readonly kind: 'anonymous'; readonly session?: undefined };
+
+/** The policies of the sender's keys or roles, followed by its session policy. */
+export function policiesOf(identity: Identity): readonly Policy[] {
+  const users = identity.kind === 'user' ? identity.users : identity.kind === 'role' ? identity.roles : [];
+  return [...users.map(({ policy }) => policy), ...(identity.session?.policy ? [identity.session.policy] : [])];
+}
 
 /** The owner of the store, identified by the key created at the first start. */
 export function rootIdentity(accessKeyId: string): Identity {
@@ -41,10 +75,10 @@ export type AccessKey = { readonly accessKeyId: string; readonly secretAccessKey
 export type Account = { readonly key: AccessKey; readonly accountId: string };
 
 /** An access key and its user. The secret is only used for signatures; never log or send it. */
-type Credential = AccessKey & { readonly identity: Identity };
+export type Credential = AccessKey & { readonly identity: Identity };
 
 export type Credentials = {
-  /** Undefined if there is no such key. */
+  /** Finds a permanent key or a role. For the id in a request, use `CredentialFinder` instead. */
   find(accessKeyId: string, options?: CallOptions): Promise<Credential | undefined>;
 };
 
@@ -72,18 +106,24 @@ const maxCachedKeys = 1024;
 
 /** The root key and the keys in the catalog. The catalog is read for every request, so that changes apply at once. */
 export function storeCredentials({ root, accountId, dataKey, store }: CredentialsOptions): Credentials {
-  const rootOnly = rootCredentials(root);
+  const rootCredential: Credential = {
+    ...root,
+    identity: { kind: 'root', accessKeyId: root.accessKeyId, arn: rootArn(accountId) },
+  };
   const box = new SecretBox({ dataKey, rootSecret: root.secretAccessKey });
   const cache = new Map<string, { readonly version: string; readonly credential: Credential }>();
   const read = (accessKeyId: string, chain: readonly AccessKeyRecord[]): Credential | undefined => {
     const [record, ...parents] = chain;
     if (record === undefined) return undefined;
-    const version = chain.map(({ encryptedSecret, policy }) => hex(encryptedSecret) + policy).join();
+    const version = chain.map(versionOf).join();
     const known = cache.get(accessKeyId);
     if (known?.version === version) return known.credential;
     const users = [userOf(record, accountId), ...parents.map((parent) => userOf(parent, accountId))] as const;
     const secretAccessKey = box.decrypt(accessKeyId, record.encryptedSecret);
-    const credential: Credential = { accessKeyId, secretAccessKey, identity: { kind: 'user', accessKeyId, users } };
+    const identity: Identity = isRoleId(accessKeyId)
+      ? { kind: 'role', accessKeyId, roles: [roleOf(record, accountId)] }
+      : { kind: 'user', accessKeyId, users };
+    const credential = { accessKeyId, secretAccessKey, identity };
     if (cache.size >= maxCachedKeys) cache.clear();
     cache.set(accessKeyId, { version, credential });
     return credential;
@@ -91,7 +131,7 @@ export function storeCredentials({ root, accountId, dataKey, store }: Credential
   return {
     find: (accessKeyId, options) =>
       accessKeyId === root.accessKeyId
-        ? rootOnly.find(accessKeyId)
+        ? Promise.resolve(rootCredential)
         : store.findKeyChain(accessKeyId, options).then((chain) => read(accessKeyId, chain)),
   };
 }
@@ -102,6 +142,19 @@ export function rootArn(accountId: string): string {
 
 export function userArn(accountId: string, name: string): string {
   return `arn:aws:iam::${accountId}:user/${name}`;
+}
+
+export function roleArn(accountId: string, name: string): string {
+  return `arn:aws:iam::${accountId}:role/${name}`;
+}
+
+function versionOf({ encryptedSecret, policy, trust }: AccessKeyRecord): string {
+  return hex(encryptedSecret) + policy + (trust === undefined ? '' : JSON.stringify(trust));
+}
+
+function roleOf(record: AccessKeyRecord, accountId: string): Role {
+  const name = roleName(record.accessKeyId);
+  return { ...userOf(record, accountId), arn: roleArn(accountId, name), name, trust: record.trust };
 }
 
 function userOf({ accessKeyId, name, policy }: AccessKeyRecord, accountId: string): User {

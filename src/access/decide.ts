@@ -26,12 +26,16 @@ export type Rules = {
  *   policy, so that no policy locks the owner out.
  * - A user needs an `Allow` in the policy of the key or of the bucket, and no `Deny` in either.
  * - An anonymous request needs an `Allow` for everybody in the policy of the bucket.
+ * - A role is treated like a user. Of several roles, one must be allowed.
+ * - A session policy must allow the request by itself, whatever the policy of the bucket says.
  */
 export function decide(
   identity: Identity,
   action: AnyAction,
   { resource, policy, context }: Rules & { readonly resource: Resource },
 ): Decision {
+  const limit = identity.session?.policy;
+  if (limit && effectOf(limit, { action, resource, principal: undefined, context }) !== 'Allow') return 'deny';
   if (identity.kind === 'root') {
     if (policy === undefined || alwaysAllowsRoot(action)) return 'allow';
     const arn = context('aws:PrincipalArn');
@@ -50,6 +54,7 @@ export function decide(
  * may not, because such a call would let it escape that restriction.
  */
 export function isFullAdministrator(identity: Identity, context: RequestContext): boolean {
+  if (identity.session?.policy && !allowsAllAdministration(identity.session.policy, context)) return false;
   if (identity.kind === 'root') return true;
   const isAllowed: IsAllowed = (user, own) => user !== undefined && allowsAllAdministration(user.policy, own);
   return allowIfAllUsers(identity, context, isAllowed) === 'allow';
@@ -69,6 +74,8 @@ export function decideForSome(
   action: Action,
   { resource, policy, context }: Rules & { readonly resource: Resource },
 ): Decision {
+  const limit = identity.session?.policy;
+  if (limit && !couldAllow(limit, { action, resource, principal: undefined, context })) return 'deny';
   if (identity.kind === 'root') return 'allow';
   return allowIfAllUsers(identity, context, (user, ownContext) => {
     const request = { action, resource, principal: user?.arn, context: ownContext };
@@ -86,6 +93,8 @@ function allowIfAllUsers(
   switch (identity.kind) {
     case 'user':
       return identity.users.every((user) => isAllowed(user, contextOf(user, identity, context))) ? 'allow' : 'deny';
+    case 'role':
+      return identity.roles.some((role) => isAllowed(role, contextOfRole(role, identity, context))) ? 'allow' : 'deny';
     case 'anonymous':
       return isAllowed(undefined, context) ? 'allow' : 'deny';
     default:
@@ -109,6 +118,14 @@ function contextOf(
     ['aws:PrincipalArn', user.arn],
   ]);
   return (key) => own.get(key) ?? context(key);
+}
+
+/** Each role of a session is checked as if it were the only one. */
+function contextOfRole(role: User, { session }: Identity, context: RequestContext): RequestContext {
+  return (key) => {
+    if (key === 'aws:PrincipalArn') return role.arn;
+    return key === 'aws:userid' ? `${role.accessKeyId}:${session?.sessionName}` : context(key);
+  };
 }
 
 /** The access rules of a bucket, which apply to every request for that bucket. */

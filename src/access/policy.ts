@@ -43,7 +43,7 @@ const maxPolicyBytes = 20 * 1024;
 const defaultVersion = '2008-10-17';
 const versions = ['2012-10-17', defaultVersion];
 const arnPrefix = 'arn:aws:s3:::';
-const principalArn = /^arn:aws:iam::\d{12}:(root|user\/[\w+=,.@-]{1,64})$/;
+const principalArn = /^arn:aws:iam::\d{12}:(root|(user|role)\/[\w+=,.@-]{1,64})$/;
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -129,7 +129,7 @@ function principalsOf(principal: unknown): readonly string[] {
   if (named.length > 0 && named.every((each) => each === '*' || (isNamed && principalArn.test(each)))) return named;
   throw malformed(
     'Principal must be "*", {"AWS": "arn:aws:iam::ACCOUNT:user/NAME"} with the name of an access key, ' +
-      'or {"AWS": "arn:aws:iam::ACCOUNT:root"}',
+      'the same with role/NAME, or {"AWS": "arn:aws:iam::ACCOUNT:root"}',
   );
 }
 
@@ -262,7 +262,7 @@ function includesPrincipal({ principals, effect }: Statement, principal: string 
   if (principals.includes('*')) return true;
   if (principal === undefined) return false;
   if (principals.includes(principal) || principals.includes('users')) return true;
-  return effect === 'Deny' && principals.includes(principal.replace(/:user\/.*$/, ':root'));
+  return effect === 'Deny' && principals.includes(principal.replace(/:(user|role)\/.*$/, ':root'));
 }
 
 function parseJson(text: string): unknown {

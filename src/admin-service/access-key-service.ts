@@ -6,7 +6,7 @@ import type { AccessKeyService, AccessKeyStatus } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { addAccessKey, changeAccessKey, isRefused, listAccessKeys, removeAccessKey } from '../catalog/access-keys.ts';
-import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import { type AccessKeyRecord, isRoleId } from '../catalog/records/access-key.ts';
 import { secretKey } from '../config/value.ts';
 import { newAccessKey } from '../storage/directory/root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -27,6 +27,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
   return {
     createKey: async ({ name, policy, parent }, options) => {
       checkName(name);
+      refuseRole(parent);
       parseKeyPolicy(policy);
       const { accessKeyId, secretAccessKey } = newAccessKey(random);
       const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
@@ -36,16 +37,23 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       await addAccessKey(kv, record, options);
       return { ...statusOf(record), secretAccessKey };
     },
-    listKeys: async (_, options) => (await listAccessKeys(kv, options)).map(statusOf),
-    setKey: async (input, options = {}) => statusOf(await setKey(parts, input, options)),
+    listKeys: async (_, options) =>
+      (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => !isRoleId(accessKeyId)).map(statusOf),
+    setKey: async (input, options = {}) => {
+      refuseRole(input.accessKeyId);
+      return statusOf(await setKey(parts, input, options));
+    },
     replaceRootKey: (input, options = {}) => replaceRootKey(parts, input, options),
-    removeKey: async ({ accessKeyId }, options) => (await removeAccessKey(kv, accessKeyId, options)).map(statusOf),
+    removeKey: async ({ accessKeyId }, options) => {
+      refuseRole(accessKeyId);
+      return (await removeAccessKey(kv, accessKeyId, options)).map(statusOf);
+    },
   };
 }
 
 /** A site that is not the home of its group can only disable a key for itself, and undo that. */
-async function setKey(
-  { storage, sites: { group } }: Parts,
+export async function setKey(
+  { storage, sites: { group } }: Pick<Parts, 'storage' | 'sites'>,
   { accessKeyId, policy, enabled }: Parameters<AccessKeyService['setKey']>[0],
   options: CallOptions,
 ): Promise<AccessKeyRecord> {
@@ -94,7 +102,11 @@ async function replaceRootKey(
   return { accessKeyId: key.accessKeyId };
 }
 
-function checkName(name: string): void {
+function refuseRole(id: string | undefined): void {
+  if (id !== undefined && isRoleId(id)) throw new CopysetError('request.invalid', `${id} is not an access key`);
+}
+
+export function checkName(name: string): void {
   if (/^[\w+=,.@-]{1,64}$/.test(name)) return;
   throw new CopysetError(
     'request.invalid',

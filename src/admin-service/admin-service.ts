@@ -35,6 +35,7 @@ import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, storeProblems } from './problems.ts';
 import { replicationService } from './replication-service.ts';
+import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { nodeStatuses } from './site-status.ts';
@@ -84,6 +85,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...localityService(parts),
     ...replicationService(parts),
     ...accessKeyService(parts),
+    ...roleService(parts),
     ...parts.backups.service,
     ...parts.sites.group.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),

@@ -34,8 +34,9 @@ export async function authorizeCall({ name, input }: AdminCall, sender: Sender, 
   const resource = bucket === undefined ? {} : { bucket, key };
   if (decide(identity, action, { resource, policy: undefined, context }) === 'deny') {
     const target = bucket === undefined ? '' : ` for bucket ${bucket}`;
-    const hint = 'an administrator can change the policy with `copyset key set`';
-    throw denied(`the policy of key ${identity.accessKeyId} does not allow ${action}${target}`, hint);
+    const [what, command] = identity.kind === 'role' ? ['', 'role'] : ['key ', 'key'];
+    const hint = `an administrator can change the policy with \`copyset ${command} set\``;
+    throw denied(`the policy of ${what}${identity.accessKeyId} does not allow ${action}${target}`, hint);
   }
 
   const { needsAdministrator = [] } = operationOf(name);
@@ -45,6 +46,11 @@ export async function authorizeCall({ name, input }: AdminCall, sender: Sender, 
 
   if (name === 'locateObjects' && !(await mayList(input as LocateQuery, sender, options)))
     throw denied(`this key may not list these objects of bucket ${bucket}`, 'it needs s3:ListBucket for the prefix');
+
+  // A key under the caller's own would outlive a role's session, and would escape a session policy.
+  const changesKeys = name === 'createKey' || name === 'setKey' || name === 'removeKey';
+  if (changesKeys && (identity.kind === 'role' || identity.session?.policy !== undefined))
+    throw denied('with a role or a session policy, only a full administrator may change access keys');
 
   // A key never has more permissions than its parent, so the keys under the caller's own may have any policy.
   if (name === 'createKey') {

@@ -38,11 +38,12 @@ export function keyGate(options: KeyGateOptions): Gate {
     const head = { method, target, headers: new HeaderFields(rawHeaders) };
     const peer = { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket };
     const client = proxies.clientOf(peer, head.headers);
-    return {
+    const caller = {
       who: claimedAccessKeyId(head) ?? 'anonymous',
       source: client.address,
-      authenticate: (call) => authenticate(parts, { head, client }, call),
+      authenticate: (call: CallOptions) => authenticate(parts, { head, client, caller }, call),
     };
+    return caller;
   };
 }
 
@@ -52,9 +53,13 @@ type Parts = KeyGateOptions & {
   readonly used: Map<string, Set<string>>;
 };
 
-type Request = { readonly head: RequestHead; readonly client: Client };
+type Request = { readonly head: RequestHead; readonly client: Client; readonly caller: { who: string } };
 
-async function authenticate(parts: Parts, { head, client }: Request, options: CallOptions): Promise<Authenticated> {
+async function authenticate(
+  parts: Parts,
+  { head, client, caller }: Request,
+  options: CallOptions,
+): Promise<Authenticated> {
   if (!client.isSecure && !isLoopback(client.address))
     throw denied('Calls from other machines need TLS', 'give the server admin-tls-cert and admin-tls-key');
   if (head.target.includes('?')) throw denied('The admin API accepts no query', 'sign in the Authorization header');
@@ -64,8 +69,9 @@ async function authenticate(parts: Parts, { head, client }: Request, options: Ca
     throw denied('The admin API needs an access key', 'sign the request with Signature Version 4');
   if (mode.kind !== 'hashed') throw denied('The body must be signed', 'send its SHA-256 in x-amz-content-sha256');
   // The audit log relies on the claimed id, so a header must not be able to name two keys.
-  if (claimedAccessKeyId(head) !== identity.accessKeyId)
+  if (claimedAccessKeyId(head) !== (identity.session ?? identity).accessKeyId)
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
+  caller.who = identity.accessKeyId;
   const authorize: Authorize = async (call, callOptions) => {
     if (call.bodySha256 !== mode.sha256)
       throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');

@@ -24,6 +24,8 @@ export type ServiceParts = {
   readonly account: () => Account;
   readonly dataKey: Uint8Array | undefined;
   readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
+  /** The OpenID provider of the console, if it has single sign-on. */
+  readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   readonly jobs: Jobs;
   readonly history: CatalogHistory;
   readonly catalogCopies: Pick<CatalogCopies, 'status'>;

@@ -25,6 +25,7 @@ import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from '.
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
+import type { RoleService } from './role-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
 import type { WebhookStatus } from './webhook-status.ts';
 
@@ -337,6 +338,7 @@ export type AdminService = CatalogService &
   EncryptionService &
   GroupService &
   ReplicationService &
+  RoleService &
   AccessKeyService & {
     status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;
     /**

@@ -55,6 +55,11 @@ const copies = whole(1, 5);
 
 const version = { bucket, key: text, versionId: maybeText };
 const bucketSettings = { writeQuorum: copies, blockBytes: whole(1), md5Etags: flag };
+const names = v.optional(v.array(v.pipe(text, v.regex(/^.{1,512}$/, 'must have 1–512 characters'))));
+const trust = {
+  ...{ accessKeys: names, groups: names, subjects: names, issuer: maybeText, audiences: names },
+  ...{ groupsClaim: maybeText, ca: maybeText, jwks: maybeText, maxSessionSeconds: whole(900, 43_200) },
+};
 const backupLocation = { url: v.optional(path), secret: maybeText };
 const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
 
@@ -203,6 +208,21 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { secretAccessKey: maybeText },
     needsAdministrator: true,
   },
+
+  createRole: {
+    ...change,
+    summary: 'Create a role, which is used through temporary credentials',
+    input: { name: text, policy, ...trust },
+    needsAdministrator: true,
+  },
+  listRoles: { ...read, summary: 'List the roles with their policies, and who may assume them', input: {} },
+  setRole: {
+    ...change,
+    summary: 'Change a role, disable or enable it, or end its sessions',
+    input: { name: text, policy: v.optional(policy), ...trust, enabled: flag, endSessions: flag },
+    needsAdministrator: true,
+  },
+  removeRole: { ...change, summary: 'Delete a role', input: { name: text }, needsAdministrator: true },
 
   rewrapKeys: { ...job, summary: 'Wrap the keys of all encrypted objects with the current keys', input: {} },
 

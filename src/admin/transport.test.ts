@@ -76,6 +76,7 @@ function farEnd(): FarEnd {
       throw new CopysetError('busy', 'too many');
     },
     createKey: refuse,
+    ...{ createRole: refuse, listRoles: refuse, setRole: refuse, removeRole: refuse },
     listKeys: refuse,
     setKey: refuse,
     replaceRootKey: refuse,

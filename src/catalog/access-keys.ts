@@ -2,7 +2,14 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
-import { type AccessKeyRecord, accessKeyCodec, accessKeyKey, accessKeyRange } from './records/access-key.ts';
+import {
+  type AccessKeyRecord,
+  accessKeyCodec,
+  accessKeyKey,
+  accessKeyRange,
+  isRoleId,
+  roleName,
+} from './records/access-key.ts';
 import { absent, collectRecords, commitEach, readRecord, type Stored, transact, unchanged } from './stored.ts';
 
 /**
@@ -19,6 +26,8 @@ export async function addAccessKey(kv: Kv, record: AccessKeyRecord, options: Cal
       if (ancestors.length >= maxChainLength)
         throw new CopysetError('request.invalid', `At most ${maxChainLength} keys can be created under one another`);
       const key = accessKeyKey(record.accessKeyId);
+      if (isRoleId(record.accessKeyId) && (await readRecord(kv, accessKeyCodec, key, options)) !== undefined)
+        throw new CopysetError('already_exists', `Role ${roleName(record.accessKeyId)} exists already`);
       const put = [{ key, value: accessKeyCodec.encode(record) }];
       return { commit: { expect: [absent(key), ...ancestors.map(unchanged)], put }, value: undefined };
     },
@@ -57,33 +66,43 @@ async function readChain(
   return chain;
 }
 
-async function findAccessKey(
+/** Rejects with `not_found`. */
+export async function findAccessKey(
   kv: Pick<Kv, 'get'>,
   accessKeyId: string,
   options: CallOptions,
 ): Promise<Stored<AccessKeyRecord>> {
   const stored = await readRecord(kv, accessKeyCodec, accessKeyKey(accessKeyId), options);
   if (stored !== undefined) return stored;
+  if (isRoleId(accessKeyId)) {
+    const message = `Role ${roleName(accessKeyId)} does not exist; \`copyset role ls\` shows the names`;
+    throw new CopysetError('not_found', message, { details: { what: 'role' } });
+  }
   throw new CopysetError('not_found', `Access key ${accessKeyId} does not exist; \`copyset key ls\` shows the ids`, {
     details: { what: 'access_key' },
   });
 }
 
+/** The result includes the roles. */
 export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<AccessKeyRecord[]> {
   return collectRecords(kv, accessKeyCodec, accessKeyRange, options);
 }
 
+type KeyChange = Partial<
+  Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret' | 'trust'>
+>;
+
 export async function changeAccessKey(
   kv: Kv,
   accessKeyId: string,
-  change: Partial<Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret'>>,
+  change: KeyChange | ((record: AccessKeyRecord) => KeyChange),
   options: CallOptions = {},
 ): Promise<AccessKeyRecord> {
   return transact(
     kv,
     async () => {
       const stored = await findAccessKey(kv, accessKeyId, options);
-      const value = { ...stored.record, ...change };
+      const value = { ...stored.record, ...(typeof change === 'function' ? change(stored.record) : change) };
       const put = [{ key: stored.key, value: accessKeyCodec.encode(value) }];
       return { commit: { expect: [unchanged(stored)], put }, value };
     },

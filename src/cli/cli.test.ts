@@ -37,6 +37,7 @@ function recordedJob(steps: readonly JobProgress[]) {
   };
 }
 
+const noRoles = () => Promise.reject(new Error('test/roles covers these commands'));
 const service: AdminService = {
   ...({} as LocalityService & NodeService & GroupService & ReplicationService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
@@ -79,6 +80,7 @@ const service: AdminService = {
   removeBucket: async () => {
     throw new CopysetError('not_empty', 'bucket models still holds objects');
   },
+  ...{ createRole: noRoles, listRoles: noRoles, setRole: noRoles, removeRole: noRoles },
   createKey: recorded({ ...accessKey, secretAccessKey: 'a-secret' }),
   listKeys: async () => [accessKey],
   setKey: recorded(accessKey),

@@ -88,6 +88,8 @@ export type AdmitOptions = CallOptions & {
   readonly client: Client;
   readonly needsHome?: boolean;
   readonly form?: Form | undefined;
+  /** Gets the sender's verified name, so that the audit log has it even if the request is then refused. */
+  readonly sender?: { accessKeyId?: string | undefined };
 };
 
 export class Authorizer {
@@ -125,6 +127,7 @@ export class Authorizer {
       ? this.#authenticator.authenticate({ head, query }, options)
       : this.#authenticateForm({ head, query }, form, options));
     const { identity } = request;
+    if (options.sender && identity.kind !== 'anonymous') options.sender.accessKeyId = identity.accessKeyId;
     const { headers } = request.head;
     const policies = new Policies(this.#accessOf);
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);

@@ -25,6 +25,7 @@ export const s3Codes = {
   BucketNotEmpty: { status: 409, text: 'The bucket is not empty' },
   EntityTooLarge: { status: 400, text: 'The body is larger than the limit' },
   EntityTooSmall: { status: 400, text: 'A part other than the last one is smaller than 5 MiB' },
+  ExpiredToken: { status: 400, text: 'The session token has expired' },
   IllegalVersioningConfigurationException: { status: 400, text: 'The versioning configuration is not valid' },
   IncompleteBody: { status: 400, text: 'The body is shorter than its declared length' },
   InsufficientStorage: {
@@ -51,7 +52,7 @@ export const s3Codes = {
   InvalidRequest: { status: 400, text: 'The request is not valid' },
   InvalidRetentionPeriod: { status: 400, text: 'The default retention period is not valid' },
   InvalidTag: { status: 400, text: 'A tag is not valid' },
-  InvalidToken: { status: 400, text: 'Session tokens are not supported' },
+  InvalidToken: { status: 400, text: 'The session token is malformed, or no longer valid' },
   InvalidURI: { status: 400, text: 'The request target cannot be parsed' },
   KeyTooLongError: { status: 400, text: 'The key is longer than 1024 bytes' },
   LockHeld: { status: 409, text: 'Another client holds the Copyset lock; try again' },

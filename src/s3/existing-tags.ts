@@ -3,7 +3,7 @@
  * the store is told these tags, and refuses a version that has others.
  */
 import type { ConditionValues, Resource } from '../access/action.ts';
-import type { Identity } from '../access/credentials.ts';
+import { type Identity, policiesOf } from '../access/credentials.ts';
 import { testsExistingTags } from '../access/policy.ts';
 import { seesExistingTags } from '../access/tag-keys.ts';
 import { isCopysetError } from '../base/errors.ts';
@@ -21,7 +21,7 @@ export class ExistingTags {
 
   /** Returns the permissions that need `read`. Most requests have none. */
   static neededBy(permissions: readonly ScopedPermission[], identity: Identity, policies: Policies) {
-    const isTestedByKey = identity.kind === 'user' && identity.users.some(({ policy }) => testsExistingTags(policy));
+    const isTestedByKey = policiesOf(identity).some(testsExistingTags);
     return permissions.filter(
       ({ action, resource }) =>
         (isTestedByKey || testsExistingTags(policies.get(resource.bucket).policy)) && seesExistingTags(action),

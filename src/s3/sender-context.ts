@@ -42,6 +42,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
   'aws:PrincipalAccount': ({ identity, accountId }) => (identity.kind === 'anonymous' ? 'anonymous' : accountId),
   'aws:PrincipalArn': ({ identity, accountId }) => {
     if (identity.kind === 'anonymous') return undefined;
+    if (identity.kind === 'role') return identity.roles[0].arn;
     return identity.kind === 'root' ? rootArn(accountId) : identity.users[0].arn;
   },
   'aws:PrincipalType': ({ identity }) => principalTypes[identity.kind],
@@ -51,6 +52,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
   'aws:UserAgent': header('user-agent'),
   'aws:userid': ({ identity, accountId }) => {
     if (identity.kind === 'anonymous') return 'anonymous';
+    if (identity.kind === 'role') return `${identity.roles[0].accessKeyId}:${identity.session?.sessionName}`;
     return identity.kind === 'root' ? accountId : identity.accessKeyId;
   },
   'aws:username': ({ identity }) => (identity.kind === 'user' ? identity.users[0].name : undefined),
@@ -73,7 +75,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
     mode.kind === 'unsigned-chunks-trailer' ? 'UNSIGNED-PAYLOAD' : head.headers.get('x-amz-content-sha256'),
 };
 
-const principalTypes = { root: 'Account', user: 'User', anonymous: 'Anonymous' } as const;
+const principalTypes = { root: 'Account', user: 'User', role: 'AssumedRole', anonymous: 'Anonymous' } as const;
 
 /** Returns a reader for a header. Policies compare text, so the header's bytes are decoded if they are valid UTF-8. */
 function header(name: string): Reader {

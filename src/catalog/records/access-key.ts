@@ -1,6 +1,10 @@
-/** An access key with its policy. The secret is encrypted (see access/secret-box.ts). */
+/**
+ * An access key with its policy. The secret is encrypted (see access/credentials.ts).
+ *
+ * A role is stored as an access key whose secret nobody is told, so groups of sites and backups carry it like any key.
+ */
 import { utf8 } from '../../base/bytes.ts';
-import { bytesField, flagField, idField, recordField, textField, uintField } from '../codec/fields.ts';
+import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -9,6 +13,21 @@ const stampFields = { home: required(1, idField<string>()), atMs: required(2, ui
 
 export type KeyStamp = RecordOf<typeof stampFields>;
 export const keyStampField = recordField(defineRecord('key stamp', 1, stampFields));
+
+/** Who may assume a role. `RoleTrust` in admin/role-service.ts explains the fields. */
+const trustFields = {
+  accessKeys: required(1, listField(textField)),
+  groups: required(2, listField(textField)),
+  subjects: required(3, listField(textField)),
+  maxSessionSeconds: required(4, uintField),
+  issuer: optional(5, textField),
+  audiences: required(6, listField(textField)),
+  groupsClaim: optional(7, textField),
+  ca: optional(8, textField),
+  jwks: optional(9, textField),
+};
+
+export type TrustRecord = RecordOf<typeof trustFields>;
 
 const fields = {
   accessKeyId: required(1, textField),
@@ -28,6 +47,8 @@ const fields = {
   /** The stamps of the key's creation and of its last change. A key that is older than its group has none. */
   created: optional(10, keyStampField),
   changed: optional(11, keyStampField),
+  /** Only roles have this field. */
+  trust: optional(50, recordField(defineRecord('trust', 1, trustFields))),
 };
 
 export type AccessKeyRecord = RecordOf<typeof fields>;
@@ -35,6 +56,21 @@ export const accessKeyCodec = defineRecord('access key', 1, fields);
 
 export function accessKeyKey(accessKeyId: string): Uint8Array {
   return keyOf('accessKey', utf8(accessKeyId));
+}
+
+const rolePrefix = 'role:';
+
+/** The id under which a role is stored. It is also the `name` in its record, which no access key can have. */
+export function roleId(name: string): string {
+  return rolePrefix + name;
+}
+
+export function isRoleId(id: string): boolean {
+  return id.startsWith(rolePrefix);
+}
+
+export function roleName(id: string): string {
+  return id.slice(rolePrefix.length);
 }
 
 export const accessKeyRange = rangeOf('accessKey');

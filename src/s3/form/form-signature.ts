@@ -27,7 +27,6 @@ export function claimOfForm({ fields }: Form, nowMs: number): FormClaim | undefi
   );
   if (!isVersion4 && !isVersion2 && !fields.has('policy')) return undefined;
   if (isVersion4 && isVersion2) throw malformed('it mixes the fields of Signature Version 2 and 4');
-  if (fields.has('x-amz-security-token')) throw s3Error('InvalidToken');
   const field = (name: string) => {
     const value = fields.get(name);
     if (value === undefined) throw malformed(`it needs the field ${name}, before the file`);

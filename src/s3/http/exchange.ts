@@ -128,11 +128,15 @@ export class Exchange {
     const { signal } = this.#transport;
     const formBucket = s3Api.authorizer.bucketOfForm(this.#head);
     const form = formBucket === undefined ? undefined : await this.#readForm(formBucket, outcome);
-    const authorized = await s3Api.authorizer.authorize(this.#head, { signal, client: this.#client, form });
+    const authorized = await s3Api.authorizer.authorize(this.#head, {
+      signal,
+      client: this.#client,
+      form,
+      sender: outcome,
+    });
     outcome.target = authorized.target;
     outcome.versionId = authorized.query.get('versionId');
     outcome.operation = authorized.operation.name;
-    if (authorized.identity.kind !== 'anonymous') outcome.accessKeyId = authorized.identity.accessKeyId;
     outcome.action = actionOf(authorized.operation, authorized.query);
     const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
     this.requester = requester;

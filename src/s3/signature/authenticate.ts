@@ -1,6 +1,7 @@
 /** Verifies the signature of a request. A request may use only one method of authentication. */
 
 import { anonymous, type Credentials, type Identity } from '../../access/credentials.ts';
+import { CredentialFinder } from '../../access/temporary-credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { canonicalRequest, scopeText, stringToSign } from '../../sigv4/canonical.ts';
@@ -43,7 +44,7 @@ export type AuthenticatorOptions = {
 };
 
 export class Authenticator {
-  readonly #credentials: Credentials;
+  readonly #credentials: CredentialFinder;
   readonly #clock: Clock;
   readonly #domains: readonly string[];
   readonly #acceptsV2: boolean;
@@ -51,7 +52,7 @@ export class Authenticator {
   readonly #claims = new HeaderClaims();
 
   constructor(options: AuthenticatorOptions) {
-    this.#credentials = options.credentials;
+    this.#credentials = new CredentialFinder(options);
     this.#clock = options.clock;
     this.#domains = options.domains ?? [];
     this.#acceptsV2 = options.signatureV2 !== 'off';
@@ -73,7 +74,7 @@ export class Authenticator {
     if (byQuery) return await this.#presigned(request, options);
     if (!byHeader) return { ...request, identity: anonymous, mode: modeWithoutSeed(head), seed: undefined };
     const claim = this.#claims.read(head, this.#clock.wallMs());
-    const { identity, mode, seed } = await this.#verify(head, claim, options);
+    const { identity, mode, seed } = await this.#verify(head, withToken(claim, head.headers), options);
     return { head, query, identity, mode, seed };
   }
 
@@ -86,7 +87,8 @@ export class Authenticator {
     if (claim === undefined) return { ...unsigned, identity: anonymous };
     const { policy, signature, version4 } = claim;
     if (version4 === undefined) this.#requireV2();
-    const credential = await this.#credentials.find(claim.accessKeyId, options);
+    const sessionToken = form.fields.get(tokenField);
+    const credential = await this.#credentials.find({ accessKeyId: claim.accessKeyId, sessionToken }, options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const { identity, secretAccessKey } = credential;
     const seed = version4 && {
@@ -110,8 +112,7 @@ export class Authenticator {
     const effective = withLiftedHeaders(head, query);
     const { headers } = effective.head;
     const claim = claimByQuery(query, headers.get('x-amz-content-sha256'), this.#clock.wallMs());
-    if (headers.has('x-amz-security-token')) throw s3Error('InvalidToken');
-    return { ...effective, ...(await this.#verify(signedForm(head), claim, options)) };
+    return { ...effective, ...(await this.#verify(signedForm(head), withToken(claim, headers), options)) };
   }
 
   async #presignedV2(request: SignedRequest, options: CallOptions): Promise<Authenticated> {
@@ -119,9 +120,8 @@ export class Authenticator {
     const claim = claimByQueryV2(request.query, this.#clock.wallMs());
     const effective = withoutSignatureV2(request);
     const { headers } = effective.head;
-    if (headers.has('x-amz-security-token')) throw s3Error('InvalidToken');
     const mode = modeWithoutSeed(effective.head);
-    const credential = await this.#credentials.find(claim.accessKeyId, options);
+    const credential = await this.#credentials.find(withToken(claim, headers), options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const hostBucket = bucketOfHost(headers.all('host'), request.head.forwarded?.domains ?? this.#domains);
     verifyV2(effective, claim, { secret: credential.secretAccessKey, hostBucket });
@@ -133,8 +133,7 @@ export class Authenticator {
     const { amzDate, signature, signedHeaders, payloadHash } = claim;
     const mode = parsePayloadMode(payloadHash);
     checkSignedHeaders(head.headers, signedHeaders);
-    if (head.headers.has('x-amz-security-token')) throw s3Error('InvalidToken');
-    const credential = await this.#credentials.find(claim.accessKeyId, options);
+    const credential = await this.#credentials.find(claim, options);
     if (credential === undefined) throw s3Error('InvalidAccessKeyId');
     const { identity, secretAccessKey } = credential;
     const scope = scopeText(claim.scope);
@@ -147,6 +146,13 @@ export class Authenticator {
     this.#keys.keep(secretAccessKey, claim.scope, key);
     return { identity, mode, seed: { key, amzDate, scope, signature } };
   }
+}
+
+const tokenField = 'x-amz-security-token';
+
+function withToken<C extends object>(claim: C, headers: HeaderFields): C {
+  const sessionToken = headers.get(tokenField);
+  return sessionToken === undefined ? claim : { ...claim, sessionToken };
 }
 
 /**

@@ -8,7 +8,7 @@ import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { groupFormatLevel, raiseFormatLevel, readStore } from '../../catalog/format-level.ts';
-import { accessKeyCodec, accessKeyKey } from '../../catalog/records/access-key.ts';
+import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../catalog/records/group.ts';
 import { absent } from '../../catalog/stored.ts';
 import { nodeName } from '../../config/value.ts';
@@ -189,6 +189,13 @@ async function findNewKeys(
   const keys = offered.filter(({ record: { accessKeyId } }) => !ownIds.has(accessKeyId) && !changed.has(accessKeyId));
   const taken = new Set(own.filter(({ accessKeyId }) => !offeredIds.has(accessKeyId)).map(({ name }) => name));
   const colliding = [...new Set(keys.map(({ record }) => record.name))].filter((name) => taken.has(name));
+  // The id of a role is its name, so two roles that were created separately can have the same id.
+  const ages = new Map(own.map(({ accessKeyId, createdAtMs }) => [accessKeyId, createdAtMs]));
+  for (const { accessKeyId: id, createdAtMs } of offered.map(({ record }) => record))
+    if (isRoleId(id) && (ages.get(id) ?? createdAtMs) !== createdAtMs) {
+      const problem = `Both this site and the group have a role ${roleName(id)}`;
+      throw new CopysetError('site.refused', `${problem}. Delete it on one side with \`copyset role rm\``);
+    }
   if (colliding.length === 0) return keys;
   throw new CopysetError(
     'site.refused',
