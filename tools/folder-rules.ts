@@ -46,6 +46,7 @@ export const ioFolders: readonly string[] = [
   'site/wire',
   'events/webhook.ts',
   'backup',
+  'console-server',
   'server',
   'doctor',
   'cache-client',

@@ -134,7 +134,7 @@ export const modules = {
     ],
   },
   s3: {
-    imports: ['observe', 'access', 'object', 'sigv4'],
+    imports: ['observe', 'admin', 'access', 'object', 'sigv4'],
     purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
   },
   storage: {
@@ -258,8 +258,16 @@ export const modules = {
     ],
     purpose: ['Implements the admin API.', 'It authorizes calls, reports the status and does what operators ask for.'],
   },
+  'console-server': {
+    imports: ['encryption', 'sigv4', 'admin', 'access', 'object', 's3', 'admin-service'],
+    purpose: [
+      'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
+      'The pages are a workspace beside `src/`.',
+    ],
+  },
   server: {
     imports: [
+      'console-server',
       'events',
       'backup',
       'balancer',

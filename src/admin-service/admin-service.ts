@@ -86,6 +86,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...roleService(parts),
+    ...parts.console,
     ...parts.backups.service,
     ...parts.sites.group.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),

@@ -5,13 +5,13 @@
 import type { RequestContext } from '../access/action.ts';
 import type { Identity } from '../access/credentials.ts';
 import { decide, isFullAdministrator } from '../access/decide.ts';
-import type { AdminCall } from '../admin/caller.ts';
+import type { AdminCall, Authenticated } from '../admin/caller.ts';
 import type { AccessKeyService } from '../admin/contract.ts';
-import type { LocateQuery } from '../admin/locality-service.ts';
-import { type Input, operationOf } from '../admin/operations.ts';
+import { type Input, type OperationName, operationOf } from '../admin/operations.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, toCopysetError } from '../base/errors.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
+import { missingPermission, visibleItem } from './object-names.ts';
 
 type Sender = {
   readonly identity: Exclude<Identity, { readonly kind: 'anonymous' }>;
@@ -22,57 +22,90 @@ type Sender = {
 
 const administratorHint = 'use the root key, or a key whose policy allows admin:* on * and denies nothing';
 
-/** Resolves with the input to use. Rejects with `access.denied`. */
-export async function authorizeCall({ name, input }: AdminCall, sender: Sender, options: CallOptions): Promise<Input> {
-  const { identity, context } = sender;
-  if (isFullAdministrator(identity, context)) return input;
-  const action = `admin:${name}` as const;
-  const denied = (message: string, hint = administratorHint) =>
-    new CopysetError('access.denied', `Access denied: ${message}`, { details: { action, hint } });
+/** Calls that run at the same time can exceed this limit by their number, which is limited too. */
+const maxKeysUnderOne = 1_000;
 
-  const { bucket, key, parent, accessKeyId } = input as Readonly<Record<string, string | undefined>>;
+const keyChanges: readonly OperationName[] = ['createKey', 'setKey', 'removeKey'];
+
+type Call = Pick<AdminCall, 'name' | 'input'>;
+
+/** Returns the rights of a sender whose credentials have been checked. */
+export function rightsOf(sender: Sender): Authenticated {
+  const isAdministrator = isFullAdministrator(sender.identity, sender.context);
+  const owner = ownerOf(sender.identity);
+  if (isAdministrator) return { owner, authorize: async ({ input }) => input };
+  return {
+    owner,
+    authorize: async (call, options) => {
+      await requirePermissions(call, sender, options);
+      return keyChanges.includes(call.name) ? confineToOwnKeys(call, sender, options) : call.input;
+    },
+    show: (name, item, options) => visibleItem(name, item, sender, options),
+  };
+}
+
+/** Whether the sender may make the call. For a change of keys, the answer is about the keys under the sender's own. */
+export async function mayCall(call: Call, sender: Sender, options: CallOptions): Promise<boolean> {
+  try {
+    if (!isFullAdministrator(sender.identity, sender.context)) await requirePermissions(call, sender, options);
+    return true;
+  } catch (error) {
+    if (toCopysetError(error).kind === 'request') return false;
+    throw error;
+  }
+}
+
+async function requirePermissions({ name, input }: Call, sender: Sender, options: CallOptions): Promise<void> {
+  const { identity, context } = sender;
+  const action = `admin:${name}` as const;
+  const { bucket, key } = input as Readonly<Record<string, string | undefined>>;
   const resource = bucket === undefined ? {} : { bucket, key };
   if (decide(identity, action, { resource, policy: undefined, context }) === 'deny') {
     const target = bucket === undefined ? '' : ` for bucket ${bucket}`;
     const [what, command] = identity.kind === 'role' ? ['', 'role'] : ['key ', 'key'];
     const hint = `an administrator can change the policy with \`copyset ${command} set\``;
-    throw denied(`the policy of ${what}${identity.accessKeyId} does not allow ${action}${target}`, hint);
+    throw denied(name, `the policy of ${what}${identity.accessKeyId} does not allow ${action}${target}`, hint);
   }
 
   const { needsAdministrator = [] } = operationOf(name);
-  if (needsAdministrator === true) throw denied(`only a full administrator may call ${name}`);
+  if (needsAdministrator === true) throw denied(name, `only a full administrator may call ${name}`);
   const field = needsAdministrator.find((each) => input[each] !== undefined);
-  if (field !== undefined) throw denied(`only a full administrator may call ${name} with the field ${field}`);
+  if (field !== undefined) throw denied(name, `only a full administrator may call ${name} with the field ${field}`);
 
-  if (name === 'locateObjects' && !(await mayList(input as LocateQuery, sender, options)))
-    throw denied(`this key may not list these objects of bucket ${bucket}`, 'it needs s3:ListBucket for the prefix');
+  const missing = await missingPermission({ name, input }, sender, options);
+  if (missing !== undefined)
+    throw denied(name, `this key may not list these objects of bucket ${bucket}`, `it needs ${missing}`);
 
   // A key under the caller's own would outlive a role's session, and would escape a session policy.
-  const changesKeys = name === 'createKey' || name === 'setKey' || name === 'removeKey';
-  if (changesKeys && (identity.kind === 'role' || identity.session?.policy !== undefined))
-    throw denied('with a role or a session policy, only a full administrator may change access keys');
+  if (keyChanges.includes(name) && (identity.kind === 'role' || identity.session?.policy !== undefined))
+    throw denied(name, 'with a role or a session policy, only a full administrator may change access keys');
+}
 
-  // A key never has more permissions than its parent, so the keys under the caller's own may have any policy.
-  if (name === 'createKey') {
-    if (parent === undefined || parent === identity.accessKeyId) return { ...input, parent: identity.accessKeyId };
-    if (!(await isUnderCaller(parent, sender, options))) throw denied('this key may create keys only under itself');
+/** A key never has more permissions than its parent, so the keys under the caller's own may have any policy. */
+async function confineToOwnKeys({ name, input }: Call, sender: Sender, options: CallOptions): Promise<Input> {
+  const own = sender.identity.accessKeyId;
+  const { parent = own, accessKeyId } = input as Readonly<Record<string, string | undefined>>;
+  const keys = await sender.keys.listKeys({}, options);
+  const parents = new Map(keys.map((key) => [key.accessKeyId, key.parent]));
+  // The parent of a key never changes, so the answer cannot be outdated by the time that it is used.
+  const isUnder = (id: string | undefined, ancestor: string): boolean =>
+    id !== undefined && (parents.get(id) === ancestor || isUnder(parents.get(id), ancestor));
+  if (name !== 'createKey') {
+    if (isUnder(accessKeyId, own)) return input;
+    throw denied(name, 'this key may change only the keys that were created under it');
   }
-  if ((name === 'setKey' || name === 'removeKey') && !(await isUnderCaller(accessKeyId, sender, options)))
-    throw denied('this key may change only the keys that were created under it');
-  return input;
+  if (parent !== own && !isUnder(parent, own)) throw denied(name, 'this key may create keys only under itself');
+  const owner = ownerOf(sender.identity);
+  if (keys.filter((key) => isUnder(key.accessKeyId, owner)).length < maxKeysUnderOne) return { ...input, parent };
+  const hint = 'remove some with `copyset key rm`, or use temporary credentials';
+  throw denied(name, `key ${owner} has ${maxKeysUnderOne} keys under it already`, hint);
 }
 
-/** An operation that lists objects must not show more names than the S3 API would. */
-async function mayList({ bucket, prefix }: LocateQuery, sender: Sender, options: CallOptions): Promise<boolean> {
-  const { policy, isRootOnly } = await sender.accessOf(bucket, options);
-  const context: RequestContext = (key) => (key === 's3:prefix' ? prefix : sender.context(key));
-  return !isRootOnly && decide(sender.identity, 's3:ListBucket', { resource: { bucket }, policy, context }) === 'allow';
+/** The key whose limits apply. It is the topmost parent, because a key can create child keys. */
+export function ownerOf(identity: Sender['identity']): string {
+  return ((identity.kind === 'user' ? identity.users.at(-1) : undefined) ?? identity).accessKeyId;
 }
 
-/** The parent of a key never changes, so the answer cannot be outdated by the time that it is used. */
-async function isUnderCaller(id: string | undefined, { identity, keys }: Sender, options: CallOptions) {
-  const parents = new Map((await keys.listKeys({}, options)).map(({ accessKeyId, parent }) => [accessKeyId, parent]));
-  for (let above = parents.get(id ?? ''); above !== undefined; above = parents.get(above))
-    if (above === identity.accessKeyId) return true;
-  return false;
+function denied(name: OperationName, message: string, hint = administratorHint): CopysetError {
+  return new CopysetError('access.denied', `Access denied: ${message}`, { details: { action: `admin:${name}`, hint } });
 }

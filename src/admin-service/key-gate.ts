@@ -12,12 +12,13 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
+import { RecentIds } from '../base/recent-ids.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { Authenticator, claimedAccessKeyId } from '../s3/signature/authenticate.ts';
 import { type Client, TrustedProxies } from '../s3/trusted-proxies.ts';
-import { authorizeCall } from './authorize.ts';
+import { rightsOf } from './authorize.ts';
 
 export type KeyGateOptions = {
   readonly credentials: Credentials;
@@ -29,11 +30,11 @@ export type KeyGateOptions = {
 };
 
 /** The number of signatures that are remembered for each key, and the number of such keys. */
-const remembered = { signatures: 1_000, keys: 100 };
+const remembered = { idsPerOwner: 1_000, owners: 100 };
 
 export function keyGate(options: KeyGateOptions): Gate {
   const proxies = new TrustedProxies(options.trustedProxies);
-  const parts = { ...options, authenticator: new Authenticator(options), used: new Map<string, Set<string>>() };
+  const parts = { ...options, authenticator: new Authenticator(options), used: new RecentIds(remembered) };
   return ({ method = '', url: target = '', rawHeaders, socket }: IncomingMessage) => {
     const head = { method, target, headers: new HeaderFields(rawHeaders) };
     const peer = { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket };
@@ -50,7 +51,7 @@ export function keyGate(options: KeyGateOptions): Gate {
 type Parts = KeyGateOptions & {
   readonly authenticator: Authenticator;
   /** The signatures of the latest changes, by access key id. */
-  readonly used: Map<string, Set<string>>;
+  readonly used: RecentIds;
 };
 
 type Request = { readonly head: RequestHead; readonly client: Client; readonly caller: { who: string } };
@@ -72,20 +73,20 @@ async function authenticate(
   if (claimedAccessKeyId(head) !== (identity.session ?? identity).accessKeyId)
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
   caller.who = identity.accessKeyId;
+  const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
+  const rights = rightsOf({ ...parts, identity, context });
   const authorize: Authorize = async (call, callOptions) => {
     if (call.bodySha256 !== mode.sha256)
       throw new CopysetError('request.digest_mismatch', 'The body does not match x-amz-content-sha256');
-    const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
-    const input = await authorizeCall(call, { ...parts, identity, context }, callOptions);
+    const input = await rights.authorize(call, callOptions);
     if (operations[call.name].changes) useOnce(parts.used, identity.accessKeyId, seed.signature);
     return input;
   };
-  const topmost = identity.kind === 'user' ? identity.users.at(-1) : undefined;
-  return { owner: (topmost ?? identity).accessKeyId, authorize };
+  return { ...rights, authorize };
 }
 
 /** The sender is still unknown, so it must not learn the paths and addresses that errors of the catalog contain. */
-function hideInternals(cause: unknown): never {
+export function hideInternals(cause: unknown): never {
   if (toCopysetError(cause).kind === 'request') throw cause;
   const details = { hint: 'the log of the server says why; the root key also works without the catalog' };
   throw new CopysetError('kv.unreachable', 'The access key cannot be checked now', { cause, details });
@@ -95,19 +96,10 @@ function hideInternals(cause: unknown): never {
  * Refuses a change that this process has seen before. TLS is what keeps requests from being recorded; this only makes
  * one that has leaked, for instance into the log of a proxy, harder to use during the 15 minutes that it is valid.
  */
-function useOnce(used: Parts['used'], accessKeyId: string, signature: string): void {
-  const signatures = used.get(accessKeyId) ?? new Set();
-  if (signatures.has(signature))
+function useOnce(used: RecentIds, accessKeyId: string, signature: string): void {
+  if (used.has(accessKeyId, signature))
     throw denied('This signature was used before', 'sign each call anew, with a random header such as x-copyset-nonce');
-  used.delete(accessKeyId);
-  used.set(accessKeyId, signatures.add(signature));
-  dropOldest(signatures, remembered.signatures);
-  dropOldest(used, remembered.keys);
-}
-
-function dropOldest(entries: Set<string> | Map<string, unknown>, limit: number): void {
-  const [oldest = ''] = entries.keys();
-  if (entries.size > limit) entries.delete(oldest);
+  used.add(accessKeyId, signature);
 }
 
 function denied(message: string, hint: string): CopysetError {

@@ -1,6 +1,7 @@
 /** The parts of a running server that the admin service uses. */
 
 import type { AccessKey, Account } from '../access/credentials.ts';
+import type { ConsoleService } from '../admin/console-service.ts';
 import type { CatalogService, CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
 import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
@@ -53,6 +54,7 @@ export type ServiceParts = {
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
   readonly site?: Site | undefined;
+  readonly console: ConsoleService;
   readonly backups: Backups;
   readonly notifier: Notifier;
   readonly sites: Sites;

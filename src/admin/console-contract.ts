@@ -17,7 +17,9 @@ export const consolePaths = {
   share: '/session/share',
   /**
    * Makes any S3 request as the user of the session. The parameter `target` has its path and query, because a browser
-   * would remove the segments `.` and `..` from a path. The response is that of the S3 API, but never a document.
+   * would remove the segments `.` and `..` from a path. The response is that of the S3 API, but never a document:
+   * a GET has the object's Content-Type only if no browser runs scripts in that type. The object's own Content-Type,
+   * Content-Encoding, Cache-Control and so on are in headers such as `x-copyset-stored-content-type`.
    */
   s3: '/s3',
 } as const;

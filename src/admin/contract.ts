@@ -14,6 +14,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { ObjectLockSetting } from '../base/object-lock.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
+import type { ConsoleService } from './console-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
@@ -331,6 +332,7 @@ export type AdminService = CatalogService &
   BackupService &
   BucketService &
   ConflictService &
+  ConsoleService &
   LifecycleService &
   LocalityService &
   NodeService &

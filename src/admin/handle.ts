@@ -32,9 +32,8 @@ export type HandlerOptions = {
   readonly count?: (name: OperationName, result: 'ok' | 'denied' | 'failed') => void;
 };
 
-export function handlerOf(options: HandlerOptions, gate: Gate): Handler {
+export function handlerOf(server: Server): Handler {
   const app = new Hono<{ Bindings: HttpBindings }>();
-  const server = { ...options, gate, running: new Map<string, number>() };
   for (const name of operationNames) {
     app.post(pathPrefix + name, ({ env }) => serve(server, name, env));
     app.all(pathPrefix + name, () => refusal(new CopysetError('request.invalid', `${name} needs the method POST`)));
@@ -48,7 +47,7 @@ export function handlerOf(options: HandlerOptions, gate: Gate): Handler {
   return getRequestListener(app.fetch, { overrideGlobalObjects: false });
 }
 
-type Server = HandlerOptions & {
+export type Server = HandlerOptions & {
   readonly gate: Gate;
   /** The number of running calls of each caller. */
   readonly running: Map<string, number>;
@@ -63,14 +62,15 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
   outgoing.once('close', () => hungUp.abort());
   const { signal } = hungUp;
   try {
-    const { owner, authorize } = await caller.authenticate({ signal });
+    const { owner, authorize, show } = await caller.authenticate({ signal });
     using _ = takeSlot(server.running, owner);
     const body = await readBody(incoming);
     audit.input = parseInput(name, body);
     const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });
     audit.input = input;
     if (operations[name].reply === 'stream') {
-      const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit });
+      const visible = async (item: unknown) => (show === undefined ? item : show(name, item, { signal }));
+      const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit, visible });
       server.count?.(name, isWhole ? 'ok' : 'failed');
       return RESPONSE_ALREADY_SENT;
     }
@@ -87,7 +87,8 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
   }
 }
 
-function takeSlot(running: Map<string, number>, who: string): Disposable {
+/** Throws `busy` if the caller has too many running calls. */
+export function takeSlot(running: Map<string, number>, who: string): Disposable {
   const add = (calls: number) => {
     const sum = (running.get(who) ?? 0) + calls;
     if (sum === 0) running.delete(who);
@@ -100,16 +101,22 @@ function takeSlot(running: Map<string, number>, who: string): Disposable {
 }
 
 /** The signature covers the exact bytes, so the body is not left to a parser. */
-async function readBody(request: IncomingMessage): Promise<Buffer> {
+export async function readBody(request: IncomingMessage, maxBytes = maxInputBytes): Promise<Buffer> {
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of request as AsyncIterable<Buffer>) {
     bytes += chunk.byteLength;
-    if (bytes > maxInputBytes) throw new CopysetError('request.too_large', `the input exceeds ${maxInputBytes} bytes`);
+    if (bytes > maxBytes) throw new CopysetError('request.too_large', `the input exceeds ${maxBytes} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);
 }
+
+type Streaming = {
+  readonly signal: AbortSignal;
+  readonly audit: CallAudit;
+  readonly visible: (item: unknown) => Promise<unknown>;
+};
 
 /**
  * Returns false if the stream has ended with an error. A caller that stops listening is no error. An error before the
@@ -118,7 +125,7 @@ async function readBody(request: IncomingMessage): Promise<Buffer> {
 async function stream(
   values: AsyncIterable<unknown>,
   response: ServerResponse,
-  { signal, audit }: { readonly signal: AbortSignal; readonly audit: CallAudit },
+  { signal, audit, visible }: Streaming,
 ): Promise<boolean> {
   // The last header keeps nginx from holding back the progress of a job.
   const headers = { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
@@ -127,9 +134,10 @@ async function stream(
     return response.write(`${JSON.stringify(line)}\n`);
   };
   try {
-    for await (const value of values) {
-      audit.progressed(value);
-      if (!write({ value })) await once(response, 'drain', { signal });
+    for await (const item of values) {
+      audit.progressed(item);
+      const value = await visible(item);
+      if (value !== undefined && !write({ value })) await once(response, 'drain', { signal });
     }
     write({ end: true });
     response.end();

@@ -2,6 +2,7 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { TlsOptions } from 'node:tls';
+import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { http } from '../base/node-http.ts';
 import { isLoopback } from './wire.ts';
@@ -17,11 +18,25 @@ const headTimeoutMs = 10_000;
 /** The time in which a whole request must arrive. It does not limit the response. */
 const requestTimeoutMs = 30_000;
 
+const slowRequests = new WeakSet<IncomingMessage>();
+const anonymousRequests = new WeakSet<IncomingMessage>();
+
+/** Exempts an upload from the time limit. The caller must have authenticated it, and must limit it in another way. */
+export function allowSlowBody(request: IncomingMessage): void {
+  slowRequests.add(request);
+}
+
+/** Lets the connection count as idle until the body has arrived. Call this before reading a body from just anybody. */
+export function distrustBody(request: IncomingMessage): void {
+  anonymousRequests.add(request);
+}
+
 /** Closes all connections of a server, including those that have not finished their TLS handshake. */
 const closers = new WeakMap<Server, () => void>();
 
 export async function listen(handler: Handler, where: ListenOptions, tls?: TlsOptions): Promise<Server> {
-  const limits = { headersTimeout: headTimeoutMs, requestTimeout: requestTimeoutMs };
+  // The time limit of node:http for whole requests allows no exceptions.
+  const limits = { headersTimeout: headTimeoutMs, requestTimeout: 0 };
   const server: Server =
     tls === undefined
       ? http.createServer(limits)
@@ -68,6 +83,7 @@ function serveWithinLimits(server: Server, handler: Handler): () => void {
     const connection = open.get(id);
     if (connection === undefined || connection.responses.size === maxPipelined) return void request.socket.destroy();
     connection.responses.add(response);
+    limitArrival(request);
     response.once('close', () => {
       connection.responses.delete(response);
       if (open.get(id) === connection && open.delete(id)) open.set(id, connection);
@@ -79,13 +95,29 @@ function serveWithinLimits(server: Server, handler: Handler): () => void {
   };
 }
 
+function limitArrival(request: IncomingMessage): void {
+  const { headers, socket } = request;
+  if (headers['transfer-encoding'] === undefined && Number(headers['content-length'] ?? 0) === 0) return;
+  const over = new AbortController();
+  const cancel = () => over.abort();
+  // A request that was answered early does not report the end of its connection.
+  socket.once('close', cancel);
+  request.once('end', cancel);
+  void systemClock
+    .sleep(requestTimeoutMs, over)
+    .then(() => !request.complete && !slowRequests.has(request) && socket.destroy(), cancel)
+    .finally(() => socket.off('close', cancel));
+}
+
 /**
  * Chooses the connection that makes room for a new one. A connection also counts as idle if its client only has to read
  * the response, because anybody can delay that forever. The address with the most idle connections loses its oldest, so
  * that a flood from one machine does not end the TLS handshakes of others.
  */
 function chooseIdle(connections: readonly Connection[]): Connection | undefined {
-  const idle = connections.filter(({ responses }) => responses.values().every(({ writableEnded }) => writableEnded));
+  const waitsForClient = ({ writableEnded, req }: ServerResponse) =>
+    writableEnded || (anonymousRequests.has(req) && !req.complete);
+  const idle = connections.filter(({ responses }) => responses.values().every(waitsForClient));
   const byAddress = [...Map.groupBy(idle, ({ socket }) => socket.remoteAddress).values()];
   return byAddress.toSorted((left, right) => right.length - left.length)[0]?.[0];
 }

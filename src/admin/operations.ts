@@ -66,6 +66,13 @@ const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
 /** Each operation is called as `POST /v1/<name>` with its input as JSON. Its action in policies is `admin:<name>`. */
 export const operations: { readonly [Name in OperationName]: Operation<InputOf<Name>> } = {
   status: { ...read, summary: 'Say whether the data is safe, and show volumes, nodes, links and jobs', input: {} },
+  traffic: { ...read, summary: 'Show the S3 requests and bytes of this node in the last hour', input: {} },
+  createConsoleLink: {
+    ...change,
+    summary: 'Create a link that signs in to the web console once, as the root key',
+    input: { minutes: whole(1, 1440) },
+    needsAdministrator: true,
+  },
 
   addVolume: {
     ...change,

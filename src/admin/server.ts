@@ -1,15 +1,16 @@
 /**
  * Serves the admin API in two places: on a Unix socket in the data directory (mode 0600) for the operator, and on a TCP
- * port for access keys.
+ * port for access keys. The TCP port also passes the requests of browsers to the web console.
  */
 import { chmod, rm } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import type { SecureContextOptions, TlsOptions, Server as TlsServer } from 'node:tls';
 import { type Gate, operator } from './caller.ts';
-import type { HandlerOptions } from './handle.ts';
+import type { HandlerOptions, Server } from './handle.ts';
 import { type Handler, listen, stopListening, urlOf } from './listener.ts';
 import { socketAddress } from './socket-address.ts';
-import { socketName } from './wire.ts';
+import { openApiPath, pathPrefix, socketName } from './wire.ts';
 
 export type AdminOptions = HandlerOptions & {
   /** The data directory. The caller must have locked it, so any socket in it is left over from an earlier process. */
@@ -18,6 +19,19 @@ export type AdminOptions = HandlerOptions & {
   /** Decides about the calls on the TCP port. */
   readonly gate: Gate;
   readonly tls?: TlsOptions | undefined;
+  /** Creates the web console, when the first browser needs it. */
+  readonly browsers?: ((admin: AdminForBrowsers) => Promise<BrowserServer>) | undefined;
+};
+
+export type AdminForBrowsers = Pick<Server, 'running'> & {
+  /** Returns a handler of the admin API that admits its callers with this gate. */
+  readonly adminApi: (gate: Gate) => Handler;
+};
+
+export type BrowserServer = {
+  readonly handle: Handler;
+  /** Resolves when the requests of the closed connections have ended. */
+  ended(): Promise<void>;
 };
 
 export type AdminServer = {
@@ -32,11 +46,21 @@ export type AdminServer = {
 
 export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   const { directory, gate, tls } = options;
+  const running = new Map<string, number>();
+  const adminApi = (own: Gate) =>
+    lazyHandler(options, async () => (await import('./handle.ts')).handlerOf({ ...options, gate: own, running }));
+  let browsers: Promise<BrowserServer> | undefined;
+  const signed = adminApi(gate);
+  const unsigned = lazyHandler(options, async () => {
+    browsers = options.browsers?.({ adminApi, running });
+    return (await browsers)?.handle ?? signed;
+  });
+  const handler: Handler = (request, response) => (isForConsole(request) ? unsigned : signed)(request, response);
   const local = await listenLocally(
     directory,
-    lazyHandler(options, () => operator),
+    adminApi(() => operator),
   );
-  const remote = await listen(lazyHandler(options, gate), options.listen, tls).catch(async (error: unknown) => {
+  const remote = await listen(handler, options.listen, tls).catch(async (error: unknown) => {
     await local.close();
     throw error;
   });
@@ -46,20 +70,29 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
     setCertificate: (certificate) => (remote as unknown as TlsServer).setSecureContext(certificate),
     close: async () => {
       await Promise.all([local.close(), stopListening(remote)]);
+      await browsers?.then(
+        (server) => server.ended(),
+        () => undefined,
+      );
     },
   };
 }
 
-/** Loads the router at the first call, so that it does not delay the start of the server. */
-function lazyHandler(options: HandlerOptions, gate: Gate): Handler {
-  let handler: Handler | undefined;
+/** A call of the admin API belongs to the console if it has no signature, and shows any sign of a browser. */
+function isForConsole({ url = '', headers }: IncomingMessage): boolean {
+  if (url === openApiPath || headers.authorization?.startsWith('AWS')) return false;
+  return !url.startsWith(pathPrefix) || ['cookie', 'origin', 'sec-fetch-site'].some((name) => name in headers);
+}
+
+/** Loads a handler at the first request, so that it does not delay the start of the server. */
+function lazyHandler(options: HandlerOptions, load: () => Promise<Handler>): Handler {
+  let handler: Promise<Handler> | undefined;
   return async (request, response) => {
     // Clients ask with this method whether the server answers at all.
     if (request.method === 'OPTIONS') return void response.writeHead(204).end();
     try {
-      const { handlerOf } = await import('./handle.ts');
-      handler ??= handlerOf(options, gate);
-      await handler(request, response);
+      handler ??= load();
+      await (await handler)(request, response);
     } catch (error) {
       options.log.error('Admin request failed.', { error });
       response.destroy();

@@ -77,6 +77,7 @@ function farEnd(): FarEnd {
     },
     createKey: refuse,
     ...{ createRole: refuse, listRoles: refuse, setRole: refuse, removeRole: refuse },
+    ...{ traffic: refuse, createConsoleLink: refuse },
     listKeys: refuse,
     setKey: refuse,
     replaceRootKey: refuse,

@@ -13,8 +13,9 @@ export const openApiPath = '/openapi.json';
 export const maxInputBytes = 64 * 1024;
 
 export function statusOf(error: unknown): number {
-  const { code, kind } = toCopysetError(error);
-  if (code === 'access.denied') return 403;
+  const { code, kind, details } = toCopysetError(error);
+  if (code === 'access.denied') return details.what === 'session' ? 401 : 403;
+  if (code === 'busy' && details.what === 'sign_in') return 429;
   if (code === 'not_found') return 404;
   if (code === 'request.too_large') return 413;
   return { request: 400, retry: 503, wait: 503, repair: 500, bug: 500 }[kind];

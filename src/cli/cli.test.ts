@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { accessKey, bucket, copies, draining, progress, status, volume } from '../../test/support/admin-data.ts';
 import { operator } from '../admin/caller.ts';
+import type { ConsoleService } from '../admin/console-service.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
 import type { GroupService } from '../admin/group-service.ts';
 import type { LocalityService } from '../admin/locality-service.ts';
@@ -39,7 +40,7 @@ function recordedJob(steps: readonly JobProgress[]) {
 
 const noRoles = () => Promise.reject(new Error('test/roles covers these commands'));
 const service: AdminService = {
-  ...({} as LocalityService & NodeService & GroupService & ReplicationService),
+  ...({} as ConsoleService & LocalityService & NodeService & GroupService & ReplicationService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
   addVolume: async (input) => {
     calls.push(input);

@@ -16,6 +16,7 @@ import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
 import { configShow } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
+import { consoleCommand } from './commands/console.ts';
 import { dev } from './commands/dev.ts';
 import { doctor } from './commands/doctor.ts';
 import { encryptionCommands } from './commands/encryption.ts';
@@ -44,6 +45,7 @@ export const commands: readonly Command[] = [
   configShow,
   doctor,
   status,
+  consoleCommand,
   ...bucketCommands,
   lifecycleExplain,
   ...keyCommands,

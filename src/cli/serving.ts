@@ -16,7 +16,7 @@ export type ServerRun = {
   /** Stops the server. By default, SIGTERM and SIGINT do. */
   readonly stopping?: AbortSignal;
   /** Called once, when the server is ready to serve clients. */
-  readonly onReady: (server: RunningServer) => void;
+  readonly onReady: (server: RunningServer) => Promise<void> | void;
   /** Called when the store has failed and is about to be restarted. */
   readonly onFailure: (failure: CopysetError) => void;
 };
@@ -45,7 +45,7 @@ export async function runServer(
   };
   const server = await start(options);
   if (server === undefined) return stoppedEarly(terminal);
-  onReady(server);
+  await onReady(server);
   // Node writes its compile cache at exit. A server that is killed would never get the faster start.
   flushCompileCache();
   const again = { ...options, ...onSameAddresses(server) };

@@ -7,6 +7,7 @@
 import { MiB } from '../base/units.ts';
 import { backupOptions } from './backup-options.ts';
 import { balancerOptions } from './balancer-options.ts';
+import { consoleOptions } from './console-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
@@ -66,7 +67,7 @@ export const options = {
   adminListen: option(
     address,
     { host: '127.0.0.1', port: 0 },
-    'address of the admin API for access keys; other machines need TLS; port 0 picks a free one',
+    'address of the admin API and the web console; other machines need TLS; port 0 picks a free one',
   ),
   metricsListen: option(
     address,
@@ -351,6 +352,7 @@ export const options = {
   ...siteOptions,
   ...backupOptions,
   ...balancerOptions,
+  ...consoleOptions,
   ...encryptionOptions,
   ...eventOptions,
   origin: option(switchValue, false, 'show the source of each value'),

@@ -16,11 +16,11 @@ import type { Policy } from '../access/policy.ts';
 import type { CannedAcl } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
-import { throwIfBug } from '../base/errors.ts';
+import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { ObjectStore, Tags } from '../object/store.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { accessDenied, s3Error } from './errors.ts';
-import { ExistingTags } from './existing-tags.ts';
+import { ExistingTags, type ScopedPermission } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
 import { type Form, hasFormBody } from './form/form.ts';
 import { putHead } from './form/put-head.ts';
@@ -171,6 +171,27 @@ export class Authorizer {
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
     return { ...request, target, client, operation, ownSite, limits, may, mayList: () => rights.mayList(permissions) };
+  }
+
+  /** Says for each permission whether a request of this sender would get it. The ACLs of objects are not read. */
+  async allows(sender: Sender, permissions: readonly ScopedPermission[], options: CallOptions): Promise<boolean[]> {
+    const policies = new Policies(this.#accessOf);
+    const rights = new Rights(sender, policies, { resource: {}, values: {} });
+    const isRoot = sender.identity.kind === 'root';
+    const isAllowed = async (permission: ScopedPermission) => {
+      const { action, resource } = permission;
+      if (isRoot && alwaysAllowsRoot(action)) return true;
+      await policies.readIfExists(resource.bucket, options);
+      if (!isRoot && policies.get(resource.bucket).isRootOnly === true) return false;
+      for (const each of ExistingTags.neededBy([permission], sender.identity, policies))
+        await rights.existingTags.read(each, { ...options, store: this.#store });
+      return rights.may(permission);
+    };
+    const refuseInvalid = (error: unknown) =>
+      isCopysetError(error, 'access.denied', 'request.invalid') ? false : Promise.reject(error);
+    const answers: boolean[] = [];
+    for (const permission of permissions) answers.push(await isAllowed(permission).catch(refuseInvalid));
+    return answers;
   }
 
   /** Returns the PutObject request that the form stands for. */

@@ -29,7 +29,7 @@ export class ExistingTags {
   }
 
   /** An object that does not exist has no tags. The operation reports it, after the request has been authorized. */
-  async read(permission: ScopedPermission, { store, signal }: RequestInput): Promise<void> {
+  async read(permission: ScopedPermission, { store, signal }: Pick<RequestInput, 'store' | 'signal'>): Promise<void> {
     const { bucket = '', key = '' } = permission.resource;
     const options = { signal, versionId: permission.values['s3:VersionId'] };
     const orNone = (error: unknown) => {

@@ -19,7 +19,6 @@ export type RequestHead = {
     readonly site: string;
     /** That site's domains for virtual-hosted requests. */
     readonly domains: readonly string[];
-    readonly client: { readonly address: string; readonly isSecure: boolean };
   };
 };
 

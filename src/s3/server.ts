@@ -33,6 +33,7 @@ export type S3Options = Omit<S3ApiOptions, 'limits'> & {
   readonly limits?: Partial<S3Limits>;
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */
   readonly tls?: Certificate | undefined;
+  readonly console?: HttpServerOptions['console'];
   /** The HTTP server to use. The default is `auto`. */
   readonly httpServer?: HttpServerChoice;
 };

@@ -61,6 +61,11 @@ type OwnOptions = {
   readonly adminTls?: CertificateFiles | undefined;
   /** The address of the admin API. Port 0 selects a free port. */
   readonly adminListen: ListenAddress;
+  /** Whether that address also serves the web console, as it does by default. */
+  readonly console?: 'on' | 'off';
+  /** The addresses at which users reach the console and the S3 API, if they differ from those of the listeners. */
+  readonly consoleUrl?: string | undefined;
+  readonly s3Url?: string | undefined;
   /** The address that serves metrics and health checks. Port 0 selects a free port. */
   readonly metricsListen: ListenAddress;
   /** The volumes to create at the first start. Later starts do not create volumes. */
@@ -113,6 +118,8 @@ export type RunningServer = {
   readonly node?: string | undefined;
   /** The URL that serves `status`. */
   readonly admin: string;
+  /** The URL of the web console, unless it is off. */
+  readonly console: string | undefined;
   /** The URL that serves metrics and health checks. */
   readonly metrics: string;
   /** The root key. It changes if the site joins a group. */

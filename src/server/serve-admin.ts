@@ -10,21 +10,14 @@ import { createObjectStore } from '../object/object-store.ts';
 import { bucketRules } from '../s3/bucket-rules.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
 import { type Certificate, contextOptions, tlsOptions } from '../s3/http/http-server.ts';
-import type { Storage } from '../storage/storage.ts';
-import type { ServerAccount } from './connect-sites.ts';
-import type { Monitoring } from './monitoring/monitoring.ts';
-import type { ServerOptions } from './running-server.ts';
-
-type Parts = {
-  readonly options: ServerOptions;
-  readonly monitoring: Monitoring;
-  readonly storage: Storage;
-  readonly account: ServerAccount;
-  readonly dataKey: Uint8Array | undefined;
-};
+import { type ConsoleHost, connectConsole } from './connect-console.ts';
 
 /** Returns the URL of the TCP port. */
-export async function serveAdmin(stack: AsyncDisposableStack, service: AdminService, parts: Parts): Promise<string> {
+export async function serveAdmin(
+  stack: AsyncDisposableStack,
+  service: AdminService,
+  parts: ConsoleHost,
+): Promise<string> {
   const { options, account } = parts;
   const { log, audit, metrics } = parts.monitoring;
   const { directory, adminListen: listen, trustedProxies = [], adminTls: files = options.tls } = options;
@@ -39,13 +32,16 @@ export async function serveAdmin(stack: AsyncDisposableStack, service: AdminServ
   });
   const { accessOf } = bucketRules(createObjectStore(parts.storage.context));
   const credentials = credentialsOf(parts);
+  const access = { credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock };
   const admin = await startAdmin({
     ...{ service: { ...service, status }, directory, listen, log, audit },
-    gate: keyGate({ credentials, accountId, keys: service, accessOf, trustedProxies, clock: systemClock }),
+    gate: keyGate(access),
+    browsers: connectConsole(parts, access),
     tls: current && tlsOptions(current),
     count: (op, result) => calls.add(1, { op, result }),
   });
   url = admin.url;
+  Atomics.store(new Int32Array(parts.consoleAddress.port), 0, Number(url.split(':').at(-1)));
   stack.defer(() => admin.close());
   if (files !== undefined && current !== undefined) {
     const stopping = new AbortController();
@@ -55,14 +51,14 @@ export async function serveAdmin(stack: AsyncDisposableStack, service: AdminServ
       stopping.abort();
       await watching;
     });
-  } else if (!isLoopback(listen.host) && trustedProxies.length === 0) {
+  } else if (!isLoopback(listen.host) && trustedProxies.length === 0 && options.consoleUrl === undefined) {
     log.warn('The admin API refuses other machines, because it has no TLS. Set admin-tls-cert and admin-tls-key.');
   }
   return admin.url;
 }
 
 /** The account is looked up for each call, because it changes when the site joins a group. */
-function credentialsOf({ account, dataKey, storage }: Parts): Credentials {
+function credentialsOf({ account, dataKey, storage }: ConsoleHost): Credentials {
   return {
     find: (accessKeyId, options) => {
       const { key: root, accountId } = account.current;

@@ -37,6 +37,7 @@ type ServeS3Options = {
   readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
+  readonly console: S3Settings['console'];
 };
 
 export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
@@ -57,8 +58,8 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
 
 async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
   const { threads, s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
-  const { key, accountId, dataKey } = parts;
-  const settings = { key, accountId, dataKey, httpServer, domains, trustedProxies, region, signatureV2, tls };
+  const { key, accountId, dataKey, console } = parts;
+  const settings = { key, accountId, dataKey, console, httpServer, domains, trustedProxies, region, signatureV2, tls };
   const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
   const server = await (wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted));
   const forwarded = serveReplicas(parts, settings);
@@ -69,7 +70,7 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
   return { ...server, setAccount };
 }
 
-function storeOf({ storage, sites }: ServeS3Options): ObjectStore {
+export function storeOf({ storage, sites }: Pick<ServeS3Options, 'storage' | 'sites'>): ObjectStore {
   return { ...sites.replication.guard(createObjectStore(storage.context)), forward: sites.forward };
 }
 

@@ -26,6 +26,7 @@ export type S3Settings = {
   readonly region: string;
   readonly signatureV2: 'on' | 'off';
   readonly tls?: Certificate | undefined;
+  readonly console?: S3Options['console'];
 };
 
 type ThreadOptions = Pick<S3Options, 'log' | 'listen' | 'waiting' | 'limits' | 'sharesBodies'>;

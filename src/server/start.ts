@@ -40,6 +40,7 @@ import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepar
 import { assembleStorage, type Storage } from '../storage/storage.ts';
 import { connectBackups } from './backups/connect-backups.ts';
 import { connectCatalogCopies } from './connect-catalog-copies.ts';
+import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { connectWebhooks } from './connect-webhooks.ts';
@@ -110,7 +111,7 @@ async function startInto(
   refuseDevSite(options);
   const startedAtMs = systemClock.wallMs();
   const opened = await openStore(stack, options, call);
-  const { dataKey, shares, store, monitoring, site, catalog } = opened;
+  const { shares, store, monitoring, site, catalog } = opened;
   const started = await startStorage(stack, opened, { ...options, ...call });
   const { storage } = started;
   const account = new ServerAccount(opened, options, monitoring.log);
@@ -121,13 +122,16 @@ async function startInto(
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const notifier = await connectWebhooks(stack, parts);
-  const s3 = await serveS3({ ...account.current, dataKey, monitoring, storage, sites, options, limits: shares.s3Api });
+  const consoleAddress = consoleAddressOf(options);
+  const s3 = await serveS3({ ...parts, ...account.current, sites, limits: shares.s3Api, console: consoleAddress });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const { endpoint, backend } = await announce(opened, s3.address, options);
   warnAboutConfiguration(opened, storage, options);
   const writeQuorum = defaultQuorum(store.copies);
+  const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress, adminUrl: () => admin };
   const service = createAdminService({
+    console: consoleService(host),
     ...storageParts(opened, started),
     history: opened.history,
     catalogCopies: connectCatalogCopies(stack, parts),
@@ -140,7 +144,7 @@ async function startInto(
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
     ...{ sites, arbiter, backups, notifier },
   });
-  const admin = await serveAdmin(stack, service, parts);
+  const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);
   monitoring.readiness.serve(
     () => [s3.problem(), site?.problem?.message],
@@ -150,6 +154,7 @@ async function startInto(
     endpoint,
     node: site?.name,
     admin,
+    console: consoleUrlOf(host),
     metrics: monitoring.url,
     get accessKeyId() {
       return account.current.key.accessKeyId;
@@ -157,9 +162,7 @@ async function startInto(
     get secretAccessKey() {
       return account.current.key.secretAccessKey;
     },
-    volumes: storage.registry
-      .all()
-      .flatMap(({ entry: { id, path }, node }) => (node === site?.name || isUrl(path) ? { id, path } : [])),
+    volumes: reachableVolumes(storage, site),
     service,
     failed: catalog.failed,
     drain: async () => {
@@ -167,6 +170,12 @@ async function startInto(
       await stack.disposeAsync();
     },
   };
+}
+
+function reachableVolumes({ registry }: Storage, site: Site | undefined): RunningServer['volumes'] {
+  return registry
+    .all()
+    .flatMap(({ entry: { id, path }, node }) => (node === site?.name || isUrl(path) ? { id, path } : []));
 }
 
 /** Tells the other nodes, and through them the load balancers, where the S3 API listens. */

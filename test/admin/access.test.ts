@@ -25,7 +25,7 @@ const adminWith = async (...statements: readonly object[]) => store.connect(awai
 describe('policies', () => {
   test('limit a key to buckets and objects', async () => {
     const admin = await adminWith({
-      Action: 'admin:*',
+      Action: ['admin:*', 's3:GetObject'],
       Resource: ['arn:aws:s3:::team-a', 'arn:aws:s3:::team-b/open/*'],
     });
     const locate = (bucket: string, key: string) => Array.fromAsync(admin.objectLocations({ bucket, key }));

@@ -7,10 +7,12 @@ import { serverOptionNames } from '../../config/server-values.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import { reachable } from '../connect-s3.ts';
+import { signInLink, withStablePort } from '../dev-console.ts';
+import type { ReadyNode } from '../dev-site/messages.ts';
 import type { RunningSite } from '../dev-site/run-group.ts';
 import type { RunningNode } from '../dev-site/run-site.ts';
 import { runServer, withSavedAddresses } from '../serving.ts';
-import { type Started, welcome, welcomeToGroup, welcomeToSite } from './welcome.ts';
+import { welcome, welcomeToGroup, welcomeToSite } from './welcome.ts';
 
 export const devOptionNames = ['nodes', 'sites', 'restartAfterMs', ...serverOptionNames] as const;
 
@@ -23,7 +25,10 @@ export const dev = defineCommand({
   options: ['config', 'json', ...devOptionNames],
   inFile: devOptionNames,
   run: async ({ options: { nodes, sites, restartAfterMs, json, ...values }, origins }, { terminal }) => {
-    const options = await serverOptions(values);
+    const given = await serverOptions(values);
+    const servers = Math.max(1, nodes ?? countDevNodes(given.directory), sites ?? countDevSites(given.directory));
+    const hasDefaultPorts = origins.listen === 'default' && origins.adminListen === 'default';
+    const options = hasDefaultPorts ? await withStablePort(given, servers) : given;
     if ((sites !== undefined && sites > 1) || (nodes === undefined && countDevSites(options.directory) > 0)) {
       if (nodes !== undefined || options.catalog !== undefined) {
         const advice = 'To connect sites of several nodes, start each one and use `copyset site invite`';
@@ -42,7 +47,10 @@ export const dev = defineCommand({
     const createsMasterKey = options.catalog === undefined || options.catalog === 'postgres';
     return runServer(await withSavedAddresses({ ...options, createsMasterKey }, origins), {
       terminal,
-      onReady: (server) => terminal.out(json ? jsonLine(describe(server)) : welcome(server, options)),
+      onReady: async (running) => {
+        const server = { ...running, consoleLink: await signInLink(running) };
+        terminal.out(json ? jsonLine(describe(server)) : welcome(server, options));
+      },
       onFailure: ({ message }) => terminal.err(`copyset: ${message}. Restarting the store.\n`),
     });
   },
@@ -105,9 +113,11 @@ function jsonLine(value: object): string {
   return `${JSON.stringify(value)}\n`;
 }
 
-function describe({ endpoint, admin, metrics, accessKeyId, secretAccessKey, volumes }: Started): object {
+function describe(server: ReadyNode): object {
+  const { endpoint, admin, console, consoleLink, metrics, accessKeyId, secretAccessKey, volumes } = server;
   const known = volumes.map(({ id, path }) => ({ id, path }));
-  return { endpoint, admin, metrics, accessKeyId, secretAccessKey, pid: process.pid, volumes: known };
+  const urls = { endpoint, admin, console, consoleLink, metrics };
+  return { ...urls, accessKeyId, secretAccessKey, pid: process.pid, volumes: known };
 }
 
 function describeNode({ name, endpoint, pid }: RunningNode): object {

@@ -47,15 +47,16 @@ function logLine({ code, message }: CopysetError): string {
   return `${JSON.stringify(line)}\n`;
 }
 
-function describe({ endpoint, admin, metrics, volumes }: RunningServer, directory: string): object {
+function describe({ endpoint, admin, console, metrics, volumes }: RunningServer, directory: string): object {
   const known = volumes.map(({ id, path }) => ({ id, path }));
-  return { directory, endpoint, admin, metrics, pid: process.pid, volumes: known };
+  return { directory, endpoint, admin, console, metrics, pid: process.pid, volumes: known };
 }
 
-function inWords({ endpoint, metrics, volumes }: RunningServer, directory: string): string {
+function inWords({ endpoint, console, metrics, volumes }: RunningServer, directory: string): string {
   return `Copyset is running. Data directory: ${directory} (${counted(volumes.length, 'volume')})
 
   endpoint    ${endpoint}
+  console     ${console === undefined ? 'off' : `${console} (\`copyset console\` prints a link that signs in)`}
   health      ${metrics}/readyz
   metrics     ${metrics}/metrics
 `;

@@ -2,17 +2,13 @@
 import { fileURLToPath } from 'node:url';
 import { counted } from '../../base/counted.ts';
 import { printTable, shellWord } from '../../command/print.ts';
-import type { RunningServer, ServerOptions } from '../../server/running-server.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';
+import type { ReadyNode } from '../dev-site/messages.ts';
 import type { RunningSite } from '../dev-site/run-group.ts';
 import type { RunningNode } from '../dev-site/run-site.ts';
 
-export type Started = Pick<
-  RunningServer,
-  'endpoint' | 'admin' | 'metrics' | 'accessKeyId' | 'secretAccessKey' | 'volumes'
->;
-
-export function welcome(server: Started, options: ServerOptions): string {
+export function welcome(server: ReadyNode, options: ServerOptions): string {
   const { endpoint, metrics, accessKeyId, secretAccessKey, volumes } = server;
   return `Copyset is running. Data directory: ${options.directory} (${counted(volumes.length, 'volume')})
 
@@ -22,13 +18,13 @@ export function welcome(server: Started, options: ServerOptions): string {
   health      ${metrics}/readyz
   metrics     ${metrics}/metrics
 
-${firstSteps(server, options)}
+${openConsole(server)}${firstSteps(server, options)}
 Press Ctrl-C to stop.
 `;
 }
 
 export function welcomeToSite(
-  site: Started,
+  site: ReadyNode,
   nodes: readonly RunningNode[],
   options: ServerOptions,
   pause: string,
@@ -49,7 +45,7 @@ ${table.replace(/^(?=.)/gm, '  ')}
   access key  ${site.accessKeyId}
   secret key  ${site.secretAccessKey}
 
-${firstSteps(site, options)}
+${openConsole(site)}${firstSteps(site, options)}
 Any node serves any request. Kill one and watch; it starts again after ${pause}:
 
   kill -9 ${nodes.at(-1)?.pid}; aws s3 cp README.md s3://models/again; copyset status
@@ -59,7 +55,7 @@ Press Ctrl-C to stop.
 }
 
 export function welcomeToGroup(
-  home: Started,
+  home: ReadyNode,
   { sites, bucket }: { readonly sites: readonly RunningSite[]; readonly bucket: string | undefined },
   options: ServerOptions,
 ): string {
@@ -69,6 +65,7 @@ export function welcomeToGroup(
       { head: 'ENDPOINT', cell: ({ endpoint }) => reachable(endpoint) },
       { head: 'PID', cell: ({ pid }) => String(pid) },
       { head: 'DIRECTORY', cell: ({ dir }) => dir },
+      { head: 'CONSOLE', cell: ({ console }) => console ?? 'off' },
     ],
     sites,
   );
@@ -83,9 +80,18 @@ ${table.replace(/^(?=.)/gm, '  ')}
   access key  ${home.accessKeyId}
   secret key  ${home.secretAccessKey}
 
-${shellSetup(home, options)}
+${openConsole(home)}${shellSetup(home, options)}
 ${steps}
 Press Ctrl-C to stop.
+`;
+}
+
+function openConsole({ consoleLink }: ReadyNode): string {
+  if (consoleLink === undefined) return '';
+  return `Open the web console. This link signs you in once; \`copyset console\` prints another:
+
+  ${consoleLink}
+
 `;
 }
 
@@ -117,7 +123,10 @@ Or lose site ${home.name}, see what a failover to site ${name} would cost, and m
 const programPath = fileURLToPath(new URL('../../../bin/copyset.mjs', import.meta.url));
 
 /** The environment variables in this text are all that `aws` and the `copyset` commands need. */
-function shellSetup({ endpoint, accessKeyId, secretAccessKey }: Started, { directory, region }: ServerOptions): string {
+function shellSetup(
+  { endpoint, accessKeyId, secretAccessKey }: ReadyNode,
+  { directory, region }: ServerOptions,
+): string {
   const variables = Object.entries({
     AWS_ENDPOINT_URL: reachable(endpoint),
     AWS_REGION: region,
@@ -132,7 +141,7 @@ function shellSetup({ endpoint, accessKeyId, secretAccessKey }: Started, { direc
 `;
 }
 
-function firstSteps(server: Started, options: ServerOptions): string {
+function firstSteps(server: ReadyNode, options: ServerOptions): string {
   return `${shellSetup(server, options)}
 Then try any S3 client. Without the AWS CLI, write \`copyset\` in place of \`aws s3\`:
 

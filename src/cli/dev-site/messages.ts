@@ -9,8 +9,8 @@ export type ToNode =
 
 export type ReadyNode = Pick<
   RunningServer,
-  'endpoint' | 'admin' | 'metrics' | 'volumes' | 'accessKeyId' | 'secretAccessKey'
->;
+  'endpoint' | 'admin' | 'console' | 'metrics' | 'volumes' | 'accessKeyId' | 'secretAccessKey'
+> & { readonly consoleLink: string | undefined };
 
 export type FromNode =
   | { readonly kind: 'ready'; readonly server: ReadyNode }

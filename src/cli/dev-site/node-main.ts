@@ -4,6 +4,7 @@ import { toWire } from '../../base/errors.ts';
 import { exitCodes } from '../../command/command.ts';
 import { processTerminal as terminal } from '../../command/terminal.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
+import { signInLink } from '../dev-console.ts';
 import { toCommandError } from '../report-error.ts';
 import { runServer, stopSignal } from '../serving.ts';
 import type { FromNode, ToNode } from './messages.ts';
@@ -23,8 +24,11 @@ async function run(name: string, options: ServerOptions): Promise<void> {
     process.exitCode = await runServer(options, {
       terminal,
       stopping,
-      onReady: ({ endpoint, admin, metrics, volumes, accessKeyId, secretAccessKey }) =>
-        void send({ kind: 'ready', server: { endpoint, admin, metrics, volumes, accessKeyId, secretAccessKey } }),
+      onReady: async (running) => {
+        const { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey } = running;
+        const server = { endpoint, admin, console, metrics, volumes, accessKeyId, secretAccessKey };
+        void send({ kind: 'ready', server: { ...server, consoleLink: await signInLink(running) } });
+      },
       onFailure: ({ message }) => terminal.err(`copyset: ${name}: ${message}. Restarting it.\n`),
     });
   } catch (thrown) {

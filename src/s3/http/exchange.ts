@@ -4,7 +4,7 @@ import type { Action } from '../../access/action.ts';
 import { throwIfAborted } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { RequestId } from '../../base/ids.ts';
 import type { BodySource } from '../../object/store.ts';
@@ -12,7 +12,6 @@ import { splitTarget } from '../../sigv4/canonical.ts';
 import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
 import { s3Error, toFailure } from '../errors.ts';
-import { httpTime } from '../fields/values.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
 import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
@@ -22,6 +21,8 @@ import type { IncomingBody } from '../s3-api.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import type { Client } from '../trusted-proxies.ts';
 import { declaration } from '../xml.ts';
+import { landingReply } from './browser-landing.ts';
+import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
 import { sendBuffers, sendStream } from './send-body.ts';
@@ -70,7 +71,7 @@ export class Exchange {
     this.#requestId = context.newRequestId();
     this.#head = head.target.startsWith('/') ? head : { ...head, target: originForm(head.target) };
     const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined };
-    this.#client = head.forwarded?.client ?? context.s3Api.proxies.clientOf(peer, head.headers);
+    this.#client = transport.client ?? context.s3Api.proxies.clientOf(peer, head.headers);
     this.#startedAtMs = context.clock.monotonicMs();
   }
 
@@ -245,7 +246,8 @@ export class Exchange {
 
   async #fail(error: CopysetError, outcome: Outcome): Promise<void> {
     const transport = this.#transport;
-    const reply = this.#errorReply(error);
+    const landing = error.code === 'access.denied' ? landingReply(this.#head, this.#context) : undefined;
+    const reply = landing ?? this.#errorReply(error);
     const isLate = transport.hasBegun || transport.signal.aborted;
     try {
       if (isLate) transport.cut();
@@ -297,6 +299,7 @@ export class Exchange {
       ...headers,
       'x-amz-request-id': this.#requestId,
       'x-amz-id-2': this.#requestId,
+      'x-content-type-options': 'nosniff',
       server: 'Copyset',
       date: this.#context.date.now(),
     };
@@ -377,24 +380,4 @@ function originForm(target: string): string {
 /** The document without the XML declaration, which has already been sent. */
 function withoutDeclaration({ body }: Reply): Uint8Array {
   return body.kind === 'bytes' ? body.bytes.subarray(utf8(declaration).byteLength) : new Uint8Array(0);
-}
-
-/** The Date header. It is formatted only once per second. */
-export class HttpDate {
-  readonly #clock: Clock;
-  #second = Number.NaN;
-  #text = '';
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  now(): string {
-    const second = Math.floor(this.#clock.wallMs() / 1000);
-    if (second !== this.#second) {
-      this.#second = second;
-      this.#text = httpTime(second * 1000);
-    }
-    return this.#text;
-  }
 }

@@ -6,7 +6,9 @@ import type { RequestId } from '../../base/ids.ts';
 import type { Forward, ForwardedRequest } from '../../object/forwarded-request.ts';
 import type { PooledBuffer } from '../../object/store.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
-import { Exchange, HttpDate } from './exchange.ts';
+import type { Client } from '../trusted-proxies.ts';
+import { Exchange } from './exchange.ts';
+import { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import { LoadLimiter } from './load-limiter.ts';
 import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
@@ -36,6 +38,7 @@ export function serveForwarded(options: Omit<HttpServerOptions, 'listen' | 'newR
 class ForwardedTransport implements Transport {
   readonly head: RequestHead;
   readonly remoteAddress: string;
+  readonly client: Client;
   readonly clientWait: ClientWait;
   readonly signal: AbortSignal;
   /** The connection to the client is the replica's concern. */
@@ -55,8 +58,8 @@ class ForwardedTransport implements Transport {
     body: AsyncIterable<PooledBuffer>,
     { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
   ) {
-    const forwarded = { site, domains, client: { address: clientAddress, isSecure } };
-    this.head = { method, target, headers: new HeaderFields(headers), forwarded };
+    this.client = { address: clientAddress, isSecure };
+    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains } };
     this.remoteAddress = clientAddress;
     this.clientWait = clientWait;
     this.signal = call.signal;

@@ -19,6 +19,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { RequestId } from '../../base/ids.ts';
 import type { S3Limits } from '../limits.ts';
 import type { S3Api } from '../s3-api.ts';
+import type { ConsoleAddress } from './browser-landing.ts';
 import { recordRefusal } from './client-errors.ts';
 import { type ConnectionUse, chooseConnectionsToClose } from './connection-limit.ts';
 import type { S3Log } from './request-record.ts';
@@ -64,6 +65,9 @@ export type HttpServerOptions = {
   readonly sharesBodies: boolean;
   readonly newRequestId: () => RequestId;
   readonly listen: ListenOptions;
+  /** These two decide where a browser is sent that opens the root path. */
+  readonly console?: ConsoleAddress | undefined;
+  readonly domains?: readonly string[] | undefined;
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */
   readonly tls?: Certificate | undefined;
 };

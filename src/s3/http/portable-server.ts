@@ -5,7 +5,8 @@ import type { Socket } from 'node:net';
 import type { CopysetError } from '../../base/errors.ts';
 import { http } from '../../base/node-http.ts';
 import { bodyFailure, headFailure, type ParserError, refuse, tunnelFailure } from './client-errors.ts';
-import { Exchange, type ExchangeContext, HttpDate } from './exchange.ts';
+import { Exchange, type ExchangeContext } from './exchange.ts';
+import { HttpDate } from './http-date.ts';
 import {
   contextOptions,
   type HttpConnection,

@@ -9,6 +9,7 @@ import type { FileSpan } from '../../base/libc.ts';
 import type { BodySource } from '../../object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
+import type { Client } from '../trusted-proxies.ts';
 import type { Work } from './load-limiter.ts';
 
 export type ReplyHead = { readonly status: number; readonly headers: Readonly<Record<string, string>> };
@@ -16,6 +17,8 @@ export type ReplyHead = { readonly status: number; readonly headers: Readonly<Re
 export type Transport = {
   readonly head: RequestHead;
   readonly remoteAddress: string;
+  /** Set if the request did not arrive on the S3 port, and its client is already known. */
+  readonly client?: Client;
   readonly clientWait: ClientWait;
   /** Aborts when the client disconnects or the server stops. All pending calls then reject. */
   readonly signal: AbortSignal;

@@ -15,6 +15,7 @@ import { boundedWriter, logRequest } from './request-log.ts';
 import { processMetrics, requestMetrics } from './request-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 import { statusMetrics } from './status-metrics.ts';
+import { TrafficHistory } from './traffic-history.ts';
 import { type Sighting, VolumeHistory } from './volume-history.ts';
 
 export type MonitoringOptions = {
@@ -33,6 +34,7 @@ export type Monitoring = {
   readonly audit: AuditLog;
   readonly metrics: MetricRegistry;
   readonly readiness: StoreReadiness;
+  readonly traffic: TrafficHistory;
   /** Counts and logs an S3 request. */
   record(request: RequestRecord): void;
   /** Logs and shows why the start is delayed. Undefined means that it no longer is. */
@@ -61,6 +63,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     { value: readiness.reasons().length === 0 ? 1 : 0 },
   ]);
   const count = requestMetrics(metrics);
+  const traffic = new TrafficHistory(clock);
   const readProcess = processMetrics(metrics);
   const status = statusMetrics(metrics, clock);
   let shown: AdminService | undefined;
@@ -76,8 +79,10 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     audit,
     metrics,
     readiness,
+    traffic,
     record: (request) => {
       count(request);
+      traffic.add(request);
       logRequest(log, request);
       for (const entry of auditEntries(request, auditWrites === 'on')) audit(entry);
     },

@@ -1,0 +1,61 @@
+/** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
+import type { Action, ConditionValues, RequestContext, Resource } from '../access/action.ts';
+import type { Identity } from '../access/credentials.ts';
+import { decide } from '../access/decide.ts';
+import type { AdminCall } from '../admin/caller.ts';
+import type { ObjectPath } from '../admin/contract.ts';
+import type { OperationName } from '../admin/operations.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { isCopysetError } from '../base/errors.ts';
+import type { AccessOf } from '../s3/bucket-policies.ts';
+
+export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
+
+const listings: readonly OperationName[] = ['locateObjects', 'explainLifecycle'];
+const lookups: readonly OperationName[] = ['objectLocations', 'verifyObject', 'cachedObject'];
+
+/** Returns the S3 permission that the call also needs, if the viewer lacks it. */
+export async function missingPermission(
+  { name, input }: Pick<AdminCall, 'name' | 'input'>,
+  viewer: Viewer,
+  options: CallOptions,
+): Promise<string | undefined> {
+  const { bucket, key, prefix = '' } = input as Readonly<Record<string, string | undefined>>;
+  if (bucket === undefined) return undefined;
+  if (listings.includes(name) && !(await mayList(viewer, { bucket, key: prefix }, options)))
+    return `s3:ListBucket for ${prefix === '' ? 'the whole bucket' : 'the prefix'}`;
+  if (lookups.includes(name) && key !== undefined && !(await mayKnow(viewer, { bucket, key }, options)))
+    return 's3:GetObject or s3:ListBucket for the object';
+  return undefined;
+}
+
+/**
+ * Returns an item of a streamed reply as the viewer may see it, or undefined to leave it out. A lost object is reported
+ * without its name, so that nobody is told that nothing is lost.
+ */
+export async function visibleItem(name: OperationName, item: unknown, viewer: Viewer, options: CallOptions) {
+  if (name !== 'listConflicts' && name !== 'lostObjects') return item;
+  const ignoreRemovedBucket = (error: unknown) => (isCopysetError(error, 'not_found') ? false : Promise.reject(error));
+  if (await mayList(viewer, item as ObjectPath, options).catch(ignoreRemovedBucket)) return item;
+  return name === 'lostObjects' ? { ...(item as ObjectPath), key: '(hidden)', versionId: undefined } : undefined;
+}
+
+async function mayKnow(viewer: Viewer, path: ObjectPath, options: CallOptions): Promise<boolean> {
+  return (await mayList(viewer, path, options)) || may(viewer, { action: 's3:GetObject', resource: path }, options);
+}
+
+function mayList(viewer: Viewer, { bucket, key }: ObjectPath, options: CallOptions): Promise<boolean> {
+  return may(viewer, { action: 's3:ListBucket', resource: { bucket }, prefix: key }, options);
+}
+
+type Question = {
+  readonly action: Action;
+  readonly resource: Resource & { readonly bucket: string };
+  readonly prefix?: ConditionValues['s3:prefix'];
+};
+
+async function may(viewer: Viewer, { action, resource, prefix }: Question, options: CallOptions): Promise<boolean> {
+  const { policy, isRootOnly } = await viewer.accessOf(resource.bucket, options);
+  const context: RequestContext = (key) => (key === 's3:prefix' ? prefix : viewer.context(key));
+  return !isRootOnly && decide(viewer.identity, action, { resource, policy, context }) === 'allow';
+}

@@ -1,0 +1,23 @@
+/** What the console needs from the server that it runs in. */
+import type { HandlerOptions } from '../admin/handle.ts';
+import type { AdminForBrowsers } from '../admin/server.ts';
+import type { KeyGateOptions } from '../admin-service/key-gate.ts';
+import type { Random } from '../base/random.ts';
+import type { S3Options } from '../s3/server.ts';
+
+export type ConsoleParts = KeyGateOptions &
+  AdminForBrowsers &
+  Pick<HandlerOptions, 'log' | 'audit'> & {
+    readonly random: Random;
+    /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
+    readonly secret: () => string;
+    readonly s3: Pick<S3Options, 'store' | 'log'> & { readonly region: string; readonly waiting: () => number };
+    /** The address on which the S3 API listens. */
+    readonly endpoint: string;
+    /** The addresses that users know, if the operator has configured them. */
+    readonly s3Url: string | undefined;
+    readonly consoleUrl: string | undefined;
+    /** The directory with the built files. */
+    readonly files: string;
+    readonly version: string;
+  };
