@@ -52,7 +52,14 @@ async function bundle(outDir: string): Promise<void> {
     root,
     configFile: false,
     logLevel: 'error',
-    build: { outDir, license: { fileName: 'licenses.md' }, assetsInlineLimit: 0, reportCompressedSize: false },
+    build: {
+      outDir,
+      // These versions have `light-dark()`. For older ones, Vite rewrites it in a way that loses our colors.
+      cssTarget: ['chrome123', 'firefox120', 'safari17.5'],
+      license: { fileName: 'licenses.md' },
+      assetsInlineLimit: 0,
+      reportCompressedSize: false,
+    },
   });
 }
 

@@ -106,7 +106,8 @@ export class Visit implements AsyncDisposable {
     for (const colorScheme of ['dark', 'light'] as const) {
       await this.page.emulateMedia({ colorScheme });
       await this.page.locator(`html[data-mantine-color-scheme=${colorScheme}]`).waitFor();
-      await this.page.waitForFunction('document.getAnimations().every((each) => !(each instanceof CSSTransition))');
+      const isFading = 'document.getAnimations().some((each) => each instanceof CSSTransition)';
+      await expect.poll(() => this.page.evaluate(isFading)).toBe(false);
       const directory = process.env.CONSOLE_SCREENSHOTS;
       if (directory) {
         const fullPage = (await this.page.getByRole('dialog').count()) === 0;
