@@ -8,19 +8,11 @@ import {
   nameBuckets,
 } from '../../admin/replication-status.ts';
 import { counted } from '../../base/counted.ts';
-import { printBytes, printLine } from '../../command/print.ts';
+import { describeState, printTime } from '../../command/describe-links.ts';
+import { printLine } from '../../command/print.ts';
 
 /** If more buckets go from one site to another, they share one line. */
 const maxBucketsPerPair = 4;
-
-/** These states are in the order from the worst to the best. */
-const stateTexts = {
-  stopped: 'stopped',
-  unreachable: 'unreachable',
-  scanning: 'scanning',
-  'catching-up': 'catching up',
-  'in-sync': 'in sync',
-} as const satisfies Record<BucketLink['state'], string>;
 
 /** Lists the sites of the group in one line, such as `Sites: a (this site), b, c (unreachable)`. */
 export function describeSites({ sites }: GroupStatus): string {
@@ -90,19 +82,6 @@ export function describeLinks(
   });
 }
 
-/** Describes the states of links and what they lack, such as `catching up, 12 changes pending (38 GiB)`. */
-export function describeState(links: readonly LinkStatus[]): string {
-  const states = Object.entries(stateTexts).flatMap(([state, text]) => {
-    const { length } = links.filter((link) => link.state === state);
-    if (length === 0) return [];
-    return length === links.length ? text : `${length} ${text}`;
-  });
-  const changes = links.reduce((sum, { pendingChanges }) => sum + pendingChanges, 0);
-  const bytes = links.reduce((sum, { pendingBytes }) => sum + pendingBytes, 0);
-  const pending = changes === 0 ? [] : [`${counted(changes, 'change')} pending (${printBytes(bytes)})`];
-  return [...states, ...pending].join(', ');
-}
-
 /** Describes links to one site. The oldest of their watermarks holds for all of them. */
 function describeTogether(links: readonly BucketLink[], nowMs: number): string {
   const site = links[0]?.to;
@@ -112,12 +91,4 @@ function describeTogether(links: readonly BucketLink[], nowMs: number): string {
       ? `no complete copy is confirmed in site ${site}`
       : `everything written before ${printTime(Math.min(...watermarks), nowMs)} is durable in site ${site}`;
   return `${describeState(links)}; ${durable}`;
-}
-
-/** Prints the local time with its zone, and the date unless it is today. Milliseconds are cut off, never rounded up. */
-export function printTime(ms: number, nowMs: number): string {
-  // The Swedish format of dates is that of ISO 8601.
-  const [date, today] = [ms, nowMs].map((each) => new Date(each).toLocaleDateString('sv-SE'));
-  const time = new Date(ms).toLocaleTimeString('en-US', { hourCycle: 'h23', timeZoneName: 'short' });
-  return date === today ? time : `${date} ${time}`;
 }

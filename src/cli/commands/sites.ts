@@ -3,6 +3,7 @@ import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../admin/gr
 import { systemClock } from '../../base/clock.ts';
 import { KiB } from '../../base/units.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { printSkew } from '../../command/describe-links.ts';
 import { printBytes, printDuration, printTable } from '../../command/print.ts';
 import { bytes, readValue } from '../../config/value.ts';
 
@@ -155,11 +156,6 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
     ...problems,
   ];
   return table + notes.map((note) => `\n${note}\n`).join('');
-}
-
-function printSkew(skewMs: number): string {
-  if (Math.abs(skewMs) < 1_000) return 'in step';
-  return `${printDuration(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}`;
 }
 
 export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, takeOver, limit];

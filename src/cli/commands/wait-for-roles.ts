@@ -4,7 +4,7 @@ import type { BucketReplicationStatus, LinkStatus } from '../../admin/replicatio
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { CommandContext } from '../../command/command.ts';
-import { describeState } from './links.ts';
+import { describeState } from '../../command/describe-links.ts';
 
 const pollMs = 200;
 /** A link may still report the trouble that the operator has just ended, so the wait does not give up at once. */

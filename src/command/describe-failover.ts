@@ -1,9 +1,12 @@
-/** The texts of `copyset failover`. They are read at night, so they say what is lost and what to type next. */
-import type { GroupTakeOver } from '../../admin/group-service.ts';
-import type { TakeOver } from '../../admin/replication-status.ts';
-import { counted } from '../../base/counted.ts';
-import { printBytes, printDuration } from '../../command/print.ts';
-import { printTime } from './links.ts';
+/**
+ * The texts of a failover, for the command line and the console. They are read at night, so they say what is lost and
+ * what to type next. A text begins with its conclusion, and the details follow in indented lines.
+ */
+import type { GroupTakeOver } from '../admin/group-service.ts';
+import type { TakeOver } from '../admin/replication-status.ts';
+import { counted } from '../base/counted.ts';
+import { printBytes, printDuration } from './print.ts';
+import { printTime } from './describe-links.ts';
 
 /** `refused` means that the change needs `--force`. Like `previewed`, it has changed nothing. */
 type Result = { readonly result: 'done' | 'previewed' | 'refused' };
