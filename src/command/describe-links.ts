@@ -1,7 +1,8 @@
-/** Describes the links between sites, for the command line and the console. */
+/** Describes the links and conflicts between sites, for the command line and the console. */
+import type { Conflict } from '../admin/conflict-service.ts';
 import type { LinkStatus } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
-import { printBytes, printDuration } from './print.ts';
+import { printBytes, printDuration, shellWord } from './print.ts';
 
 /** These states are in the order from the worst to the best. */
 const stateTexts = {
@@ -37,4 +38,16 @@ export function printTime(ms: number, nowMs: number): string {
 export function printSkew(skewMs: number): string {
   if (Math.abs(skewMs) < 1_000) return 'in step';
   return `${printDuration(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}`;
+}
+
+export const conflictAdvice = 'Unless the bucket has versioning, restoring a version deletes the winner.';
+
+export type ConflictCommands = { readonly restore: string; readonly dismiss: string };
+
+/** Returns the commands that restore or delete the version that has lost. `flags` is appended to both. */
+export function conflictCommands({ bucket, key, other }: Conflict, flags = ''): ConflictCommands {
+  const { versionId, isDeleteMarker } = other;
+  const object = shellWord(`s3://${bucket}/${key}`);
+  const restore = isDeleteMarker ? `rm ${object}` : `cp --version-id ${versionId} ${object} ${object}`;
+  return { restore: `copyset ${restore}${flags}`, dismiss: `copyset rm --version-id ${versionId} ${object}${flags}` };
 }

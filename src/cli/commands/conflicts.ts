@@ -3,7 +3,8 @@
 import type { Conflict, ConflictingVersion } from '../../admin/conflict-service.ts';
 import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes, printLine, printTable, shellWord } from '../../command/print.ts';
+import { type ConflictCommands, conflictAdvice, conflictCommands } from '../../command/describe-links.ts';
+import { type Column, printBytes, printLine, printTable } from '../../command/print.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 
@@ -20,29 +21,15 @@ export const conflicts = defineCommand({
     const dirFlag = ['', ...storeFlags({ options, origins })].join(' ');
     let count = 0;
     for await (const conflict of connect(options.dir).listConflicts(query)) {
-      const commands = commandsFor(conflict, dirFlag);
+      const commands = conflictCommands(conflict, dirFlag);
       output.value({ ...conflict, ...commands }, () => describe(conflict, commands));
       count += 1;
     }
     if (!output.lines)
-      output.note(count === 0 ? 'There are no conflicts.' : `${counted(count, 'conflict')}. ${advice}`);
+      output.note(count === 0 ? 'There are no conflicts.' : `${counted(count, 'conflict')}. ${conflictAdvice}`);
     return exitCodes.ok;
   },
 });
-
-const advice = 'Unless the bucket has versioning, restoring a version deletes the winner.';
-
-type Commands = { readonly restore: string; readonly dismiss: string };
-
-function commandsFor(conflict: Conflict, dirFlag: string): Commands {
-  const { versionId, isDeleteMarker } = conflict.other;
-  const object = shellWord(printS3Location(conflict));
-  const restore = isDeleteMarker ? `rm ${object}` : `cp --version-id ${versionId} ${object} ${object}`;
-  return {
-    restore: `copyset ${restore}${dirFlag}`,
-    dismiss: `copyset rm --version-id ${versionId} ${object}${dirFlag}`,
-  };
-}
 
 const columns: readonly Column<ConflictingVersion & { readonly role: string }>[] = [
   { head: '', cell: ({ role }) => `  ${role}` },
@@ -52,7 +39,7 @@ const columns: readonly Column<ConflictingVersion & { readonly role: string }>[]
   { head: 'VERSION', cell: ({ versionId }) => versionId },
 ];
 
-function describe(conflict: Conflict, { restore, dismiss }: Commands): string {
+function describe(conflict: Conflict, { restore, dismiss }: ConflictCommands): string {
   const { winner, other } = conflict;
   const rows = [
     { ...winner, role: winner.isCurrent ? 'winner' : 'winner (since overwritten)' },
