@@ -1,5 +1,5 @@
 /** Who is signed in, and what that user may do. */
-import { queryOptions, useQuery } from '@tanstack/react-query';
+import { queryOptions, useQueries, useQuery } from '@tanstack/react-query';
 import { createContext, use } from 'react';
 import {
   consolePaths,
@@ -73,4 +73,9 @@ export function can(permission: Permission): Promise<boolean> {
  */
 export function useCan(action: string, resource: Omit<Permission, 'action'> = {}): boolean | undefined {
   return useQuery(permissionQuery({ action, ...resource })).data;
+}
+
+/** Like `useCan`, for several permissions. */
+export function useCanAll(permissions: readonly Permission[]): (boolean | undefined)[] {
+  return useQueries({ queries: permissions.map(permissionQuery) }).map(({ data }) => data);
 }

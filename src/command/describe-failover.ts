@@ -5,8 +5,8 @@
 import type { GroupTakeOver } from '../admin/group-service.ts';
 import type { TakeOver } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
-import { printBytes, printDuration } from './print.ts';
 import { printTime } from './describe-links.ts';
+import { printBytes, printDuration } from './print.ts';
 
 /** `refused` means that the change needs `--force`. Like `previewed`, it has changed nothing. */
 type Result = { readonly result: 'done' | 'previewed' | 'refused' };

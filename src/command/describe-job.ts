@@ -1,5 +1,6 @@
 /** Describes the progress of a job, for the command line and the console. */
 import type { JobProgress } from '../admin/contract.ts';
+import type { MoveEstimate } from '../admin/node-service.ts';
 import { counted } from '../base/counted.ts';
 import { printBytes, printCount, printDuration } from './print.ts';
 
@@ -25,4 +26,13 @@ function amountOf({ unit, done, total }: JobProgress): string {
   const print = unit === 'bytes' ? printBytes : printCount;
   const withUnit = (count: number) => (unit === 'bytes' ? printBytes(count) : counted(count, unit.slice(0, -1)));
   return total === undefined || total === done ? withUnit(done) : `${print(done)} of ${withUnit(total)}`;
+}
+
+/** Says what a change of the nodes would move, and how long that would take. */
+export function describeEstimate({ bytes, blocks, receivers, durationMs, bytesPerSecond }: MoveEstimate): string {
+  if (blocks === 0) return 'No data has to move.';
+  return (
+    `${printBytes(bytes)} in ${counted(blocks, 'block')} will be copied to ${counted(receivers, 'volume')}. ` +
+    `That takes about ${printDuration(Math.max(1000, durationMs))} at ${printBytes(bytesPerSecond)}/s per volume.`
+  );
 }

@@ -1,5 +1,88 @@
-import { Page } from '../../ui/page.tsx';
+/** The sites of the group, and what they replicate. Each section is in a file of its own. */
+import { Group } from '@mantine/core';
+import { Globe } from 'lucide-react';
+import type { StoreStatus } from '../../../src/admin/contract.ts';
+import type { GroupStatus } from '../../../src/admin/group-service.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { useJob, useStatus } from '../../api/admin.ts';
+import { Empty } from '../../ui/empty.tsx';
+import { Jobs } from '../../ui/jobs.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { Notice } from '../../ui/notice.tsx';
+import { Page, Section } from '../../ui/page.tsx';
+import { Results } from '../../ui/result.tsx';
+import { Buckets } from './buckets.tsx';
+import { Conflicts } from './conflicts.tsx';
+import { InviteButton, JoinButton } from './connect.tsx';
+import { Members } from './members.tsx';
+import { Picture } from './picture.tsx';
+
+/** An outage affects all buckets alike, and its messages must not push the failover off the screen. */
+const maxProblems = 3;
 
 export function SitesPage() {
-  return <Page title="Sites" />;
+  const status = useStatus();
+  const rejoin = useJob();
+  const group = status.data?.group;
+  return (
+    <Page title="Sites" description="Which other sites have your data, and up to when.">
+      <Loaded query={status}>
+        {(store) => (
+          <Results>
+            {group === undefined ? <Alone /> : <Links store={store} group={group} />}
+            <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
+            {group && <Buckets store={store} group={group} rejoin={rejoin} />}
+            <Conflicts counts={store.conflicts ?? []} />
+            {group && <Members store={store} group={group} />}
+          </Results>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Links({ store, group }: { readonly store: StoreStatus; readonly group: GroupStatus }) {
+  const { replication = [], arbiter, unreplicated = [] } = store;
+  const problems = new Set([
+    ...group.problems,
+    ...replication.flatMap(({ problem, links }) => [problem, ...links.map((link) => link.problem)]),
+    arbiter?.failure && `The arbiter ${arbiter.url} does not answer: ${arbiter.failure}`,
+    ...unreplicated.map(
+      ({ bucket, versions, isAll }) =>
+        `A rejoin has set ${isAll ? '' : 'more than '}${counted(versions, 'version')} aside in \`s3://${bucket}\`. ` +
+        'Copy back what you need, and then empty that bucket.',
+    ),
+  ]);
+  const texts = [...problems].filter((text) => text !== undefined);
+  return (
+    <Section
+      title="Links"
+      description="Everything that was written before “safe up to” is durable where the arrow ends."
+    >
+      <Picture group={group} replication={replication} />
+      {texts.slice(0, maxProblems).map((text) => (
+        <Notice key={text} tone="warn">
+          {text}
+        </Notice>
+      ))}
+      {texts.length > maxProblems && <Notice>{'`copyset status --details` lists more problems.'}</Notice>}
+    </Section>
+  );
+}
+
+function Alone() {
+  const actions = (
+    <Group gap="xs">
+      <InviteButton group={undefined} />
+      <JoinButton />
+    </Group>
+  );
+  return (
+    <div className="card">
+      <Empty icon={Globe} title="This is the only site" action={actions} command="copyset site invite west --as east">
+        A second site keeps your data safe if this one is lost. Start Copyset in another place, invite it here, and use
+        the invitation there. Then choose the buckets to replicate.
+      </Empty>
+    </div>
+  );
 }

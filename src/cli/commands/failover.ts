@@ -6,9 +6,15 @@ import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
+import {
+  type BucketOutcome,
+  describeBucket,
+  describeGroup,
+  type GroupOutcome,
+  nextSteps,
+} from '../../command/describe-failover.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
-import { type BucketOutcome, describeBucket, describeGroup, type GroupOutcome, nextSteps } from '../../command/describe-failover.ts';
 
 /** A planned move pauses the writes of its bucket, and all moves share one link. */
 const maxParallel = 16;

@@ -1,10 +1,9 @@
 import type { AdminService, JobProgress, StoreStatus } from '../../admin/contract.ts';
-import type { MoveEstimate } from '../../admin/node-service.ts';
 import type { NodeStatus } from '../../admin/site-status.ts';
-import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Command, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes, printCount, printDuration, printTable } from '../../command/print.ts';
+import { describeEstimate } from '../../command/describe-job.ts';
+import { type Column, printBytes, printCount, printTable } from '../../command/print.ts';
 import { followProgress } from '../progress.ts';
 
 /** Prints the table of nodes, and which failures the site survives. */
@@ -79,14 +78,6 @@ async function runChange(
   const code = await followProgress(start(service), context);
   if (code === exitCodes.ok && !context.output.lines) context.output.note(next(await service.status({})));
   return code;
-}
-
-function describeEstimate({ bytes, blocks, receivers, durationMs, bytesPerSecond }: MoveEstimate): string {
-  if (blocks === 0) return 'No data has to move.';
-  return (
-    `${printBytes(bytes)} in ${counted(blocks, 'block')} will be copied to ${counted(receivers, 'volume')}. ` +
-    `That takes about ${printDuration(Math.max(1000, durationMs))} at ${printBytes(bytesPerSecond)}/s per volume.`
-  );
 }
 
 const stopAndForget = (node: string) => `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;

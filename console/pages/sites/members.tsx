@@ -1,0 +1,180 @@
+/** The sites of the group. */
+import { Group, NumberInput, Text } from '@mantine/core';
+import { useState } from 'react';
+import type { StoreStatus } from '../../../src/admin/contract.ts';
+import type { GroupSiteStatus, GroupStatus } from '../../../src/admin/group-service.ts';
+import { MiB } from '../../../src/base/units.ts';
+import { printSkew } from '../../../src/command/describe-links.ts';
+import { printBytes } from '../../../src/command/print.ts';
+import { callAdmin } from '../../api/admin.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
+import { sh } from '../../ui/command.tsx';
+import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Named } from '../../ui/named.tsx';
+import { Notice } from '../../ui/notice.tsx';
+import { Section } from '../../ui/page.tsx';
+import { useShowResult } from '../../ui/result.tsx';
+import { Badge } from '../../ui/state.tsx';
+import { InviteButton } from './connect.tsx';
+import { FailoverDialog } from './failover.tsx';
+import { siteTones } from './links.ts';
+
+type Props = { readonly store: StoreStatus; readonly group: GroupStatus };
+type Closable = { readonly onClose: () => void };
+
+export function Members({ store, group }: Props) {
+  const columns: readonly Column<GroupSiteStatus>[] = [
+    { head: 'Site', cell: ({ name, addresses }) => <Named detail={addresses.join(', ')}>{name}</Named> },
+    { head: 'State', cell: ({ state }) => <Badge tone={siteTones[state]}>{state.replace('-', ' ')}</Badge> },
+    { head: 'Last contact', cell: ({ lastContactMs: ms }) => ms !== undefined && <Ago ms={ms} /> },
+    { head: 'Clock', cell: ({ clockSkewMs: ms }) => ms !== undefined && printSkew(ms) },
+    {
+      head: 'Bandwidth',
+      cell: ({ name, limitBytesPerSecond: rate }) =>
+        name !== group.self && (rate === undefined ? 'no limit' : `up to ${printBytes(rate)}/s`),
+    },
+    {
+      head: 'Actions',
+      isHeadHidden: true,
+      right: true,
+      cell: (site) => <ActionMenu of={`site ${site.name}`} actions={actionsOn(site, { store, group })} />,
+    },
+  ];
+  return (
+    <Section
+      title="Group"
+      description={`Sites and access keys are managed at the group’s home, site ${group.home}.`}
+      actions={<InviteButton group={group} />}
+      isFlush
+    >
+      <DataTable label="Sites" columns={columns} rows={group.sites} keyOf={({ name }) => name} />
+      {group.invitations.map(({ name, expiresAtMs }) => (
+        <Group key={name} justify="space-between" px="lg" py="sm" style={{ borderTop: '1px solid var(--line)' }}>
+          <Text c="dimmed">
+            Site {name} is invited. The invitation expires <Ago ms={expiresAtMs} />.
+          </Text>
+          <ActionButton
+            id={`withdraw:${name}`}
+            label="Withdraw"
+            look="small"
+            needs={{ action: 'admin:removeSite' }}
+            // For a name that is also that of a member, the same operation would remove the member.
+            applies={!group.sites.some((site) => site.name === name)}
+            dialog={(onClose) => (
+              <RemoveDialog name={name} isMember={group.sites.some((site) => site.name === name)} onClose={onClose} />
+            )}
+          />
+        </Group>
+      ))}
+    </Section>
+  );
+}
+
+function actionsOn(site: GroupSiteStatus, { store: { replication = [] }, group }: Props): Action[] {
+  const { name } = site;
+  const [isSelf, isAtHome] = [name === group.self, group.self === group.home];
+  // A bucket whose failover was interrupted has its new home already, but accepts no writes yet.
+  const taken = replication.filter(({ home, hold }) => home === name || hold === 'taking-over');
+  const from = { site: name, isGroupHome: group.home === name };
+  return [
+    {
+      id: `take-over:${name}`,
+      label: 'Take over from this site',
+      needs: { action: 'admin:takeOverBucket' },
+      applies: !isSelf && (taken.length > 0 || from.isGroupHome),
+      dialog: (onClose) => (
+        <FailoverDialog self={group.self} buckets={taken.map(({ bucket }) => bucket)} from={from} onClose={onClose} />
+      ),
+    },
+    {
+      id: `limit:${name}`,
+      label: 'Limit the bandwidth',
+      needs: { action: 'admin:limitSite' },
+      applies: !isSelf,
+      dialog: (onClose) => <LimitDialog site={site} onClose={onClose} />,
+    },
+    {
+      id: `remove:${name}`,
+      label: 'Remove from the group',
+      needs: { action: 'admin:removeSite' },
+      applies: !isSelf && isAtHome,
+      dialog: (onClose) => <RemoveDialog name={name} isMember onClose={onClose} />,
+    },
+    {
+      id: `leave:${name}`,
+      label: 'Leave the group',
+      needs: { action: 'admin:leaveGroup' },
+      applies: isSelf && (!isAtHome || group.sites.length === 1),
+      dialog: (onClose) => <LeaveDialog self={group.self} onClose={onClose} />,
+    },
+  ];
+}
+
+function LimitDialog({ site: { name, limitBytesPerSecond }, onClose }: { readonly site: GroupSiteStatus } & Closable) {
+  const [rate, setRate] = useState<number | string>(limitBytesPerSecond === undefined ? '' : limitBytesPerSecond / MiB);
+  const bytesPerSecond = Math.round(Number(rate) * MiB);
+  const argument = Number.isInteger(rate) ? `${rate}MiB` : bytesPerSecond;
+  return (
+    <ActionDialog
+      title={`Limit the bandwidth to site ${name}`}
+      label="Save"
+      command={sh`copyset site limit ${name} ${rate === '' ? 'off' : argument}`}
+      isDisabled={rate !== '' && !(bytesPerSecond > 0)}
+      run={() => callAdmin('limitSite', { name, ...(rate !== '' && { bytesPerSecond }) })}
+      onClose={onClose}
+    >
+      <NumberInput
+        label="MiB per second"
+        description="The limit applies to each direction. Leave it empty for no limit."
+        value={rate}
+        onChange={setRate}
+        allowNegative={false}
+        hideControls
+        data-autofocus
+      />
+    </ActionDialog>
+  );
+}
+
+function RemoveDialog({ name, isMember, onClose }: { readonly name: string; readonly isMember: boolean } & Closable) {
+  return (
+    <ActionDialog
+      title={isMember ? `Remove site ${name}` : `Withdraw the invitation for site ${name}`}
+      label={isMember ? 'Remove' : 'Withdraw'}
+      command={sh`copyset site remove ${name}`}
+      confirmName={isMember ? name : undefined}
+      run={() => callAdmin('removeSite', { name })}
+      onClose={onClose}
+    >
+      {isMember && (
+        <Text>
+          All buckets drop the site, and nothing is deleted. If it is the home of a bucket, the replicas become
+          independent buckets; to avoid that, fail over first. The site still knows the root key and the access keys.
+        </Text>
+      )}
+    </ActionDialog>
+  );
+}
+
+function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
+  const showResult = useShowResult();
+  const run = async () => {
+    const { home, isHomeInformed } = await callAdmin('leaveGroup', {});
+    const advice = `Site ${home} did not answer. Run \`copyset site remove ${self}\` there.`;
+    if (!isHomeInformed)
+      showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });
+  };
+  return (
+    <ActionDialog
+      title="Leave the group"
+      label="Leave"
+      command="copyset site leave"
+      confirmName={self}
+      run={run}
+      onClose={onClose}
+    >
+      <Text>This site keeps its buckets and keys, but they no longer replicate.</Text>
+    </ActionDialog>
+  );
+}
