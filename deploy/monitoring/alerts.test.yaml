@@ -236,6 +236,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetLifecycleBehind"}', value: 1 }
 
+  - name: a mass deletion is reported at once
+    interval: 1m
+    input_series:
+      - { series: 'copyset_mass_deletion_objects{job="copyset-b", bucket="m"}', values: "0 0 500" }
+      - { series: 'copyset_mass_deletion_objects{job="copyset-b", bucket="n"}', values: "0 0 0" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="CopysetMassDeletion"}', value: 1 }
+
   - name: two sites report the same conflicts
     interval: 1m
     input_series:

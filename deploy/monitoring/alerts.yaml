@@ -193,6 +193,13 @@ groups:
           summary: "The lifecycle rules of bucket {{ $labels.bucket }} are not being applied"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlifecyclebehind
 
+      - alert: CopysetMassDeletion
+        expr: max by (job, bucket) (copyset_mass_deletion_objects) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Bucket {{ $labels.bucket }} has lost {{ $value | humanize }} objects; {{ $labels.job }} can undo that"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetmassdeletion
+
       - alert: CopysetConflicts
         expr: max by (bucket) (copyset_conflicts) > 0
         for: 10m

@@ -7,12 +7,13 @@ import { systemClock } from '../base/clock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { versionsIn } from '../catalog/records/version.ts';
 import type { Kv } from '../kv/kv.ts';
+import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeUnreplicated, judgeRoles } from './role-problems.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type GroupHealth = {
-  readonly fields: Pick<StoreStatus, 'group' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes'>;
+  readonly fields: Pick<StoreStatus, 'group' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes' | 'kept'>;
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
   /** The worst problem, as the end of the status summary. */
@@ -32,12 +33,13 @@ export async function groupHealth(
   const arbiter = parts.arbiter?.status();
   const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
   const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
+  const kept = await parts.sites.replication.kept(options);
   const roles = judgeRoles(replication, { self: group?.self, arbiter });
   const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
   return {
-    fields: { group, replication, arbiter, unreplicated, receivedBytes },
-    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems],
-    warnings: unreplicated.map(describeUnreplicated),
+    fields: { group, replication, arbiter, unreplicated, receivedBytes, kept },
+    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems, ...kept.flatMap(describeMassDeletion)],
+    warnings: [...unreplicated.map(describeUnreplicated), ...kept.flatMap(describeGivenUp)],
     degradation: roles.degradation ?? links.degradation,
   };
 }

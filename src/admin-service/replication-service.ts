@@ -18,6 +18,7 @@ export function replicationService(parts: ServiceParts): ReplicationService {
     throw new CopysetError('precondition_failed', `bucket ${bucket} is not replicated`);
   };
   return {
+    ...parts.sites.replication.undo,
     replicateBucket: async ({ bucket, force, ...given }, options) => {
       const replication = await replicationOf(parts);
       const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby });

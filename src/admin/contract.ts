@@ -28,6 +28,7 @@ import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { RoleService } from './role-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
+import type { KeptVersions } from './undo-service.ts';
 import type { WebhookStatus } from './webhook-status.ts';
 
 /**
@@ -188,6 +189,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly arbiter?: ArbiterStatus | undefined;
   /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
   readonly unreplicated?: readonly UnreplicatedWrites[];
+  readonly kept?: readonly KeptVersions[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;
   /** Undefined if the store has no `backup-url` and has never been backed up. */

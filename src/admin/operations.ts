@@ -167,6 +167,17 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   takeOverBucket: { ...change, summary: 'Make this site the home of a bucket', input: { bucket, force: flag } },
   stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },
   rejoinBucket: { ...job, summary: "Make this site's replica equal to the home's bucket", input: { bucket } },
+  undoDeletes: {
+    ...job,
+    summary: 'Write deleted versions again through the home; also needs s3:ListBucket',
+    input: { bucket, prefix: text, sinceMs: v.number(), dryRun: flag },
+  },
+  forgetDeleted: {
+    ...change,
+    summary: 'Give up the deleted versions that this site keeps',
+    input: { bucket, prefix: text, dryRun: flag },
+  },
+  acceptDeletion: { ...change, summary: 'End the report of a mass deletion', input: { bucket } },
 
   createBackup: {
     ...job,

@@ -2,6 +2,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { BucketReplicationStatus, TakeOver } from './replication-status.ts';
+import type { UndoService } from './undo-service.ts';
 
 type Nothing = Readonly<Record<never, never>>;
 
@@ -19,8 +20,10 @@ export type ReplicationChange = {
   readonly force?: boolean | undefined;
 };
 
-/** All operations reject with `precondition_failed` if this site belongs to no group. */
-export type ReplicationService = {
+/**
+ * Except for those of `UndoService`, all operations reject with `precondition_failed` if this site belongs to no group.
+ */
+export type ReplicationService = UndoService & {
   /**
    * Changes how the bucket is replicated. This site is or becomes its home, whether or not it is among the sites. The
    * call does not wait until the objects have arrived, the standby is ready, or the sites accept writes.

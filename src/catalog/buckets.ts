@@ -77,7 +77,8 @@ export async function removeBucket(kv: Kv, name: string, options: CallOptions = 
       if (isReplicated(bucket.record))
         throw new CopysetError(
           'not_empty',
-          `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it`,
+          `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it. ` +
+            'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
           { details: { what: 'replicated' } },
         );
       const versions = versionsIn(bucket.record.id);

@@ -23,7 +23,7 @@ import { movePut } from './records/move.ts';
 import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
 import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
 import { isReplicated, requireHome, requireWriter } from './replicated.ts';
-import { reserveRemoved, type Stamps } from './stamps.ts';
+import { reserveRemoved, type Stamp, type Stamps } from './stamps.ts';
 import { absent, maxAttempts, type Stored, unchanged } from './stored.ts';
 
 /** The layout epoch that the placement of the blocks is based on. */
@@ -58,6 +58,8 @@ export type PutVersion = {
   readonly endedPartBytes?: number;
   /** Without this, the version causes no event. */
   readonly event?: EventCause | undefined;
+  /** The stamp and the time of the version, if they are not to be the next ones. */
+  readonly place?: Partial<Stamp> | undefined;
   /** Other records that change in the same commit (repair queue, upload). */
   readonly expect?: readonly Expectation[];
   readonly put?: readonly Put[];
@@ -142,9 +144,8 @@ type PlannedCommit<V = VersionRecord> = {
 
 type PlanRequest = Pick<
   PutVersion,
-  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event'
-> &
-  Pick<RemoveVersion, 'stamp'>;
+  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event' | 'place'
+>;
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
 async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
@@ -163,7 +164,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
   const version: VersionRecord = {
     ...request.version,
     ...stamp,
-    ...(request.stamp !== undefined && { stamp: request.stamp }),
+    ...request.place,
     lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
     site: stamps.origin,
     isNull: bucket.versioning !== 'enabled',
@@ -286,7 +287,8 @@ async function planRemoval(
   const { versionId, stamps, condition } = options;
   if (keepsVersions(bucket.record) && versionId === undefined) {
     const event = removalEvent('DeleteMarkerCreated', options.origin);
-    return planVersion(kv, { ...options, bucket, version: deleteMarker(key), event }, options);
+    const place = options.stamp === undefined ? undefined : { stamp: options.stamp };
+    return planVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place }, options);
   }
   requireSiteFor(bucket.record, condition);
   const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));

@@ -33,6 +33,7 @@ import { schedulingCommands } from './commands/scheduling.ts';
 import { serve } from './commands/serve.ts';
 import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
+import { undo } from './commands/undo.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
@@ -64,6 +65,7 @@ export const commands: readonly Command[] = [
   balancerCommand,
   ...siteCommands,
   conflicts,
+  undo,
   failover,
   ...objectCommands,
   scrub,

@@ -16,6 +16,8 @@ export const serverOptionNames = [
   'arbiter',
   'maxLogChanges',
   'keepTombstonesMs',
+  'undoWindowMs',
+  'massDeletePercent',
   'cache',
   'listen',
   's3Front',

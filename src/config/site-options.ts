@@ -1,8 +1,10 @@
 /** The part of the table of options (options.ts) for the commands that connect sites and replicate buckets. */
 import { option, optional } from './option.ts';
+import { undoOptions } from './undo-options.ts';
 import { list, nodeName, oneOf, switchValue } from './value.ts';
 
 export const siteOptions = {
+  ...undoOptions,
   as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
   replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),
   siteNames: {

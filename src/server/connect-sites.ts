@@ -68,7 +68,10 @@ export function connectArbiter(stack: AsyncDisposableStack, { arbiter: url }: Se
 export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
   const { options, account, dataKey, storage, background, duties, site, log } = parts;
   const { keepTombstonesMs, maxLogChanges = options.catalog?.startsWith('etcd') ? 1_000_000 : undefined } = options;
+  const { undoWindowMs, massDeletePercent } = options;
   const limits = {
+    ...(undoWindowMs !== undefined && { undoWindowMs }),
+    ...(massDeletePercent !== undefined && { massDeletePercent }),
     ...(maxLogChanges !== undefined && { maxLogChanges }),
     ...(keepTombstonesMs !== undefined && { keepTombstonesMs }),
   };

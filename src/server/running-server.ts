@@ -31,9 +31,11 @@ type OwnOptions = {
   readonly siteAddress?: ListenAddress | undefined;
   /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
   readonly arbiter?: string | undefined;
-  /** These two are explained at `ReplicationLimits` in site/replication.ts. */
+  /** These four are explained at `ReplicationLimits` in site/replication.ts. */
   readonly maxLogChanges?: number | undefined;
   readonly keepTombstonesMs?: number | undefined;
+  readonly undoWindowMs?: number | undefined;
+  readonly massDeletePercent?: number | undefined;
   /** URLs of cache tiers on other servers, in the order in which they are asked. */
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */

@@ -103,7 +103,7 @@ async function guardRead<T>(parts: GuardParts, name: string, work: () => Promise
 
 type Write = { readonly bucket: string; readonly decides: boolean };
 
-async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
+export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
   const before = await admit(parts, write, options);
   if (before?.sites.readsLatest === true && isWriter(before.sites)) await seeEarlierWrites(parts, before, options);
   return await settled(parts, { name: write.bucket, before }, work, options);
@@ -128,7 +128,11 @@ async function admit(parts: GuardParts, { bucket: name, decides }: Write, option
  * A client that has written in another site expects its next write to replace that one. So a writer catches up first,
  * but only with the sites that it can reach, because it must accept writes during a partition.
  */
-async function seeEarlierWrites(parts: GuardParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function seeEarlierWrites(
+  parts: GuardParts,
+  bucket: ReplicatedBucket,
+  options: CallOptions,
+): Promise<void> {
   const { kv, clock } = parts.context;
   using limit = deadline(clock, maxWriteDelayMs, 'catching up before a write', options);
   const catchUp = async (site: string) => {

@@ -14,6 +14,7 @@
  * - A link that cannot continue stops and says why. It never skips a change.
  */
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../admin/replication-status.ts';
+import type { KeptVersions, UndoService } from '../admin/undo-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
@@ -26,6 +27,10 @@ export type ReplicationLimits = {
   readonly maxLogChanges: number;
   /** How long a tombstone is kept at least. A replica that is restored from an older copy may have to rejoin. */
   readonly keepTombstonesMs: number;
+  /** How long a site keeps the versions that received deletes remove. It keeps at most `maxLogChanges` of a bucket. */
+  readonly undoWindowMs: number;
+  /** A bucket that loses this part of its objects within an hour is reported. With 0, none is. */
+  readonly massDeletePercent: number;
 };
 
 export type ReplicationOptions = {
@@ -102,6 +107,9 @@ export type Replication = {
   guard(store: ObjectStore): ObjectStore;
   /** Reads only this site's catalog, so it works while peers are down. */
   status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
+  readonly undo: UndoService;
+  /** Lists the buckets that have lost objects to received deletes. */
+  kept(options?: CallOptions): Promise<readonly KeptVersions[]>;
   /** Returns the bytes of blocks that this process has received from each site since it started. */
   receivedBytes(): ReadonlyMap<string, number>;
   stop(): Promise<void>;

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
+import { dayMs } from '../base/units.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
@@ -41,8 +42,16 @@ import { serveMoves } from './roles/move-home.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
 import { rejoin } from './run-rejoin.ts';
+import { Restorer } from './undo/restore-versions.ts';
+import { KeptVersionsTender, readKept } from './undo/tend-kept.ts';
+import { undoService } from './undo/undo-deletes.ts';
 
-const defaultLimits: ReplicationLimits = { maxLogChanges: 10_000_000, keepTombstonesMs: 24 * 60 * 60_000 };
+const defaultLimits: ReplicationLimits = {
+  maxLogChanges: 10_000_000,
+  keepTombstonesMs: dayMs,
+  undoWindowMs: dayMs,
+  massDeletePercent: 20,
+};
 /** How often the change log is read while a replica waits for it. This pause adds to the lag of an idle link. */
 const logPauseMs = 100;
 const linksPauseMs = 1_000;
@@ -69,6 +78,7 @@ export function startReplication(options: ReplicationOptions): Replication {
   };
   const parts = { ...site, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
   const jobs = startJobs(parts);
+  const restorer = new Restorer(parts);
   const withPartner = (
     work: (bucket: ReplicatedBucket, site: string, call: CallOptions) => Promise<void> | undefined,
   ) => {
@@ -82,7 +92,9 @@ export function startReplication(options: ReplicationOptions): Replication {
     };
   };
   return {
-    methods: methodsOf(parts),
+    methods: [...methodsOf(parts), restorer.method],
+    undo: undoService({ ...parts, restorer }),
+    kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
       setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
     stopReplicating: async (name, call = {}) => {
@@ -138,7 +150,8 @@ function startJobs(parts: Parts) {
   const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
     new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
   // A site that is in no group, and has cleaned up since it was, does not read its buckets.
-  const state = { mayHaveRecords: true };
+  const state = { mayHaveRecords: true, mayHaveKept: true };
+  const tender = new KeptVersionsTender(parts);
   const whenInUse = (round: (call: CallOptions) => Promise<void>) => async (call: CallOptions) =>
     parts.isCoordinator() && state.mayHaveRecords ? round(call) : undefined;
   const tombstonesMs = Math.min(tombstonePauseMs.max, Math.max(tombstonePauseMs.min, limits.keepTombstonesMs / 4));
@@ -168,6 +181,11 @@ function startJobs(parts: Parts) {
       trimPauseMs,
       whenInUse((call) => trimLogs(parts, call)),
     ),
+    // Kept versions outlive the replication of their bucket, and the site's membership in a group.
+    kept: start('deleted versions', trimPauseMs, async (call) => {
+      if (!parts.isCoordinator() || !(state.mayHaveRecords || state.mayHaveKept)) return;
+      state.mayHaveKept = await tender.round(call);
+    }),
     tombstones: start(
       'tombstones',
       tombstonesMs,

@@ -31,6 +31,7 @@ const dashboard = JSON.parse(await readFile(join(root, 'deploy', 'monitoring', '
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 const siteMetrics = [
   'copyset_conflicts',
+  'copyset_mass_deletion_objects',
   'copyset_lifecycle_behind',
   'copyset_catalog_copy_age_seconds',
   'copyset_node_up',

@@ -43,6 +43,7 @@ export const keyPrefixes = {
   link: 'l',
   linkReport: 'k',
   repository: 'r',
+  undo: 'u',
   appLock: 'x',
   lockLedger: 'y',
 } as const;

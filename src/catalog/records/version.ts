@@ -86,6 +86,10 @@ const fields = {
   lock: optional(45, versionLockField),
   /** If this is set, the blocks hold ciphertext, which is a little longer than `bytes`. */
   encryption: optional(40, encryptionField),
+  /** In a version that an undo has restored: the id of its original. */
+  undoOf: optional(70, textField),
+  /** Only in a kept version (kept.ts): when this site removed it. */
+  removedAtMs: optional(71, uintField),
 };
 
 export type VersionRecord = RecordOf<typeof fields>;

@@ -14,6 +14,7 @@ import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
+import { describeKept } from './undo.ts';
 import { printWebhooks } from './webhook-lines.ts';
 
 export const status = defineCommand({
@@ -93,7 +94,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
-    ...section('Replication', describeReplication(store, showsDetails)),
+    ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),

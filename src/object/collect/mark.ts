@@ -4,14 +4,16 @@
  * that has already been read. The changes made since the start of the scan are therefore read too.
  *
  * A replica may still need the blocks of a version that was deleted. They stay referenced while the version is in a
- * bucket log, or in the changes that have not been logged yet.
+ * bucket log, or in the changes that have not been logged yet. A replica keeps deleted versions for an undo.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
+import { isCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';
 import { allLogBatches, logBatchCodec, logCursorCodec, logCursorKey } from '../../catalog/records/bucket-log.ts';
+import { allKept, isKeptKey } from '../../catalog/records/kept.ts';
 import { allStagedBlocks, stagedBlockCodec } from '../../catalog/records/link.ts';
 import { allParts, partCodec } from '../../catalog/records/part.ts';
 import {
@@ -125,6 +127,11 @@ export async function markRecords(
     if (manifest === undefined) for (const { name } of record.blocks) marks.add({ name, classId });
     else await markContent(blocks, marks, record, options);
   }
+  // A deleted version that has lost its manifest must not stop garbage collection until its time is over.
+  for await (const { record } of scanRecords(kv, contentDecoder, allKept, options))
+    await markContent(blocks, marks, record, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'block.unavailable')) throw error;
+    });
   return usage;
 }
 
@@ -149,7 +156,7 @@ export function contentsOf(change: Change): Content[] {
       const { name, classId } = stagedBlockCodec.decode(value);
       return [{ classId, blocks: [{ name, bytes: 0 }] }];
     }
-    if (kind !== keyPrefixes.object) return [];
+    if (kind !== keyPrefixes.object && !isKeptKey(key)) return [];
     const content = contentDecoder.decode(value);
     return content.blocks.length === 0 && content.manifest === undefined ? [] : [content];
   });

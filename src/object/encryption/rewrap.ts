@@ -14,6 +14,7 @@ import { eachBounded } from '../../base/async/promises.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
+import { allKept } from '../../catalog/records/kept.ts';
 import { allUploads, uploadCodec } from '../../catalog/records/upload.ts';
 import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
 import { maxAttempts, readRecord, type Stored, scanRecords, unchanged } from '../../catalog/stored.ts';
@@ -82,10 +83,13 @@ const versionsPerTurn = 500;
 
 async function* encryptedVersions({ kv, clock }: ObjectContext, options: CallOptions) {
   let count = 0;
-  for await (const version of scanRecords(kv, versionCodec, allVersions, options)) {
-    if (version.record.encryption !== undefined) yield version;
-    // Reads from SQLite never wait, so a long scan would keep requests from being served.
-    if (++count % versionsPerTurn === 0) await clock.sleep(0, options);
+  // The kept versions come last, so that a version that a replica removes meanwhile is not missed.
+  for (const range of [allVersions, allKept]) {
+    for await (const version of scanRecords(kv, versionCodec, range, options)) {
+      if (version.record.encryption !== undefined) yield version;
+      // Reads from SQLite never wait, so a long scan would keep requests from being served.
+      if (++count % versionsPerTurn === 0) await clock.sleep(0, options);
+    }
   }
 }
 

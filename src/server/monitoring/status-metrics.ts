@@ -15,6 +15,7 @@ import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
+import { defineUndo } from './undo-metrics.ts';
 import { defineWebhooks } from './webhook-metrics.ts';
 
 const statusTimeoutMs = 5_000;
@@ -39,6 +40,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineBackups(gauge);
   defineWebhooks(gauge);
   defineConflicts(gauge);
+  defineUndo(gauge);
   gauge('copyset_locks_held', 'Locks that applications hold in this site.', ({ heldLocks = 0 }) => [
     { value: heldLocks },
   ]);

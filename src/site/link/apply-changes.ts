@@ -20,12 +20,13 @@ import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
 import { recordKeyUse } from '../../catalog/used-keys.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
+import { type Effect, planKeeping } from '../undo/keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 import { wouldBreakRetention } from './problems.ts';
 
-/** The most operations that one change adds to a commit: two expectations, a put and a delete. */
+/** The most operations that one change adds to a commit: two expectations, two puts and a delete. */
 export function operationsOf({ removed }: BucketChange): number {
-  return removed === undefined ? 3 : 4;
+  return removed === undefined ? 3 : 5;
 }
 
 /** The state of one version in this site, with the stored record that a commit must expect. */
@@ -52,10 +53,20 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const { context, bucket } = run.parts;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
   const before = await Promise.all([...names.values()].map((name) => readLocal(run, name)));
-  const states = new Map<string, VersionState>(before.map((local) => [idOf(local.name), local]));
+  const locals = new Map(before.map((local) => [idOf(local.name), local]));
+  const states = new Map<string, VersionState>(locals);
+  const effects: Effect[] = [];
   for (const change of arrival.changes) {
     const name = change.version ?? change.removed;
-    if (name !== undefined) states.set(idOf(name), merge(states.get(idOf(name)) as VersionState, change));
+    if (name === undefined) continue;
+    const state = states.get(idOf(name)) as VersionState;
+    const next = merge(state, change);
+    states.set(idOf(name), next);
+    const version = state.record ?? next.record;
+    if (version === undefined || (state.record !== undefined && next.record !== undefined)) continue;
+    const local = locals.get(idOf(name)) as LocalVersion;
+    // A version can arrive in the same commit that removes it.
+    effects.push({ version: localRecord(version, local, arrival), isRemoval: next.isRemoved });
   }
   const changed = before.flatMap((local) => {
     const { record } = states.get(idOf(local.name)) as VersionState;
@@ -64,7 +75,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
       : { local, record: record && localRecord(record, local, arrival) };
   });
   const added = changed.flatMap(({ record }) => record ?? []);
-  await recordKeyUse(context.kv, added, run.call);
+  await recordKeyUse(context.kv, [...added, ...effects.map(({ version }) => version)], run.call);
   const removed = changed.flatMap(({ local }) => local.record ?? []);
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
   // A new version of this site must not get the id of one that another site has removed.
@@ -76,6 +87,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   const { modifiedAtMs: nowMs } = context.stamps.next();
   const retained = changed.find(({ local, record }) => breaksCompliance(local.record?.lock, record?.lock, nowMs));
   if (retained !== undefined) throw wouldBreakRetention(run.ends, retained.local.name.key);
+  const kept = await planKeeping(run, effects);
   return {
     expect: [
       ...changed.flatMap(({ local: { name, stored } }) => [
@@ -83,6 +95,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
         absent(tombstoneKey(bucket.id, name)),
       ]),
       ...usage.expect,
+      ...kept.expect,
       ...(reserved?.expect ?? []),
     ],
     put: [
@@ -92,6 +105,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
           : { key: versionKey(bucket.id, record), value: versionCodec.encode(record) },
       ),
       ...usage.put,
+      ...kept.put,
       ...(reserved?.put ?? []),
     ],
     delete: changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),

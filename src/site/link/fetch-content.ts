@@ -23,7 +23,7 @@ import { Downloader, maxManifestBytes } from './download.ts';
 import type { LinkRun } from './link-run.ts';
 
 /** `bytes` is undefined for a manifest block. */
-type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
+export type Block = { readonly name: BlockName; readonly bytes?: number | undefined };
 
 /** A tiny block counts as this large, which limits how many are staged at once. */
 const minChargedBytes = 256 * 1024;
@@ -60,7 +60,7 @@ export class ContentFetcher {
     const work = (async () => {
       if (earlier?.source === source) await raceAbort(earlier.ended, this.#call.signal);
       else if (earlier) await settlesWithin(earlier.ended, otherSourceMs, { clock: context.clock, ...this.#call });
-      if (!(await this.#adopt(session, block))) await this.#download(session, version, block);
+      if (!(await adoptBlock(session, block, this.#call))) await this.#download(session, version, block);
     })();
     const ended = work.catch(() => undefined);
     storing.set(block.name, { source, ended });
@@ -126,18 +126,6 @@ export class ContentFetcher {
     }
   }
 
-  /** Resolves with false if this site has no intact copy of the block. */
-  async #adopt(session: WriteSession, { name, bytes = 0 }: Block): Promise<boolean> {
-    try {
-      await session.adopt({ name, bytes }, this.#call);
-      return true;
-    } catch (error) {
-      throwIfAborted(this.#call.signal);
-      if (isCopysetError(error, 'block.unavailable', 'timeout')) return false;
-      throw error;
-    }
-  }
-
   async #download(session: WriteSession, version: VersionRecord, { name, bytes }: Block): Promise<void> {
     const { source } = this.#run.parts;
     const content = await this.#downloader
@@ -149,6 +137,22 @@ export class ContentFetcher {
     const { ref } = await session.write([content], this.#call);
     if (ref.name !== name)
       throw new CopysetError('block.damaged', `site ${source} sent wrong bytes for a block of "${version.key}"`);
+  }
+}
+
+/** Resolves with false if this site has no intact copy of the block. */
+export async function adoptBlock(
+  session: WriteSession,
+  { name, bytes = 0 }: Block,
+  call: CallOptions,
+): Promise<boolean> {
+  try {
+    await session.adopt({ name, bytes }, call);
+    return true;
+  } catch (error) {
+    throwIfAborted(call.signal);
+    if (isCopysetError(error, 'block.unavailable', 'timeout')) return false;
+    throw error;
   }
 }
 

@@ -32,7 +32,7 @@ const nameFields = { name: required(1, textField), id: required(2, idField<Bucke
 export type BucketName = Pick<RecordOf<typeof nameFields>, 'name' | 'id'>;
 
 /** roles/agree.ts explains why every call has the caller's roles. */
-const bucketFields = { ...nameFields, roles: required(20, rolesField) };
+export const bucketFields = { ...nameFields, roles: required(20, rolesField) };
 export type BucketRequest = Pick<RecordOf<typeof bucketFields>, 'name' | 'id' | 'roles'>;
 
 /**

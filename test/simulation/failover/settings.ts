@@ -13,7 +13,7 @@ export type Settings = {
   /** Whether site `c` is added only during the story. */
   readonly addsSiteLate: boolean;
   readonly nodes: number;
-  readonly limits: ReplicationLimits;
+  readonly limits: Pick<ReplicationLimits, 'maxLogChanges' | 'keepTombstonesMs'>;
   /** The chance of a duplicate at any time, and that of a late request. */
   readonly strayRate: number;
   readonly maxCatalogDelayMs: number;

@@ -86,6 +86,8 @@ test.each(['deletes', 'tags', 'ignores'])(
       await sites.replication('b').takeOver(bucket, { force: true });
       if (act === 'deletes') await sites.client('b').delete(bucket, 'key', version);
       if (act === 'tags') await sites.client('b').changeObject(bucket, 'key', { tags: { a: 'b' } });
+      // An answer that is still on its way would bring the lock to site c.
+      await sites.clock.sleep(2_000);
       sites.heal();
       expect(await sites.stoppedIn('a')).toContain('a lock on a version of "key"');
       await sites.replication('a').rejoin(bucket);

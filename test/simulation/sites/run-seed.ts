@@ -26,7 +26,11 @@ const faultsPerSeed = 4;
 const maxDelayMs = 2_000;
 
 export async function runSeed({ seed, trace }: Parameters<Simulation['runSeed']>[0]): Promise<Tally> {
-  const limits = { maxLogChanges: seed % 3 === 0 ? 12 : 1_000_000, keepTombstonesMs: seed % 4 < 2 ? 0 : 86_400_000 };
+  const limits = {
+    maxLogChanges: seed % 3 === 0 ? 12 : 1_000_000,
+    keepTombstonesMs: seed % 4 < 2 ? 0 : 86_400_000,
+    undoWindowMs: 60_000,
+  };
   const world = new World({ seed, trace, limits, nodes: seed % 5 === 0 ? 2 : 1 });
   const story = new Story(world);
   story.faults.mayDiverge = limits.maxLogChanges < 1_000 && limits.keepTombstonesMs === 0;

@@ -24,7 +24,7 @@ import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 export type Surroundings = {
   readonly time: SimTime;
   readonly random: Random;
-  readonly limits: ReplicationLimits;
+  readonly limits: Partial<ReplicationLimits>;
   /** How many nodes of each site run the jobs of replication. They all believe that they are the coordinator. */
   readonly nodes: number;
   readonly peersOf: (site: SimSite) => Peers;

@@ -3,10 +3,10 @@
 import type { BackupLocation, SnapshotChoice } from '../../../admin/backup-service.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import type { CommandContext } from '../../../command/command.ts';
-import { duration } from '../../../config/value.ts';
 import { absoluteLocation } from '../../../config/volume-location.ts';
 import { readBackupKey } from '../../../server/server-options.ts';
 import { locationOnServer } from '../../connect-admin.ts';
+import { parseTime } from '../../parse-time.ts';
 
 type KeyOption = { readonly backupKeyFile?: string | undefined };
 
@@ -28,16 +28,13 @@ export function complete({ url, secret }: BackupLocation): { readonly url: strin
   throw new CopysetError('request.invalid', 'the key of the backups is missing; name its file with --backup-key-file');
 }
 
-const age = duration(0, Number.MAX_SAFE_INTEGER);
-
 /** Parses `--at`. A time includes all of its second, so that a time from `backup ls` selects that snapshot. */
 export function choiceOf(at: string | undefined, nowMs: number): SnapshotChoice {
   if (at === undefined) return {};
   if (/^[0-9a-f]{8,32}$/.test(at)) return { snapshot: at };
-  const ageMs = age.read(at);
-  if (ageMs !== undefined) return { atMs: nowMs - ageMs };
-  const atMs = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/.test(at) ? Date.parse(at) : Number.NaN;
-  if (!Number.isNaN(atMs)) return { atMs: at.includes('.') ? atMs : atMs + 999 };
+  const atMs = parseTime(at, nowMs);
+  // A time without a fraction includes its whole second.
+  if (atMs !== undefined) return { atMs: at.includes(':') && !at.includes('.') ? atMs + 999 : atMs };
   const forms = 'the id of a snapshot, a time such as 2026-12-24T18:00Z, or an age such as 3h';
   throw new CopysetError('request.invalid', `--at is "${at}"; expected ${forms}`);
 }

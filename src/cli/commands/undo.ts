@@ -1,0 +1,93 @@
+/** Undoes deletes in a replicated bucket, from a site that keeps the deleted versions. */
+import type { KeptVersions, UndoneVersion, UndoProgress } from '../../admin/undo-service.ts';
+import { systemClock } from '../../base/clock.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { printBytes, printCount, printDuration, printLine } from '../../command/print.ts';
+import { parseTime } from '../parse-time.ts';
+import { parseS3Location, printS3Location } from '../s3-location.ts';
+
+export const undo = defineCommand({
+  name: 'undo',
+  text: 'bring back deleted objects of a replicated bucket; run this in a replica',
+  arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX' }],
+  options: ['since', 'accept', 'forget', 'dryRun', 'dir', 'json'],
+  run: async ({ args: [where = ''], options }, context) => {
+    const { output } = context;
+    const { since, accept, forget, dryRun } = options;
+    const { bucket, key: prefix } = parseS3Location(where);
+    if ([since !== undefined, accept, forget].filter(Boolean).length !== 1)
+      throw new CopysetError('request.invalid', 'give one of --since, --accept and --forget, such as `--since 1h`');
+    if (accept && (prefix !== '' || dryRun))
+      throw new CopysetError('request.invalid', '--accept applies to a whole bucket, and has no dry run');
+    const service = context.connect(options.dir);
+    if (accept) {
+      const result = await service.acceptDeletion({ bucket });
+      const text = result.wasReported ? 'no longer reports the' : 'has reported no';
+      output.value({ bucket, ...result }, () => `This site ${text} mass deletion in s3://${bucket}.\n`);
+      return exitCodes.ok;
+    }
+    if (forget) {
+      const { versions, bytes } = await service.forgetDeleted({ bucket, prefix, dryRun });
+      const verb = dryRun ? 'Would give' : 'Gave';
+      const what = `${verb} up ${counted(versions, 'deleted version')} (${printBytes(bytes)})`;
+      output.value({ bucket, prefix, versions, bytes }, () => `${what}. Each other site keeps its own.\n`);
+      return exitCodes.ok;
+    }
+    const sinceMs = parseTime(since ?? '', systemClock.wallMs());
+    if (sinceMs === undefined)
+      throw new CopysetError('request.invalid', `--since needs a time such as 1h or 2026-12-24T18:00Z, not "${since}"`);
+    const last = await show(service.undoDeletes({ bucket, prefix, sinceMs, dryRun }), { bucket, dryRun }, context);
+    return last?.isDone === true && last.failed === 0 ? exitCodes.ok : exitCodes.notMet;
+  },
+});
+
+type Run = { readonly bucket: string; readonly dryRun: boolean };
+
+/** Scripts get a line for each version, and a last one with the sums. */
+async function show(reports: AsyncIterable<UndoProgress>, run: Run, { output }: CommandContext) {
+  let last: UndoProgress | undefined;
+  for await (const report of reports) {
+    const { versions, notes = [], isDone, ...sums } = report;
+    output.progress('');
+    for (const version of versions)
+      if (output.lines || run.dryRun || version.outcome !== 'restored')
+        output.value(version, () => describeVersion(version, run));
+    if (isDone) output.value({ isDone, ...sums }, () => describeSums(report, run));
+    else output.progress(`undo: ${printCount(sums.restored)} of ${counted(sums.total, 'version')}`);
+    for (const note of notes) output.note(note);
+    last = report;
+  }
+  return last;
+}
+
+function describeVersion({ key, bytes, isCurrent, outcome, reason }: UndoneVersion, { bucket }: Run): string {
+  const what = `${isCurrent ? '' : 'an older version of '}${printS3Location({ bucket, key })}`;
+  const text =
+    outcome === 'restored' ? `would restore ${what} (${printBytes(bytes)})` : `${outcome} ${what}: ${reason}`;
+  return `${printLine(text)}\n`;
+}
+
+function describeSums({ restored, restoredBytes, restoredEarlier, skipped, failed }: UndoProgress, run: Run): string {
+  if (restored + restoredEarlier + skipped + failed === 0)
+    return 'There is nothing to undo under this prefix since that time.\n';
+  const sentences = [
+    `${run.dryRun ? 'Would restore' : 'Restored'} ${counted(restored, 'version')} (${printBytes(restoredBytes)}).`,
+    restoredEarlier > 0 && `An earlier undo has restored ${counted(restoredEarlier, 'object')}.`,
+    skipped > 0 && `Skipped ${counted(skipped, 'object')} with a newer version.`,
+    failed > 0 && `Could not restore ${counted(failed, 'version')}; you can run the command again.`,
+  ];
+  return `${sentences.filter(Boolean).join(' ')}\n`;
+}
+
+/** Returns the line of `status` about the kept versions, if there are any. */
+export function describeKept(kept: readonly KeptVersions[] = []): string[] {
+  const some = kept.filter(({ versions }) => versions > 0);
+  const [first] = some;
+  if (first === undefined) return [];
+  const sum = (field: 'versions' | 'bytes') => some.reduce((total, each) => total + each[field], 0);
+  const what = `${counted(sum('versions'), 'deleted version')} (${printBytes(sum('bytes'))})`;
+  const where = some.length === 1 ? `s3://${first.bucket}` : counted(some.length, 'bucket');
+  return [`Keeping ${what} of ${where} for ${printDuration(first.windowMs)}; see \`copyset undo\``];
+}

@@ -1,0 +1,20 @@
+/** The part of the table of options (options.ts) for undoing deletes. */
+import { dayMs } from '../base/units.ts';
+import { option, optional } from './option.ts';
+import { anyText, duration, integer, switchValue } from './value.ts';
+
+export const undoOptions = {
+  undoWindowMs: option(
+    duration(0, 365 * dayMs),
+    dayMs,
+    'how long a replica keeps deleted versions for `copyset undo`; with 0 it keeps none',
+  ),
+  massDeletePercent: option(
+    integer(0, 100),
+    20,
+    'a replica reports a bucket that loses this part of its objects within an hour; 0 turns that off',
+  ),
+  since: optional(anyText('TIME'), 'undo the deletes since a time such as `2026-12-24T18:00Z` or `1h` ago'),
+  accept: option(switchValue, false, 'undo nothing, and end the report of a mass deletion that was intended'),
+  forget: option(switchValue, false, 'undo nothing, and give up the deleted versions that this site keeps'),
+} as const;

@@ -1,0 +1,154 @@
+/**
+ * Decides which versions an undo writes, from this site's copy of the bucket and the versions that it keeps. The plan
+ * needs no state of its own, because a restored version names its original. So an undo can be repeated.
+ *
+ * For each key, at most one version becomes current: the one that would be current without the deletes. In a bucket
+ * with versioning, the other kept versions return to their places in the history.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { keepsVersions } from '../../catalog/find-version.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { keptIn, keptOf } from '../../catalog/records/kept.ts';
+import {
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionsIn,
+  versionsOf,
+} from '../../catalog/records/version.ts';
+import { realIdOf } from '../../catalog/stamps.ts';
+import type { SiteParts } from '../parts.ts';
+import { scanPolitely } from './tend-kept.ts';
+
+export type Scope = CallOptions & {
+  readonly parts: SiteParts;
+  readonly bucket: BucketRecord;
+  readonly prefix: string;
+  readonly sinceMs: number;
+};
+
+/** `after` is the version that must still be current when the write commits. */
+export type Restoration = {
+  readonly version: VersionRecord;
+  readonly becomesCurrent: boolean;
+  readonly after?: VersionName | undefined;
+};
+
+export type Decision =
+  | ({ readonly kind: 'restore' } & Restoration)
+  | { readonly kind: 'restored-earlier' | 'written-again'; readonly version: VersionRecord };
+
+const scannedDecoder = versionCodec.only('key', 'isDeleteMarker', 'modifiedAtMs', 'removedAtMs');
+
+export async function* planUndo(scope: Scope): AsyncGenerator<Decision> {
+  const { parts, bucket, prefix, sinceMs } = scope;
+  let lastKey = '';
+  for await (const { record } of scanPolitely(parts, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
+    if (record.key === lastKey) continue;
+    lastKey = record.key;
+    yield* planKey(scope, record.key);
+  }
+  if (!keepsVersions(bucket)) return;
+  lastKey = '';
+  for await (const { record } of scanPolitely(parts, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
+    const isCurrent = record.key !== lastKey;
+    lastKey = record.key;
+    if (!isCurrent || !record.isDeleteMarker || record.modifiedAtMs < sinceMs) continue;
+    const { entries } = await parts.context.kv.range({ ...keptOf(bucket.id, record.key), limit: 1 }, scope);
+    if (entries.length === 0) yield* planKey(scope, record.key);
+  }
+}
+
+type StoredVersions = {
+  readonly current: VersionRecord | undefined;
+  /** The newest version that is not a delete marker to be undone. */
+  readonly base: VersionRecord | undefined;
+  /** The `null` version with data. Unless versioning is enabled, a write replaces it. */
+  readonly replaceable: VersionRecord | undefined;
+  readonly originals: Set<string>;
+};
+
+async function* planKey(scope: Scope, key: string): AsyncGenerator<Decision> {
+  const stored = await readStored(scope, key);
+  const { current, base, originals } = stored;
+  const [newest, newestData] = await newestKept(scope, key);
+  const top = chooseCurrent(scope, stored, { newest, hasData: newestData !== undefined });
+  const keepsHistory = scope.bucket.versioning === 'enabled';
+  if (top !== undefined) yield { kind: 'restore', version: top, becomesCurrent: true, after: current };
+  else if (newestData !== undefined && base !== undefined) {
+    if (originals.has(originalOf(newestData))) yield { kind: 'restored-earlier', version: newestData };
+    else if (!keepsHistory) yield { kind: 'written-again', version: newestData };
+  }
+  if (!keepsHistory) return;
+  if (top !== undefined) originals.add(originalOf(top));
+  for await (const version of keptVersions(scope, key)) {
+    if (version.isDeleteMarker || originals.has(originalOf(version))) continue;
+    originals.add(originalOf(version));
+    yield { kind: 'restore', version, becomesCurrent: false };
+  }
+}
+
+/** Returns the version that must be written to make the key look as it did before the deletes. */
+function chooseCurrent(
+  { bucket }: Scope,
+  { current, base, replaceable }: StoredVersions,
+  { newest, hasData }: { readonly newest: VersionRecord | undefined; readonly hasData: boolean },
+): VersionRecord | undefined {
+  const keepsHistory = bucket.versioning === 'enabled';
+  const top = newest !== undefined && (base === undefined || newest.stamp > base.stamp) ? newest : base;
+  if (top === undefined || top === current) return undefined;
+  // An object that was deleted earlier stays deleted, but its history needs a marker on top.
+  if (top.isDeleteMarker) return current === undefined && keepsHistory && hasData ? top : undefined;
+  if (!keepsHistory && replaceable !== undefined && replaceable !== top) return undefined;
+  if (current === undefined || current.isDeleteMarker) return top;
+  return keepsHistory && wasThereBefore(current, top) ? top : undefined;
+}
+
+/** Stamps cannot prove this, because a write after the delete may come from a site whose clock is behind. */
+function wasThereBefore(current: VersionRecord, deleted: VersionRecord): boolean {
+  if (current.undoOf !== undefined) return true;
+  // Versions that are older than the replication name no parent, but all come from one site.
+  if (siteNumberOf(deleted) === 0) return siteNumberOf(current) === 0 && current.modifiedAtMs <= deleted.modifiedAtMs;
+  const { parentStamp = 0, parentSite } = deleted;
+  // The parent may have been deleted, too. A version before it is older still.
+  if (parentStamp === current.stamp) return parentSite === current.site;
+  return parentStamp > current.stamp && current.modifiedAtMs <= deleted.modifiedAtMs;
+}
+
+/** Identifies a version together with all that were restored from it. */
+export function originalOf(version: VersionRecord): string {
+  return version.undoOf ?? realIdOf(version);
+}
+
+function isUndoneMarker({ isDeleteMarker, modifiedAtMs }: VersionRecord, sinceMs: number): boolean {
+  return isDeleteMarker && modifiedAtMs >= sinceMs;
+}
+
+async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
+  let [current, base, replaceable]: (VersionRecord | undefined)[] = [];
+  const originals = new Set<string>();
+  for await (const { record } of scanPolitely(scope.parts, versionCodec, versionsOf(scope.bucket.id, key), scope)) {
+    current ??= record;
+    if (!isUndoneMarker(record, scope.sinceMs)) base ??= record;
+    if (record.isNull && !record.isDeleteMarker) replaceable ??= record;
+    originals.add(originalOf(record));
+  }
+  return { current, base, replaceable, originals };
+}
+
+/** Yields the versions of the key that were removed in the time of the undo, newest first. */
+async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionRecord> {
+  for await (const { record } of scanPolitely(scope.parts, versionCodec, keptOf(scope.bucket.id, key), scope))
+    if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
+}
+
+/** Returns the newest kept version, and the newest one that is no delete marker. */
+async function newestKept(scope: Scope, key: string): Promise<(VersionRecord | undefined)[]> {
+  let newest: VersionRecord | undefined;
+  for await (const version of keptVersions(scope, key)) {
+    newest ??= version;
+    if (!version.isDeleteMarker) return [newest, version];
+  }
+  return [newest];
+}

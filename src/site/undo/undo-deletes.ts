@@ -1,0 +1,161 @@
+/**
+ * Undoes deletes from the site that keeps the deleted versions. docs/decisions/undo.md explains the design.
+ *
+ * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
+ * 2. It counts what there is to restore. A dry run ends here.
+ * 3. It sends the versions that become current to the home, in batches.
+ * 4. It catches up again, and sends the older versions. Each then has a newer one above it, and is never current.
+ */
+import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../admin/undo-service.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { MiB } from '../../base/units.ts';
+import { findBucket } from '../../catalog/buckets.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { versionCodec } from '../../catalog/records/version.ts';
+import { isReplica, isReplicated, isWriter, sitesOf } from '../../catalog/replicated.ts';
+import { catchUpWith } from '../catch-up.ts';
+import { type GuardParts, seeEarlierWrites } from '../guard.ts';
+import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
+import { type Decision, planUndo, type Restoration } from './plan-undo.ts';
+import { type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
+
+import { acceptDeletion, giveUp } from './tend-kept.ts';
+
+type UndoParts = GuardParts & { readonly restorer: Restorer };
+
+const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+const versionsPerReport = 1_000;
+
+type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
+
+export function undoService(parts: UndoParts): UndoService {
+  return {
+    undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
+    forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
+      // A delete that is still on its way would be kept afterwards.
+      await catchUp(parts, bucket, options).catch((error: unknown) => {
+        if (!isSiteFailure(error)) throw error;
+      });
+      const { id } = (await findBucket(parts.context.kv, bucket, options)).record;
+      const selection = { bucketId: id, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
+      const { versions, bytes } = await giveUp(parts, selection, options);
+      if (prefix === '' && dryRun !== true) await acceptDeletion(parts, bucket, options);
+      return { versions, bytes };
+    },
+    acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
+  };
+}
+
+async function* undoDeletes(
+  parts: UndoParts,
+  { bucket: name, prefix, sinceMs, dryRun = false }: UndoRequest,
+  options: CallOptions,
+): AsyncGenerator<UndoProgress> {
+  const counts: Counts = { total: 0, restored: 0, restoredBytes: 0, restoredEarlier: 0, skipped: 0, failed: 0 };
+  const finished: UndoneVersion[] = [];
+  const report = () => ({ isDone: false, ...counts, versions: finished.splice(0) });
+  const finish = ({ version: { key, bytes } }: Decision, isCurrent: boolean, result: Outcome) => {
+    finished.push({ key, bytes, isCurrent, ...result });
+    counts[result.outcome] += 1;
+    if (result.outcome === 'restored') counts.restoredBytes += bytes;
+  };
+  const notes: string[] = [];
+  await catchUp(parts, name, options).catch((error: unknown) => {
+    if (!dryRun || !isSiteFailure(error)) throw error;
+    notes.push(`${error.message}.`);
+  });
+  const { record: bucket } = await findBucket(parts.context.kv, name, options);
+  const scope = { parts, bucket, prefix, sinceMs, signal: options.signal };
+
+  const passes = new Set<boolean>();
+  let seen = 0;
+  for await (const decision of planUndo(scope)) {
+    if (decision.kind === 'restore') {
+      counts.total += 1;
+      passes.add(decision.becomesCurrent);
+      if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
+    } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
+    else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
+    if (++seen % versionsPerReport === 0) yield report();
+  }
+  const elsewhere = whereElse(bucket);
+  if (seen === 0 && elsewhere !== undefined)
+    throw new CopysetError('precondition_failed', `This site has nothing to restore. ${elsewhere}`);
+  if (elsewhere !== undefined && isReplicated(bucket)) notes.push(`${elsewhere}.`);
+
+  for (const becomesCurrent of [true, false].filter((pass) => !dryRun && passes.has(pass))) {
+    yield report();
+    for await (const batch of inBatches(planUndo(scope), becomesCurrent)) {
+      const results = await restore(parts, bucket, batch, options);
+      for (const [at, decision] of batch.entries()) finish(decision, becomesCurrent, outcomeOf(results[at]));
+      yield report();
+    }
+    await catchUp(parts, name, options);
+  }
+  yield { ...report(), isDone: true, notes };
+}
+
+type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;
+
+function outcomeOf(result: Result | undefined): Outcome {
+  if (result?.outcome === 'restored') return { outcome: 'restored' };
+  return { outcome: 'failed', reason: result?.reason ?? 'it changed during the undo; another run judges it again' };
+}
+
+/** Writers that do not answer are not waited for. The home's commits cannot hide their writes. */
+function catchUp(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+    if (!isReplica(bucket)) return;
+    const { home } = bucket.sites;
+    await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
+      if (!isSiteFailure(cause)) throw cause;
+      const advice = `If that site is lost, first run \`copyset failover ${name} --force\` here`;
+      const message = `An undo needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
+      throw new CopysetError(cause.code, message, { cause });
+    });
+  };
+  return withCurrentRoles(parts, name, attempt, options);
+}
+
+/** If the deletes may have been made in this site, says where they can be undone. */
+function whereElse(bucket: BucketRecord): string | undefined {
+  const { name } = bucket;
+  if (!isReplicated(bucket))
+    return `Only a replica keeps deleted versions, and bucket ${name} is not replicated. A backup may have them`;
+  if (isReplica(bucket) && !isWriter(bucket.sites)) return undefined;
+  const others = sitesOf(bucket.sites).filter((site) => site !== bucket.sites.self);
+  const where = `Run the same command in site ${others.join(' or ')}`;
+  return `The versions that were deleted in site ${bucket.sites.self} are kept by the other sites. ${where}`;
+}
+
+type Planned = Extract<Decision, { kind: 'restore' }>;
+
+async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: boolean): AsyncGenerator<Planned[]> {
+  let batch: Planned[] = [];
+  let [recordBytes, contentBytes] = [0, 0];
+  for await (const decision of decisions) {
+    if (decision.kind !== 'restore' || decision.becomesCurrent !== becomesCurrent) continue;
+    batch.push(decision);
+    recordBytes += versionCodec.encode(decision.version).byteLength;
+    contentBytes += decision.version.bytes;
+    if (batch.length < perBatch.versions && recordBytes < perBatch.recordBytes && contentBytes < perBatch.contentBytes)
+      continue;
+    yield batch;
+    [batch, recordBytes, contentBytes] = [[], 0, 0];
+  }
+  if (batch.length > 0) yield batch;
+}
+
+/** The home may have moved since the plan was made. Every restoration has its own condition, so that does no harm. */
+function restore(parts: UndoParts, planned: BucketRecord, restorations: readonly Restoration[], options: CallOptions) {
+  const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
+  const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
+    if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
+    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);
+    return (await askAbout({ parts, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
+  };
+  return withCurrentRoles(parts, planned.name, attempt, options);
+}

@@ -1,0 +1,230 @@
+/** Replicas keep deleted versions, report mass deletions, and undo deletes through the home. */
+import { expect, test } from 'vitest';
+import type { UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
+import { readAll } from '../../support/bodies.ts';
+import { countBlocks, countRecords } from './checks.ts';
+import { type RolesStory, tellRoles } from './roles-story.ts';
+import { contentOf } from './story.ts';
+import { bucket } from './world.ts';
+
+const two = { replicas: ['b'] };
+const everything = { prefix: '', delimiter: '', after: undefined, limit: 1000 };
+
+async function undo(sites: RolesStory, site: string, request: Partial<UndoRequest> = {}): Promise<UndoProgress> {
+  const input = { bucket, prefix: '', sinceMs: 0, ...request };
+  const reports = await Array.fromAsync(sites.replication(site).undo.undoDeletes(input));
+  return { ...(reports.at(-1) as UndoProgress), versions: reports.flatMap(({ versions }) => versions) };
+}
+
+async function remove(sites: RolesStory, site: string, ...keys: readonly string[]): Promise<void> {
+  for (const key of keys) await sites.client(site).delete(bucket, key);
+}
+
+/** Returns each version as `key=content`, or as `-key` for a delete marker, the newest of a key first. */
+async function history(sites: RolesStory, site = 'a'): Promise<string[]> {
+  const { versions } = await sites.store(site).listVersions(bucket, everything);
+  const describe = async ({ key, versionId, isDeleteMarker }: (typeof versions)[number]) =>
+    isDeleteMarker
+      ? `-${key}`
+      : `${key}=${Buffer.from(await readAll(await sites.store(site).get(bucket, key, { versionId }))).toString()}`;
+  return Promise.all(versions.map(describe));
+}
+
+async function keptIn(sites: RolesStory, site: string) {
+  return (await sites.replication(site).kept())[0];
+}
+
+test('deletes are undone after garbage collection, and later writes and other prefixes stay as they are', () =>
+  tellRoles(two, async (sites) => {
+    await sites.put('data/large', 9_000);
+    for (const key of ['data/again', 'data/twice', 'early', 'other']) await sites.write('a', key, 'old');
+    await sites.settled('a', 'b');
+    const { etag } = await sites.store().head(bucket, 'data/large');
+    await sites.write('a', 'data/twice', 'new');
+    await remove(sites, 'a', 'early');
+    await sites.settled('a', 'b');
+    const sinceMs = sites.site('b').systemMs + 1;
+    await sites.clock.sleep(10);
+    await remove(sites, 'a', 'data/large', 'data/again', 'data/twice', 'other');
+    await sites.write('a', 'data/again', 'later');
+    await sites.settled('a', 'b');
+    expect(await keptIn(sites, 'b')).toMatchObject({ versions: 5 });
+    await sites.clock.sleep(15_000);
+    for (const site of 'ab') await sites.collect(site);
+    expect(countBlocks(sites.site('a'))).toBe(1);
+
+    await expect(undo(sites, 'a')).rejects.toThrow('Run the same command in site b');
+    expect(await undo(sites, 'b', { sinceMs, dryRun: true })).toMatchObject({ restored: 3, skipped: 1 });
+    expect(sites.keys('a')).toEqual(['data/again']);
+    expect(await undo(sites, 'b', { prefix: 'data/' })).toMatchObject({ restored: 2, skipped: 1, failed: 0 });
+    expect(sites.keys('b')).toEqual(['data/again', 'data/large', 'data/twice']);
+    expect([await sites.text('a', 'data/again'), await sites.text('a', 'data/twice')]).toEqual(['later', 'new']);
+    expect(await sites.read('a', 'data/large')).toEqual(contentOf('data/large', 9_000));
+    expect(await sites.store().head(bucket, 'data/large')).toMatchObject({ etag });
+    expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ restored: 1, restoredEarlier: 2 });
+    expect(sites.keys('a')).not.toContain('early');
+  }));
+
+test('a write between the plan and its commit is not replaced, and an interrupted undo continues', () =>
+  tellRoles(two, async (sites) => {
+    for (const key of 'xyz') await sites.put(key, 50_000);
+    await remove(sites, 'a', 'x', 'y', 'z');
+    await sites.settled('a', 'b');
+    await sites.clock.sleep(15_000);
+    await sites.collect('a');
+    const downloading = async () => {
+      const before = countBlocks(sites.site('a'));
+      while (countBlocks(sites.site('a')) === before) await sites.clock.sleep(1);
+    };
+    const interrupted = undo(sites, 'b').catch((error: unknown) => error);
+    await downloading();
+    sites.site('a').crash();
+    await sites.site('a').start();
+    expect(await interrupted).toMatchObject({ code: 'site.unreachable' });
+    await sites.settled('a', 'b');
+    const second = undo(sites, 'b');
+    await downloading();
+    await sites.write('a', 'y', 'later');
+    expect(await second).toMatchObject({ restored: 2, failed: 1 });
+    expect(await sites.text('a', 'y')).toBe('later');
+    expect(await sites.read('a', 'z')).toEqual(contentOf('z', 50_000));
+    expect(await undo(sites, 'b')).toMatchObject({ restored: 0, restoredEarlier: 2, skipped: 1, failed: 0 });
+  }));
+
+test('with versioning, markers and permanent deletes are undone, and what was deleted before stays deleted', () =>
+  tellRoles(two, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+    for (const key of ['gone', 'last', 'marked', 'older', 'purged', 'rewritten'])
+      for (const text of '12') await sites.write('a', key, text);
+    await remove(sites, 'a', 'gone');
+    await sites.settled('a', 'b');
+    const sinceMs = sites.site('b').systemMs + 1;
+    await sites.clock.sleep(10);
+    await remove(sites, 'a', 'marked', 'purged');
+    const { versions } = await sites.store().listVersions(bucket, everything);
+    const of = (name: string) => versions.filter(({ key }) => key === name);
+    const [last, older] = [of('last').slice(0, 1), of('older').slice(1)];
+    for (const { key, versionId } of [...of('gone'), ...last, ...older, ...of('purged'), ...of('rewritten')])
+      await sites.client('a').delete(bucket, key, { versionId });
+    await sites.write('a', 'rewritten', '3');
+    const expected = [
+      ...['-gone', 'gone=2', 'gone=1', 'last=2', 'last=1', 'marked=2', '-marked', 'marked=2', 'marked=1'],
+      ...['older=2', 'older=1', 'purged=2', 'purged=1', 'rewritten=3', 'rewritten=2', 'rewritten=1'],
+    ];
+    expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ total: 10, restored: 10 });
+    expect(await history(sites)).toEqual(expected);
+    expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ restored: 0 });
+    expect(await history(sites, 'b')).toEqual(expected);
+
+    await sites.client('a').changeBucket(bucket, { versioning: 'suspended' });
+    await sites.write('a', 'null', '1');
+    await remove(sites, 'a', 'null', 'last');
+    expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ restored: 2 });
+    expect([await sites.text('a', 'null'), await sites.text('a', 'last')]).toEqual(['1', '2']);
+  }));
+
+test('a replica keeps what a scan removes, and undoes it as the new home with a standby', () =>
+  tellRoles({ limits: { maxLogChanges: 3 } }, async (sites) => {
+    for (const key of 'wxyz') await sites.write('a', key);
+    await sites.settled('a', 'b', 'c');
+    const { scans } = sites;
+    sites.cutOff('b');
+    for (const text of '123') await sites.write('a', 'w', text);
+    await remove(sites, 'a', 'x', 'y', 'z');
+    await sites.clock.sleep(15_000);
+    sites.heal();
+    await sites.settled('a', 'b', 'c');
+    expect(sites.scans).toBeGreaterThan(scans);
+    expect(await keptIn(sites, 'b')).toMatchObject({ versions: 3, givenUpAtMs: undefined });
+    sites.site('a').crash();
+    await expect(undo(sites, 'b')).rejects.toThrow('copyset failover runs --force');
+    expect(await undo(sites, 'b', { dryRun: true })).toMatchObject({ restored: 3 });
+    await sites.replication('b').takeOver(bucket, { force: true });
+    await sites.replication('b').replicate(bucket, { standby: 'c' });
+    await sites.settled('b', 'c');
+    expect(await undo(sites, 'b')).toMatchObject({ restored: 3 });
+    expect(sites.keys('c')).toEqual(['w', 'x', 'y', 'z']);
+  }));
+
+test('in a multi-primary bucket, an undo does not hide a write that has not reached the home', () =>
+  tellRoles({ roles: { isMultiPrimary: true } }, async (sites) => {
+    for (const key of 'xyz') await sites.write('a', key);
+    await sites.settled('a', 'b', 'c');
+    await remove(sites, 'c', 'x', 'y', 'z');
+    await sites.settled('a', 'b', 'c');
+    await expect(undo(sites, 'c')).rejects.toThrow('Run the same command in site a or b');
+    sites.cutOff('c');
+    await sites.write('c', 'x', 'later');
+    await sites.clock.sleep(1_000);
+    expect(await undo(sites, 'a', { prefix: 'z' })).toMatchObject({ restored: 1 });
+    expect(await undo(sites, 'b')).toMatchObject({ restored: 2, restoredEarlier: 1 });
+    sites.heal();
+    await sites.settled('a', 'b', 'c');
+    expect(await Promise.all(['x', 'y', 'z'].map((key) => sites.text('c', key)))).toEqual(['later', 'y', 'z']);
+  }));
+
+test('kept versions are given up after their time, on request, for space, and with their bucket', () =>
+  tellRoles({ ...two, limits: { undoWindowMs: 60_000, maxLogChanges: 4 } }, async (sites) => {
+    const b = sites.site('b');
+    const writeAndDelete = async (keys: string) => {
+      for (const key of keys) {
+        await sites.write('a', key);
+        await sites.settled('a', 'b');
+        await remove(sites, 'a', key);
+        await sites.settled('a', 'b');
+      }
+    };
+    await writeAndDelete('p');
+    await sites.clock.sleep(40_000);
+    await writeAndDelete('qr');
+    await sites.clock.sleep(30_000);
+    expect(await sites.replication('b').undo.forgetDeleted({ bucket, prefix: 'q' })).toEqual({ versions: 1, bytes: 1 });
+    expect(await keptIn(sites, 'b')).toMatchObject({ versions: 1, bytes: 1, givenUpAtMs: undefined });
+    await sites.collect('b');
+    expect(countBlocks(b)).toBe(1);
+    await writeAndDelete('stuv');
+    expect(await keptIn(sites, 'b')).toMatchObject({ versions: 4, givenUpAtMs: expect.any(Number) });
+
+    b.isSpaceNeeded = true;
+    await writeAndDelete('w');
+    await sites.clock.sleep(3_000);
+    await sites.collect('b');
+    expect(countBlocks(b)).toBe(0);
+    b.isSpaceNeeded = false;
+
+    await writeAndDelete('xy');
+    await sites.replication('a').stopReplicating(bucket);
+    await sites.until('the copy is independent', async () => (await sites.replication('b').status()).length === 0);
+    expect(await undo(sites, 'b', { prefix: 'x' })).toMatchObject({ restored: 1 });
+    await remove(sites, 'b', 'x');
+    await sites.store('b').deleteBucket(bucket);
+    await sites.until('nothing is kept', () => countRecords(b, 'undo') === 0, 5_000);
+  }));
+
+test.each(['never', 'enabled'] as const)(
+  'losing a fifth is reported until it is undone (versioning: %s)',
+  (versioning) =>
+    tellRoles(two, async (sites) => {
+      if (versioning === 'enabled') await sites.client('a').changeBucket(bucket, { versioning });
+      const keys = (prefix: string, count: number) => Array.from({ length: count }, (_, at) => `${prefix}${at}`);
+      const write = (names: string[]) => Promise.all(names.map((key) => sites.write('a', key, '')));
+      const report = async () => {
+        await sites.settled('a', 'b');
+        await sites.clock.sleep(5_000);
+        return (await keptIn(sites, 'b'))?.massDeletion;
+      };
+      const [first, second] = [keys('runs/1/', 100), keys('runs/2/', 10)];
+      await write([...first, ...second, ...keys('other/', 400)]);
+      await remove(sites, 'a', ...first);
+      expect(await report()).toBeUndefined();
+      await remove(sites, 'a', ...second);
+      const found = await report();
+      expect(found).toMatchObject({ objects: 110, objectsBefore: 510, prefix: 'runs/' });
+      expect(await undo(sites, 'b', found)).toMatchObject({ restored: 110 });
+      expect(await report()).toBeUndefined();
+      await remove(sites, 'a', ...first, ...second);
+      expect(await report()).toMatchObject({ objects: 110 });
+      expect(await sites.replication('b').undo.acceptDeletion({ bucket })).toEqual({ wasReported: true });
+      expect(await report()).toBeUndefined();
+    }),
+);
