@@ -167,6 +167,11 @@ test('the commands for building a site and for upgrading', async () => {
   await runPage('upgrade');
 });
 
+test('roles', async () => {
+  await shell('openssl req -x509 -newkey ed25519 -nodes -subj /CN=cluster -keyout /dev/null -out cluster-ca.pem');
+  await runPage('single-sign-on');
+});
+
 test('cache', async () => {
   await shell('copyset bucket create datasets && copyset cp llama/weights s3://datasets/imagenet/1');
   await runPage('cache');

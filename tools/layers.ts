@@ -126,6 +126,13 @@ export const modules = {
     imports: ['encryption', 'kv', 'catalog', 'admin'],
     purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
   },
+  openid: {
+    imports: ['admin', 'access'],
+    purpose: [
+      'Talks to OpenID providers, and verifies their tokens.',
+      'STS and the single sign-on of the console load it when they need it.',
+    ],
+  },
   object: {
     imports: ['observe', 'encryption', 'kv', 'catalog', 'layout', 'cache', 'replica'],
     purpose: [
@@ -134,7 +141,7 @@ export const modules = {
     ],
   },
   s3: {
-    imports: ['observe', 'admin', 'access', 'object', 'sigv4'],
+    imports: ['observe', 'admin', 'access', 'openid', 'object', 'sigv4'],
     purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
   },
   storage: {
@@ -259,7 +266,7 @@ export const modules = {
     purpose: ['Implements the admin API.', 'It authorizes calls, reports the status and does what operators ask for.'],
   },
   'console-server': {
-    imports: ['encryption', 'sigv4', 'admin', 'access', 'object', 's3', 'admin-service'],
+    imports: ['encryption', 'sigv4', 'admin', 'access', 'openid', 'object', 's3', 'admin-service'],
     purpose: [
       'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
       'The pages are a workspace beside `src/`.',
@@ -268,6 +275,7 @@ export const modules = {
   server: {
     imports: [
       'console-server',
+      'openid',
       'events',
       'backup',
       'balancer',

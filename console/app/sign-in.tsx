@@ -1,13 +1,25 @@
 import { Button, Center, Divider, Stack, Text, TextInput, Title } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import type { SubmitEvent } from 'react';
-import { consolePaths } from '../../src/admin/console-contract.ts';
+import { consolePaths, type SignOnError } from '../../src/admin/console-contract.ts';
 import { signIn } from '../api/session.ts';
-import { ErrorNotice } from '../ui/notice.tsx';
+import { ErrorNotice, Notice } from '../ui/notice.tsx';
 import { Prose } from '../ui/prose.tsx';
 import { Brand } from './brand.tsx';
 
 type Props = { readonly hasSingleSignOn: boolean; readonly error: unknown };
+
+const signOnErrors = new Map<string | null, string>(
+  Object.entries({
+    expired: 'The sign-in took too long, or was begun in another browser. Try again.',
+    refused:
+      'Your identity provider did not confirm the sign-in. Try again; the audit log of the server has the reason.',
+    unavailable: 'Your identity provider cannot be reached from the server. Try again later, or use an access key.',
+    no_role:
+      'You have no role in this store. Ask an administrator to give one to your group with `copyset role create`.',
+    too_many_roles: 'Your groups have more roles than a session can hold. Ask an administrator to merge some.',
+  } satisfies Record<SignOnError, string>),
+);
 
 export function SignInPage({ hasSingleSignOn, error }: Props) {
   const attempt = useMutation({ mutationFn: signIn, gcTime: 0 });
@@ -18,6 +30,7 @@ export function SignInPage({ hasSingleSignOn, error }: Props) {
     attempt.mutate({ accessKeyId: field('accessKeyId'), secretAccessKey: field('secretAccessKey') });
   };
   const next = new URLSearchParams({ next: location.pathname + location.search });
+  const signOnError = signOnErrors.get(new URLSearchParams(location.search).get('error'));
   return (
     <Center component="main" mih="100vh" p="md">
       <title>Sign in · Copyset</title>
@@ -28,6 +41,11 @@ export function SignInPage({ hasSingleSignOn, error }: Props) {
             Sign in
           </Title>
           <ErrorNotice error={attempt.error ?? error} />
+          {signOnError !== undefined && attempt.isIdle && (
+            <div role="alert">
+              <Notice tone="bad">{signOnError}</Notice>
+            </div>
+          )}
           {hasSingleSignOn && (
             <>
               <Button component="a" href={`${consolePaths.singleSignOn}?${next}`}>

@@ -369,6 +369,17 @@ tests:
           - { labels: '{alertname="CopysetWebhookBehind", webhook="dead"}', value: 1 }
           - { labels: '{alertname="CopysetWebhookMissedEvents", webhook="dead"}', value: 1 }
 
+  - name: an OpenID provider that does not answer, and tokens that are refused
+    interval: 1m
+    input_series:
+      - { series: 'copyset_role_sessions_total{job="copyset", way="web_identity", result="failed"}', values: "0+2x20" }
+      - { series: 'copyset_role_sessions_total{job="copyset", way="console", result="refused"}', values: "0+2x20" }
+    promql_expr_test:
+      - expr: count by (alertname, way) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CopysetOpenIdProvider", way="web_identity"}', value: 1 }
+
   - name: a repair that makes progress causes no alert
     interval: 1m
     input_series:

@@ -296,6 +296,14 @@ groups:
           summary: "Events for the webhook {{ $labels.webhook }} were dropped"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetwebhookmissedevents
 
+      - alert: CopysetOpenIdProvider
+        expr: sum by (job, way) (increase(copyset_role_sessions_total{result="failed"}[10m])) > 2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "People or pods cannot assume roles, probably because an OpenID provider does not answer"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetopenidprovider
+
       - alert: CopysetCacheServer
         expr: max by (job, tier) (copyset_cache_tier_offline_servers + copyset_cache_tier_read_only_servers) > 0
         for: 15m

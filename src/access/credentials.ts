@@ -3,7 +3,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { fromUtf8, hex, utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
-import { type AccessKeyRecord, isRoleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
+import { type AccessKeyRecord, isRoleId, roleId, roleName, type TrustRecord } from '../catalog/records/access-key.ts';
 import { decrypt, deriveKey, encrypt } from '../encryption/cipher.ts';
 import { type Policy, parseKeyPolicy } from './policy.ts';
 
@@ -81,6 +81,14 @@ export type Credentials = {
   /** Finds a permanent key or a role. For the id in a request, use `CredentialFinder` instead. */
   find(accessKeyId: string, options?: CallOptions): Promise<Credential | undefined>;
 };
+
+export type FoundRole = { readonly credential: Credential; readonly role: Role };
+
+/** Resolves with undefined if the role is missing or disabled. */
+export async function findRole(all: Credentials, name: string, options: CallOptions): Promise<FoundRole | undefined> {
+  const credential = await all.find(roleId(name), options);
+  return credential?.identity.kind === 'role' ? { credential, role: credential.identity.roles[0] } : undefined;
+}
 
 /** Credentials that contain only the root key. */
 export function rootCredentials(key: AccessKey): Credentials {

@@ -11,6 +11,8 @@ export const consolePaths = {
   session: '/session',
   /** The browser navigates here for single sign-on, and returns to the path in the parameter `next`. */
   singleSignOn: '/session/sso',
+  /** The OpenID provider sends the browser here. A failure leads to `/?error=CODE`, with a `SignOnError`. */
+  signOnCallback: '/session/sso/callback',
   /** POST takes up to 200 `Permission`s, and answers with one boolean for each. */
   permissions: '/session/permissions',
   /** POST takes a `ShareRequest`, and answers with a `ShareLink`. */
@@ -39,6 +41,8 @@ export type Session = {
 };
 
 export type SignedOut = { readonly isSignedIn: false; readonly hasSingleSignOn: boolean };
+
+export type SignOnError = 'expired' | 'refused' | 'unavailable' | 'no_role' | 'too_many_roles';
 
 /** `link` is the token in the fragment of a sign-in link: `/#link=TOKEN`. */
 export type SignIn = { readonly accessKeyId: string; readonly secretAccessKey: string } | { readonly link: string };

@@ -142,6 +142,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly endpoint: string;
   /** URL of the admin API's port. Older Copyset servers omit this field. */
   readonly admin?: string | undefined;
+  /** The OpenID provider of the console, if it has single sign-on. */
+  readonly signOnIssuer?: string | undefined;
   /** URL of the listener that serves /metrics. */
   readonly metrics?: string;
   /** How a load balancer reaches the server that was asked. */

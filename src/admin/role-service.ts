@@ -32,7 +32,7 @@ export type RoleStatus = RoleTrust & {
   readonly arn: string;
   readonly state: 'active' | 'disabled';
   /** True if the role is disabled at this site, but not in the rest of its group. */
-  readonly isDisabledOnlyHere?: boolean | undefined;
+  readonly isDisabledOnlyHere?: true | undefined;
   readonly createdAtMs: number;
   /** The policy as JSON text, in the form of a key's policy. */
   readonly policy: string;

@@ -28,6 +28,7 @@ import { lifecycleExplain } from './commands/lifecycle.ts';
 import { lockCommands } from './commands/lock.ts';
 import { nodeCommands } from './commands/nodes.ts';
 import { objectCommands } from './commands/object.ts';
+import { roleCommands } from './commands/roles.ts';
 import { s3Commands } from './commands/s3.ts';
 import { schedulingCommands } from './commands/scheduling.ts';
 import { serve } from './commands/serve.ts';
@@ -50,6 +51,7 @@ export const commands: readonly Command[] = [
   ...bucketCommands,
   lifecycleExplain,
   ...keyCommands,
+  ...roleCommands,
   ...s3Commands,
   wait,
   ...lockCommands,

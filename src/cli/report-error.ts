@@ -72,6 +72,8 @@ function hintOf(error: CopysetError): string {
   const bucket = String(details.bucket ?? 'NAME');
   if (code === 'not_found' && details.what === 'bucket')
     return `\`copyset mb s3://${bucket}\` creates this bucket, and \`copyset ls\` lists the others`;
+  if (details.s3 === 'ExpiredToken' || details.s3 === 'InvalidToken')
+    return 'get new temporary credentials, or unset AWS_SESSION_TOKEN if the key is a permanent one';
   if (code === 'access.denied') return deniedHints[String(details.s3)] ?? deniedHints.AccessDenied ?? hint;
   if (code === 'disk.io' && (details.errno === 'EACCES' || details.errno === 'EPERM'))
     return 'this user has no permission for that file; run the command as the owner of the store, or fix it with chown';

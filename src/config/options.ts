@@ -12,6 +12,7 @@ import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
+import { roleOptions } from './role-options.ts';
 import { schedulingOptions } from './scheduling-options.ts';
 import { siteOptions } from './site-options.ts';
 import {
@@ -355,6 +356,7 @@ export const options = {
   ...consoleOptions,
   ...encryptionOptions,
   ...eventOptions,
+  ...roleOptions,
   origin: option(switchValue, false, 'show the source of each value'),
   json: option(switchValue, false, 'print JSON lines; this is the default in pipes'),
 } as const satisfies Record<string, Option>;

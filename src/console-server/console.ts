@@ -34,6 +34,9 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
   const pages = new Pages(parts);
   const routes = sessionRoutes({ ...parts, authorizer: transfers.s3Api.authorizer }, sessions);
   const adminApi = parts.adminApi(sessionGate(parts, sessions, proxies));
+  const { signOn } = parts;
+  const singleSignOn =
+    signOn && import('./single-sign-on.ts').then((it) => new it.SingleSignOn({ ...parts, ...signOn }, sessions));
 
   const serve = async (visit: Visit, response: ServerResponse): Promise<void> => {
     const { request, url } = visit;
@@ -47,6 +50,10 @@ export function createConsole(parts: ConsoleParts): BrowserServer {
       requireOwnOrigin(visit);
       return sendJson(response, 200, await route(visit, response, options));
     }
+    // These navigations come from other sites, so the state protects them instead of a check of their origin.
+    const isSignOn = url.pathname === consolePaths.singleSignOn || url.pathname === consolePaths.signOnCallback;
+    if (isSignOn && singleSignOn !== undefined && request.method === 'GET')
+      return (await singleSignOn).serve(visit, response, options);
     if (url.pathname === consolePaths.s3) {
       requireOwnOrigin(visit);
       const user = await sessions.require(visit, options);

@@ -1,14 +1,24 @@
 /** What the console needs from the server that it runs in. */
 import type { HandlerOptions } from '../admin/handle.ts';
+import type { RoleStatus } from '../admin/role-service.ts';
 import type { AdminForBrowsers } from '../admin/server.ts';
 import type { KeyGateOptions } from '../admin-service/key-gate.ts';
+import type { CallOptions } from '../base/async/abort.ts';
 import type { Random } from '../base/random.ts';
+import type { SignOnSettings } from '../openid/sign-on.ts';
 import type { S3Options } from '../s3/server.ts';
+
+export type SignOnParts = {
+  readonly settings: SignOnSettings;
+  readonly listRoles: (options: CallOptions) => Promise<readonly RoleStatus[]>;
+  readonly count: (result: 'ok' | 'refused' | 'failed') => void;
+};
 
 export type ConsoleParts = KeyGateOptions &
   AdminForBrowsers &
   Pick<HandlerOptions, 'log' | 'audit'> & {
     readonly random: Random;
+    readonly signOn?: SignOnParts | undefined;
     /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
     readonly secret: () => string;
     readonly s3: Pick<S3Options, 'store' | 'log'> & { readonly region: string; readonly waiting: () => number };

@@ -33,7 +33,7 @@ export function sessionRoutes(
   sessions: Sessions,
 ): ReadonlyMap<string, Route> {
   const signIns = new SignIns(parts);
-  const signedOut: SignedOut = { isSignedIn: false, hasSingleSignOn: false };
+  const signedOut: SignedOut = { isSignedIn: false, hasSingleSignOn: parts.signOn !== undefined };
   const routes: Readonly<Record<string, Route>> = {
     [`GET ${consolePaths.session}`]: async (visit, _, options) => {
       const user = await sessions.find(visit, options);

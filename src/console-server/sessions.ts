@@ -18,11 +18,14 @@ import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
 import { Authenticator } from '../s3/signature/authenticate.ts';
 import { type HeaderPair, signHeaders } from '../sigv4/sign.ts';
+import { readCookie, setCookie } from './cookies.ts';
 import type { ConsoleParts } from './parts.ts';
 import { seal, unseal } from './seal.ts';
 import type { Visit } from './visit.ts';
 
 export const sessionMs = 12 * 3_600_000;
+
+const cookie = { name: 'copyset-session', sameSite: 'Strict' } as const;
 
 export type User = Visit & {
   readonly credentials: TemporaryCredentials;
@@ -48,13 +51,13 @@ export class Sessions {
     const { accessKeyId, secretAccessKey, sessionToken, expiresAtMs } = credentials;
     const sealed = seal(this.#parts, [accessKeyId, secretAccessKey, expiresAtMs].join(' '), `cookie ${sessionToken}`);
     const user = await this.#authenticate(visit, credentials, {});
-    response.appendHeader('set-cookie', cookieOf(visit, `${sealed}.${sessionToken}`, grant.durationMs));
+    setCookie(visit, response, { ...cookie, value: `${sealed}.${sessionToken}`, durationMs: grant.durationMs });
     return user;
   }
 
   /** Deletes the cookie. This process also refuses copies of it. */
   async end(visit: Visit, response: ServerResponse, options: CallOptions): Promise<User | undefined> {
-    response.appendHeader('set-cookie', cookieOf(visit, '', 0));
+    setCookie(visit, response, { ...cookie, value: '', durationMs: 0 });
     const user = await this.find(visit, options);
     if (user !== undefined) this.#signedOut.add(user.sender.identity.accessKeyId, user.credentials.accessKeyId);
     return user;
@@ -80,11 +83,7 @@ export class Sessions {
 
   /** The credentials in the cookie. They were issued by this site, but may not be valid any more. */
   credentialsOf(visit: Visit): TemporaryCredentials | undefined {
-    const start = `${cookieName(visit)}=`;
-    const [cookie, ...others] = (visit.request.headers.cookie ?? '').split(/; */).filter((it) => it.startsWith(start));
-    // A page on another port can add a cookie of the same name with a longer path, and nothing says which one is ours.
-    if (cookie === undefined || others.length > 0) return undefined;
-    const [, sealed = '', sessionToken = ''] = /^([^.]*)\.(.*)$/.exec(cookie.slice(start.length)) ?? [];
+    const [, sealed = '', sessionToken = ''] = /^([^.]*)\.(.*)$/.exec(readCookie(visit, cookie) ?? '') ?? [];
     const [accessKeyId, secretAccessKey = '', expiry] =
       unseal(this.#parts, sealed, `cookie ${sessionToken}`)?.split(' ') ?? [];
     if (accessKeyId === undefined) return undefined;
@@ -114,17 +113,4 @@ export class Sessions {
     };
     return { ...visit, credentials, sender: { ...proof, identity, ...circumstances } };
   }
-}
-
-/**
- * The name has the port, because two servers on one host would otherwise replace each other's cookies. The prefix
- * `__Host-` keeps other subdomains and pages without TLS from setting the cookie (RFC 6265bis, section 4.1.3).
- */
-function cookieName({ client, url }: Visit): string {
-  return `${client.isSecure ? '__Host-' : ''}copyset-session${url.port === '' ? '' : `-${url.port}`}`;
-}
-
-function cookieOf(visit: Visit, value: string, durationMs: number): string {
-  const attributes = `Path=/; Max-Age=${Math.floor(durationMs / 1000)}; HttpOnly; SameSite=Strict`;
-  return `${cookieName(visit)}=${value}; ${attributes}${visit.client.isSecure ? '; Secure' : ''}`;
 }

@@ -20,6 +20,7 @@ import { minHeldBytes, type S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
+import type { StsCall, TokenService } from './sts/token-service.ts';
 import { TrustedProxies } from './trusted-proxies.ts';
 
 export type S3ApiOptions = AuthorizerOptions &
@@ -56,9 +57,12 @@ export class S3Api {
   readonly #domains: readonly string[];
   readonly #chunks: MemoryBudget;
   readonly #documents: MemoryBudget;
+  readonly #options: S3ApiOptions;
+  #tokenService: Promise<TokenService> | undefined;
 
   constructor(options: S3ApiOptions) {
     const { store, limits } = options;
+    this.#options = options;
     this.#store = store;
     this.#limits = limits;
     this.#clock = options.clock;
@@ -108,6 +112,12 @@ export class S3Api {
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
     const reply = await handle(authorized, call).catch(hideKey);
     return reply.body.kind === 'late' ? lateReply(reply.body.reply.catch(hideKey)) : reply;
+  }
+
+  /** Serves a request for temporary credentials. The code is loaded with the first one. */
+  async serveSts(call: StsCall): Promise<Reply> {
+    this.#tokenService ??= import('./sts/token-service.ts').then((it) => new it.TokenService(this.#options));
+    return await (await this.#tokenService).serve(call);
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */

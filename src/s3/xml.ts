@@ -78,10 +78,14 @@ type XmlValue = string | number | boolean | undefined | XmlFields | readonly (st
 export type XmlFields = { readonly [name: string]: XmlValue };
 
 export const declaration = '<?xml version="1.0" encoding="UTF-8"?>\n';
-const nameSpace = 'http://s3.amazonaws.com/doc/2006-03-01/';
+const s3NameSpace = 'http://s3.amazonaws.com/doc/2006-03-01/';
 
-/** Writes a document in the S3 namespace. Pass a list as `content` to interleave elements with different names. */
-export function writeXml(root: string, content: XmlFields | readonly XmlFields[] | string): string {
+/** Writes a document with a namespace. Pass a list as `content` to interleave elements with different names. */
+export function writeXml(
+  root: string,
+  content: XmlFields | readonly XmlFields[] | string,
+  nameSpace = s3NameSpace,
+): string {
   const inside = typeof content === 'string' ? escapeXml(content) : [content].flat().map(elements).join('');
   return `${declaration}<${root} xmlns="${nameSpace}">${inside}</${root}>`;
 }

@@ -2,6 +2,7 @@
 import { hostname } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import type { ConsoleService } from '../admin/console-service.ts';
+import type { RoleService } from '../admin/role-service.ts';
 import type { AdminOptions } from '../admin/server.ts';
 import type { KeyGateOptions } from '../admin-service/key-gate.ts';
 import { hex } from '../base/bytes.ts';
@@ -13,6 +14,7 @@ import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { ServerAccount } from './connect-sites.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
+import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';
 import { storeOf } from './serve-s3.ts';
 import { version } from './version.ts';
@@ -47,7 +49,11 @@ export function consoleAddressOf({
 }
 
 /** Returns undefined if the console is turned off. */
-export function connectConsole(host: ConsoleHost, access: KeyGateOptions): AdminOptions['browsers'] {
+export function connectConsole(
+  host: ConsoleHost,
+  access: KeyGateOptions,
+  roles: RoleService,
+): AdminOptions['browsers'] {
   const { options, monitoring, storage, endpoint } = host;
   if (options.console === 'off') return undefined;
   const { s3Url, consoleUrl, region } = options;
@@ -55,6 +61,11 @@ export function connectConsole(host: ConsoleHost, access: KeyGateOptions): Admin
     const { createConsole } = await import('../console-server/console.ts');
     return createConsole({
       ...{ ...access, ...admin, ...sealing(host), endpoint, s3Url, consoleUrl, version },
+      signOn: options.signOn && {
+        settings: options.signOn,
+        listRoles: (call) => roles.listRoles({}, call),
+        count: (result) => roleSessionCounter(monitoring.metrics)('console', result),
+      },
       log: monitoring.log,
       audit: monitoring.audit,
       files: fileURLToPath(new URL('../../console/dist', import.meta.url)),

@@ -10,6 +10,7 @@ import type { NameHash } from '../base/hash.ts';
 import type { NodeSettings } from '../cluster/open-node.ts';
 import type { WebhookSpec } from '../config/event-options.ts';
 import type { InitialVolumes } from '../config/initial-volumes.ts';
+import type { SignOnSettings } from '../openid/sign-on.ts';
 import type { CertificateFiles } from '../s3/http/certificate-files.ts';
 import type { KeySettings } from './connect-keys.ts';
 
@@ -68,6 +69,8 @@ type OwnOptions = {
   /** The addresses at which users reach the console and the S3 API, if they differ from those of the listeners. */
   readonly consoleUrl?: string | undefined;
   readonly s3Url?: string | undefined;
+  /** The OpenID provider with which people sign in to the console. */
+  readonly signOn?: SignOnSettings | undefined;
   /** The address that serves metrics and health checks. Port 0 selects a free port. */
   readonly metricsListen: ListenAddress;
   /** The volumes to create at the first start. Later starts do not create volumes. */

@@ -29,6 +29,7 @@ export async function serveAdmin(
   const status: AdminService['status'] = async (input, call) => ({
     ...(await service.status(input, call)),
     admin: url,
+    signOnIssuer: options.signOn?.issuer,
   });
   const { accessOf } = bucketRules(createObjectStore(parts.storage.context));
   const credentials = credentialsOf(parts);
@@ -36,7 +37,7 @@ export async function serveAdmin(
   const admin = await startAdmin({
     ...{ service: { ...service, status }, directory, listen, log, audit },
     gate: keyGate(access),
-    browsers: connectConsole(parts, access),
+    browsers: connectConsole(parts, access, service),
     tls: current && tlsOptions(current),
     count: (op, result) => calls.add(1, { op, result }),
   });

@@ -8,6 +8,7 @@ import { readValue, secretKey } from '../config/value.ts';
 import { absoluteLocation } from '../config/volume-location.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import type { ServerOptions } from './running-server.ts';
+import { signOnOf } from './sign-on-options.ts';
 
 export async function serverOptions(options: ServerValues): Promise<ServerOptions> {
   const { dir, replicas, rootAccessKeyId: _, rootSecretKey: __, rootSecretKeyFile: ___, ...others } = options;
@@ -17,6 +18,7 @@ export async function serverOptions(options: ServerValues): Promise<ServerOption
   const read = {
     rootKey: await rootKeyOf(options),
     tls: tlsOf(options),
+    signOn: await signOnOf(options),
     adminTls: adminTlsOf(adminTlsCert, adminTlsKey, options.tlsClientCa),
     ...(await backupsOf(backupUrl, backupKeyFile)),
   };

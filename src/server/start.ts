@@ -132,6 +132,7 @@ async function startInto(
   const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress, adminUrl: () => admin };
   const service = createAdminService({
     console: consoleService(host),
+    signOn: options.signOn,
     ...storageParts(opened, started),
     history: opened.history,
     catalogCopies: connectCatalogCopies(stack, parts),

@@ -72,13 +72,17 @@ export function stringToSign(amzDate: string, scope: string, canonical: string):
 }
 
 /** A signing key is valid for one day, region and service. */
-export type Scope = { /** `YYYYMMDD`. */ readonly date: string; readonly region: string };
+export type Scope = {
+  /** `YYYYMMDD`. */ readonly date: string;
+  readonly region: string /** `s3` by default. */;
+  readonly service?: string;
+};
 
 /** The only Signature Version 4 algorithm with a shared secret. */
 export const signingAlgorithm = 'AWS4-HMAC-SHA256';
 
 export function scopeText(scope: Scope): string {
-  return `${scope.date}/${scope.region}/s3/aws4_request`;
+  return `${scope.date}/${scope.region}/${scope.service ?? 's3'}/aws4_request`;
 }
 
 /** Parses `20130524T000000Z` to milliseconds since the epoch; undefined if it is not a valid time in this form. */

@@ -43,7 +43,7 @@ export class SigningKey {
 
 export function deriveSigningKey(secret: string, scope: Scope): SigningKey {
   const day = hmacSha256(`AWS4${secret}`, scope.date);
-  return new SigningKey(['s3', 'aws4_request'].reduce(hmacSha256, hmacSha256(day, scope.region)));
+  return new SigningKey([scope.service ?? 's3', 'aws4_request'].reduce(hmacSha256, hmacSha256(day, scope.region)));
 }
 
 function hmacSha256(key: Uint8Array | string, text: string): Uint8Array {
@@ -84,10 +84,10 @@ export class SigningKeyCache {
   }
 
   /** Returns the most recently verified key if it matches. This shortcut avoids building a cache key. */
-  #latestFor(secret: string, { date, region }: Scope): SigningKey | undefined {
+  #latestFor(secret: string, { date, region, service }: Scope): SigningKey | undefined {
     const latest = this.#latest;
     const fits = latest?.secret === secret && latest.date === date && latest.region === region;
-    return fits ? latest.key : undefined;
+    return fits && latest.service === service ? latest.key : undefined;
   }
 }
 

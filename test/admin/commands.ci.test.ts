@@ -37,6 +37,8 @@ const lines: Readonly<Record<string, string>> = {
   'bucket replicate': 'models --sites a,b',
   'key create': 'ann --admin full',
   'key set': 'KEY --admin full',
+  'role create': 'ops --admin full',
+  'role set': 'ops --admin full',
   'volume set': 'v1 --kind nvme',
   cp: 's3://models/a s3://models/b',
   mv: 's3://models/a s3://models/b',

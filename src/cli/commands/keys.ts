@@ -9,13 +9,15 @@ import type { Values } from '../../config/options.ts';
 import { readSecret } from '../../server/server-options.ts';
 import { reasonOf } from '../report-error.ts';
 
+export const stateColumn: Column<Pick<AccessKeyStatus, 'state' | 'isDisabledOnlyHere'>> = {
+  head: 'STATE',
+  cell: ({ state, isDisabledOnlyHere }) => (isDisabledOnlyHere ? 'disabled at this site only' : state),
+};
+
 const columns: readonly Column<AccessKeyStatus>[] = [
   { head: 'ACCESS KEY ID', cell: ({ accessKeyId }) => accessKeyId },
   { head: 'NAME', cell: ({ name }) => name },
-  {
-    head: 'STATE',
-    cell: ({ state, isDisabledOnlyHere }) => (isDisabledOnlyHere ? 'disabled at this site only' : state),
-  },
+  stateColumn,
   { head: 'CREATED UNDER', cell: ({ parent }) => parent ?? '' },
   { head: 'CREATED', cell: ({ createdAtMs }) => new Date(createdAtMs).toISOString() },
 ];
@@ -117,7 +119,7 @@ const replaceRoot = defineCommand({
 /** A full administrator can create any key, so withholding the S3 actions from it would protect nothing. */
 const adminActions = { 'read-only': ['admin:ReadOnly'], full: ['admin:*', 's3:*'] };
 
-async function chosenPolicy({ policy, adminAccess }: Values<'policy' | 'adminAccess'>, ifMissing: string) {
+export async function chosenPolicy({ policy, adminAccess }: Values<'policy' | 'adminAccess'>, ifMissing: string) {
   if (policy !== undefined && adminAccess !== undefined)
     throw new CopysetError('request.invalid', '--policy and --admin exclude one another');
   if (policy !== undefined) return await readPolicy(policy);

@@ -82,6 +82,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     `${summary}\n`,
     `Copyset ${version} is ${state} at ${endpoint}\n`,
     store.admin?.startsWith('https:') ? `The admin API is at ${store.admin}\n` : '',
+    store.signOnIssuer === undefined ? '' : `The console has single sign-on through ${store.signOnIssuer}\n`,
     `${describeVolumes(volumes)}\n`,
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),

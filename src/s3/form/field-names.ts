@@ -3,7 +3,16 @@
 /** The fields that are about the form itself, and not about the object. */
 export const formFields: ReadonlySet<string> = new Set([
   ...['key', 'bucket', 'file', 'success_action_redirect', 'redirect', 'success_action_status'],
-  ...['policy', 'x-amz-algorithm', 'x-amz-credential', 'x-amz-date', 'x-amz-signature', 'awsaccesskeyid', 'signature'],
+  ...[
+    'policy',
+    'x-amz-algorithm',
+    'x-amz-credential',
+    'x-amz-date',
+    'x-amz-signature',
+    'x-amz-security-token',
+    'awsaccesskeyid',
+    'signature',
+  ],
 ]);
 
 export const renamedFields: ReadonlyMap<string, string> = new Map([

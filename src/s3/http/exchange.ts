@@ -1,6 +1,5 @@
 /** Handles one request from its head to the end of the response. Both HTTP servers use this code. */
 
-import type { Action } from '../../access/action.ts';
 import { throwIfAborted } from '../../base/async/abort.ts';
 import type { Requester } from '../../base/async/fair-shares.ts';
 import { utf8 } from '../../base/bytes.ts';
@@ -19,12 +18,14 @@ import { RepeatableBody } from '../repeatable-body.ts';
 import type { HeaderFields, RequestHead, Target } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
+import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
 import type { Client } from '../trusted-proxies.ts';
 import { declaration } from '../xml.ts';
 import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
+import type { RequestRecord } from './request-record.ts';
 import { sendBuffers, sendStream } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
@@ -37,11 +38,11 @@ export type ExchangeContext = Omit<HttpServerOptions, 'listen'> & {
 };
 
 type Outcome = {
-  operation?: string;
-  action?: Action;
+  operation?: string | undefined;
+  action?: RequestRecord['action'];
   target?: Target;
   versionId?: string | undefined;
-  accessKeyId?: string;
+  accessKeyId?: string | undefined;
   reply?: Reply;
   forwardedTo?: string;
   status: number;
@@ -127,6 +128,7 @@ export class Exchange {
   async #serve(outcome: Outcome): Promise<Reply> {
     const { s3Api } = this.#context;
     const { signal } = this.#transport;
+    if (isStsRequest(this.#head)) return await this.#serveSts(outcome);
     const formBucket = s3Api.authorizer.bucketOfForm(this.#head);
     const form = formBucket === undefined ? undefined : await this.#readForm(formBucket, outcome);
     const authorized = await s3Api.authorizer.authorize(this.#head, {
@@ -149,6 +151,15 @@ export class Exchange {
     if (authorized.ownSite === undefined || ['GET', 'HEAD'].includes(this.#head.method))
       return await this.#serveHere(authorized, incoming);
     return await this.#serveOrForward(authorized, incoming, outcome);
+  }
+
+  #serveSts(outcome: Outcome): Promise<Reply> {
+    const { clientWait, signal } = this.#transport;
+    // Otherwise a slow OpenID provider would count as load, and make this server refuse S3 requests.
+    clientWait.work?.pause();
+    clientWait.work = undefined;
+    const source = this.#transport.readBody();
+    return this.#context.s3Api.serveSts({ head: this.#head, source, requestId: this.#requestId, signal, outcome });
   }
 
   async #readForm(bucket: string, outcome: Outcome): Promise<Form> {
@@ -260,6 +271,7 @@ export class Exchange {
   }
 
   #errorReply(error: CopysetError): Reply {
+    if (isStsRequest(this.#head)) return stsErrorReply(error, this.#requestId);
     const resource = splitTarget(this.#head.target).path;
     return errorReply(toFailure(error), { resource, requestId: this.#requestId });
   }

@@ -25,7 +25,7 @@ export type RequestRecord = {
   /** The access key id that the request names, if any. It is recorded even if the signature is invalid. */
   readonly accessKeyId: string | undefined;
   /** The policy action of the request, such as `s3:GetObject`, or undefined if the request is invalid. */
-  readonly action: Action | undefined;
+  readonly action: Action | `sts:${string}` | undefined;
   /** The name of the operation, or undefined if the request was not authorized. */
   readonly operation: string | undefined;
   /** The HTTP status, or 0 if no response was sent completely. */

@@ -41,6 +41,8 @@ export type AuthenticatorOptions = {
   readonly domains?: readonly string[] | undefined;
   /** Whether presigned URLs may use Signature Version 2; `on` by default. */
   readonly signatureV2?: 'on' | 'off' | undefined;
+  /** The service for which Authorization headers must be signed; `s3` by default. */
+  readonly service?: string;
 };
 
 export class Authenticator {
@@ -49,11 +51,12 @@ export class Authenticator {
   readonly #domains: readonly string[];
   readonly #acceptsV2: boolean;
   readonly #keys = new SigningKeyCache(1024);
-  readonly #claims = new HeaderClaims();
+  readonly #claims: HeaderClaims;
 
   constructor(options: AuthenticatorOptions) {
     this.#credentials = new CredentialFinder(options);
     this.#clock = options.clock;
+    this.#claims = new HeaderClaims(options.service);
     this.#domains = options.domains ?? [];
     this.#acceptsV2 = options.signatureV2 !== 'off';
   }
@@ -76,6 +79,12 @@ export class Authenticator {
     const claim = this.#claims.read(head, this.#clock.wallMs());
     const { identity, mode, seed } = await this.#verify(head, withToken(claim, head.headers), options);
     return { head, query, identity, mode, seed };
+  }
+
+  /** Identifies the sender of a request with an Authorization header, whose body has been read already. */
+  async authenticateWithBody(head: RequestHead, bodySha256: string, options: CallOptions): Promise<Identity> {
+    const claim = this.#claims.read(head, this.#clock.wallMs(), bodySha256);
+    return (await this.#verify(head, withToken(claim, head.headers), options)).identity;
   }
 
   /**

@@ -25,9 +25,9 @@ export type Claim = {
 /** Creates the error for a malformed signature. */
 type Refuse = (why: string) => CopysetError;
 
-export function parseCredential(text: string, refuse: Refuse): Pick<Claim, 'accessKeyId' | 'scope'> {
+export function parseCredential(text: string, refuse: Refuse, expected = 's3'): Pick<Claim, 'accessKeyId' | 'scope'> {
   const match = /^([^/].{0,127})\/(\d{8})\/([A-Za-z0-9_-]{1,64})\/([^/]*)\/([^/]*)$/.exec(text);
-  if (match === null) throw refuse('the Credential must be ID/YYYYMMDD/REGION/s3/aws4_request');
+  if (match === null) throw refuse(`the Credential must be ID/YYYYMMDD/REGION/${expected}/aws4_request`);
   const [, accessKeyId, date, region, service, end] = match as unknown as [
     string,
     string,
@@ -36,9 +36,9 @@ export function parseCredential(text: string, refuse: Refuse): Pick<Claim, 'acce
     string,
     string,
   ];
-  if (service !== 's3') throw refuse('the service in the Credential must be s3');
+  if (service !== expected) throw refuse(`the service in the Credential must be ${expected}`);
   if (end !== 'aws4_request') throw refuse('the Credential must end in aws4_request');
-  return { accessKeyId, scope: { date, region } };
+  return { accessKeyId, scope: service === 's3' ? { date, region } : { date, region, service } };
 }
 
 export function parseSignedHeaders(text: string, refuse: Refuse): readonly string[] {
@@ -86,13 +86,21 @@ export class HeaderClaims {
   #last: { readonly before: string; readonly cached: Omit<Authorization, 'signature'> } | undefined;
   /** The most recently parsed date. It is cached because busy clients send many requests in the same second. */
   #lastDate: RequestDate | undefined;
+  readonly #service: string | undefined;
 
-  /** Reads the claim from the headers and checks its time against `nowMs`, the time on the server's clock. */
-  read(head: RequestHead, nowMs: number): Claim {
+  constructor(service?: string) {
+    this.#service = service;
+  }
+
+  /**
+   * Reads the claim from the headers and checks its time against `nowMs`, the time on the server's clock. Requests to
+   * other services than S3 have no header with the hash of their body, so the caller passes `bodySha256`.
+   */
+  read(head: RequestHead, nowMs: number, bodySha256?: string): Claim {
     const { accessKeyId, scope, signedHeaders, signature } = this.#authorization(
       head.headers.required('authorization'),
     );
-    const payloadHash = head.headers.required('x-amz-content-sha256');
+    const payloadHash = bodySha256 ?? head.headers.required('x-amz-content-sha256');
     const { text: amzDate, atMs } = this.#date(head);
     const claim = { accessKeyId, scope, signedHeaders, signature, payloadHash, amzDate };
     checkScopeDate(claim, malformed);
@@ -116,7 +124,7 @@ export class HeaderClaims {
       const signature = parseSignature(header.slice(-signatureLength), malformed);
       return { accessKeyId, scope, signedHeaders, signature };
     }
-    const authorization = parseAuthorization(header);
+    const authorization = parseAuthorization(header, this.#service);
     if (before.endsWith('Signature=')) this.#addToCache(before, authorization);
     return authorization;
   }
@@ -127,7 +135,7 @@ export class HeaderClaims {
   }
 }
 
-function parseAuthorization(header: string): Authorization {
+function parseAuthorization(header: string, service: string | undefined): Authorization {
   const [scheme, ...rest] = header.trim().split(' ');
   if (scheme === 'AWS') {
     throw s3Error('InvalidRequest', `Signature Version 2 is supported in presigned URLs only; use ${signingAlgorithm}`);
@@ -137,7 +145,7 @@ function parseAuthorization(header: string): Authorization {
   }
   const fields = parseFields(rest.join(' '));
   return {
-    ...parseCredential(fields.Credential, malformed),
+    ...parseCredential(fields.Credential, malformed, service),
     signedHeaders: parseSignedHeaders(fields.SignedHeaders, malformed),
     signature: parseSignature(fields.Signature, malformed),
   };

@@ -13,6 +13,7 @@ import type { Storage } from '../../storage/storage.ts';
 import { auditEntries } from './request-audit.ts';
 import { boundedWriter, logRequest } from './request-log.ts';
 import { processMetrics, requestMetrics } from './request-metrics.ts';
+import { stsMetrics } from './role-metrics.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 import { statusMetrics } from './status-metrics.ts';
 import { TrafficHistory } from './traffic-history.ts';
@@ -64,6 +65,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   ]);
   const count = requestMetrics(metrics);
   const traffic = new TrafficHistory(clock);
+  const countSts = stsMetrics(metrics);
   const readProcess = processMetrics(metrics);
   const status = statusMetrics(metrics, clock);
   let shown: AdminService | undefined;
@@ -83,6 +85,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
     record: (request) => {
       count(request);
       traffic.add(request);
+      countSts(request);
       logRequest(log, request);
       for (const entry of auditEntries(request, auditWrites === 'on')) audit(entry);
     },

@@ -1,5 +1,4 @@
 /** Selects the S3 requests that belong in the audit log. */
-import type { Action } from '../../access/action.ts';
 import type { AuditEntry } from '../../observe/audit.ts';
 import { type S3Code, s3Codes } from '../../s3/errors.ts';
 import type { RequestRecord } from '../../s3/http/request-record.ts';
@@ -8,7 +7,7 @@ import type { RequestRecord } from '../../s3/http/request-record.ts';
  * The actions that change only object data. All other changes count as administrative, so that a new operation is
  * audited by default.
  */
-const dataActions: ReadonlySet<Action | undefined> = new Set([
+const dataActions: ReadonlySet<RequestRecord['action']> = new Set([
   's3:AbortMultipartUpload',
   's3:DeleteObject',
   's3:DeleteObjectTagging',

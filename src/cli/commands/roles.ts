@@ -1,0 +1,128 @@
+/** The `copyset role` commands, which manage roles and who may assume them. */
+import { readFile } from 'node:fs/promises';
+import type { RoleStatus, RoleTrust } from '../../admin/role-service.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import type { Column } from '../../command/print.ts';
+import type { Values } from '../../config/options.ts';
+import { reasonOf } from '../report-error.ts';
+import { chosenPolicy, stateColumn } from './keys.ts';
+
+const columns: readonly Column<RoleStatus>[] = [
+  { head: 'NAME', cell: ({ name }) => name },
+  stateColumn,
+  { head: 'ARN', cell: ({ arn }) => arn },
+  { head: 'ISSUER', cell: ({ issuer }) => issuer ?? '' },
+  { head: 'FOR', cell: trusted },
+];
+
+function trusted({ groups, subjects, accessKeys }: RoleStatus): string {
+  const all = [...groups.map((name) => `group ${name}`), ...subjects, ...accessKeys.map((id) => `key ${id}`)];
+  return all.length === 0 ? 'the root key only' : all.join(', ');
+}
+
+const roleArgument = { name: 'name', text: 'name of the role' };
+const trustOptions = [
+  'roleGroups',
+  'roleSubjects',
+  'roleKeys',
+  'roleIssuer',
+  'roleAudiences',
+  'groupsClaim',
+  'issuerCa',
+  'issuerKeys',
+  'maxSessionMs',
+] as const;
+
+const create = defineCommand({
+  name: 'role create',
+  text: 'create a role, which people, pods and access keys use through temporary credentials',
+  arguments: [roleArgument],
+  options: ['policy', 'adminAccess', ...trustOptions, 'dir', 'json'],
+  run: async ({ args: [name = ''], options }, { connect, output }) => {
+    const policy = await chosenPolicy(options, 'Give the policy of the role with --policy FILE, or use --admin');
+    output.rows([await connect(options.dir).createRole({ name, policy, ...(await trustOf(options)) })], columns);
+    return exitCodes.ok;
+  },
+});
+
+const list = defineCommand({
+  name: 'role ls',
+  text: 'list the roles; --json includes their policies',
+  arguments: [],
+  options: ['dir', 'json'],
+  run: async ({ options: { dir } }, { connect, output }) => {
+    output.rows(await connect(dir).listRoles({}), columns);
+    return exitCodes.ok;
+  },
+});
+
+const set = defineCommand({
+  name: 'role set',
+  text: "change a role; the given groups, subjects or keys replace the role's, and '' leaves none",
+  arguments: [roleArgument],
+  options: ['policy', 'adminAccess', ...trustOptions, 'endSessions', 'dir', 'json'],
+  run: async ({ args: [name = ''], options }, { connect, output }) => {
+    const hasPolicy = options.policy !== undefined || options.adminAccess !== undefined;
+    const change = {
+      ...(await trustOf(options)),
+      ...(hasPolicy && { policy: await chosenPolicy(options, '') }),
+      ...(options.endSessions && { endSessions: true }),
+    };
+    if (Object.keys(change).length === 0)
+      throw new CopysetError('request.invalid', 'Say what to change; `copyset role set --help` lists the options');
+    output.rows([await connect(options.dir).setRole({ name, ...change })], columns);
+    return exitCodes.ok;
+  },
+});
+
+function switchCommand(name: string, text: string, enabled: boolean) {
+  return defineCommand({
+    name,
+    text,
+    arguments: [roleArgument],
+    options: ['dir', 'json'],
+    run: async ({ args: [role = ''], options: { dir } }, { connect, output }) => {
+      output.rows([await connect(dir).setRole({ name: role, enabled })], columns);
+      return exitCodes.ok;
+    },
+  });
+}
+
+const disable = switchCommand('role disable', 'reject all requests of a role, until it is enabled', false);
+const enable = switchCommand('role enable', 'accept a disabled role again', true);
+
+const remove = defineCommand({
+  name: 'role rm',
+  text: 'delete a role, which ends its sessions',
+  arguments: [roleArgument],
+  options: ['dir', 'json'],
+  run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
+    output.rows([await connect(dir).removeRole({ name })], columns);
+    return exitCodes.ok;
+  },
+});
+
+/** Returns only the fields that were given. */
+async function trustOf(options: Values<(typeof trustOptions)[number]>): Promise<Partial<RoleTrust>> {
+  const trust = {
+    groups: options.roleGroups,
+    subjects: options.roleSubjects,
+    accessKeys: options.roleKeys,
+    issuer: options.roleIssuer,
+    audiences: options.roleAudiences,
+    groupsClaim: options.groupsClaim,
+    ca: options.issuerCa && (await readText(options.issuerCa)),
+    jwks: options.issuerKeys && (await readText(options.issuerKeys)),
+    maxSessionSeconds: options.maxSessionMs && Math.round(options.maxSessionMs / 1000),
+  };
+  return Object.fromEntries(Object.entries(trust).filter(([, value]) => value !== undefined));
+}
+
+function readText(path: string): Promise<string> {
+  return readFile(path, 'utf8').catch((cause: unknown) => {
+    throw new CopysetError('request.invalid', `cannot read ${path}: ${reasonOf(cause)}`, { cause });
+  });
+}
+
+export const roleCommands: readonly Command[] = [create, list, set, disable, enable, remove];

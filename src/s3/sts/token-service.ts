@@ -1,0 +1,186 @@
+/** The operations of STS: AssumeRole, AssumeRoleWithWebIdentity and GetCallerIdentity. */
+import { hash } from 'node:crypto';
+import { type FoundRole, findRole, type Identity, type Role, rootArn } from '../../access/credentials.ts';
+import { type Grant, issueTemporaryCredentials } from '../../access/temporary-credentials.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { systemRandom } from '../../base/random.ts';
+import type { BodySource } from '../../object/store.ts';
+import { holderOf, isTrusted } from '../../openid/claims.ts';
+import type { TokenVerifier } from '../../openid/token-verifier.ts';
+import { splitTarget } from '../../sigv4/canonical.ts';
+import type { AuthorizerOptions } from '../authorizer.ts';
+import { isoTime } from '../fields/values.ts';
+import type { RequestRecord } from '../http/request-record.ts';
+import type { Reply } from '../operation.ts';
+import type { RequestHead } from '../request.ts';
+import { Authenticator } from '../signature/authenticate.ts';
+import type { XmlFields } from '../xml.ts';
+import { stsError, stsReply } from './protocol.ts';
+import { type RoleRequest, readRoleRequest } from './role-request.ts';
+
+export type StsCall = CallOptions & {
+  readonly head: RequestHead;
+  readonly source: BodySource;
+  readonly requestId: string;
+  /** Gets what the logs and metrics need, as soon as it is known. */
+  readonly outcome: { -readonly [Field in 'operation' | 'action' | 'accessKeyId']?: RequestRecord[Field] };
+};
+
+type Request = StsCall & { readonly parameters: URLSearchParams; readonly bodySha256: string };
+type Sender = Exclude<Identity, { readonly kind: 'anonymous' }>;
+
+/** The body is read before its sender is known. AWS allows 20,000 characters for a token and 2,048 for a policy. */
+const maxBodyBytes = 32 * 1024;
+const defaultSessionSeconds = 3600;
+
+export class TokenService {
+  readonly #options: AuthorizerOptions;
+  readonly #authenticator: Authenticator;
+  #verifier: Promise<TokenVerifier> | undefined;
+
+  constructor(options: AuthorizerOptions) {
+    this.#options = options;
+    this.#authenticator = new Authenticator({ ...options, service: 'sts' });
+  }
+
+  async serve(call: StsCall): Promise<Reply> {
+    const body = await readBody(call.source);
+    const parameters = new URLSearchParams(`${splitTarget(call.head.target).query}&${body.toString()}`);
+    const request = { ...call, parameters, bodySha256: hash('sha256', body) };
+    const operations: Readonly<Record<string, () => Promise<XmlFields>>> = {
+      AssumeRole: () => this.#assumeRole(request),
+      AssumeRoleWithWebIdentity: () => this.#assumeRoleWithWebIdentity(request),
+      GetCallerIdentity: () => this.#getCallerIdentity(request),
+    };
+    const [operation, run] = Object.entries(operations).find(([name]) => name === parameters.get('Action')) ?? [];
+    if (run === undefined || operation === undefined)
+      throw stsError('InvalidAction', `Action must be one of ${Object.keys(operations).join(', ')}`);
+    Object.assign(call.outcome, { operation, action: `sts:${operation}` });
+    return stsReply(operation, await run(), call.requestId);
+  }
+
+  async #getCallerIdentity(request: Request): Promise<XmlFields> {
+    const sender = await this.#authenticate(request);
+    const Account = this.#options.accountId();
+    if (sender.kind === 'root') return { Arn: rootArn(Account), UserId: Account, Account };
+    if (sender.kind === 'user') return { Arn: sender.users[0].arn, UserId: sender.accessKeyId, Account };
+    const { Arn, AssumedRoleId } = this.#roleUser(sender.roles[0], sender.session?.sessionName ?? '');
+    return { Arn, UserId: AssumedRoleId, Account };
+  }
+
+  async #assumeRole(request: Request): Promise<XmlFields> {
+    const { kind, accessKeyId, session } = await this.#authenticate(request);
+    const asked = readRoleRequest(request.parameters, 'ExternalId');
+    if (session !== undefined)
+      throw stsError(
+        'AccessDenied',
+        'Temporary credentials cannot assume a role, because that would extend their life',
+      );
+    const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });
+    if (found === undefined || !(kind === 'root' || found.role.trust?.accessKeys.includes(accessKeyId)))
+      throw notAuthorized(`Access key ${accessKeyId}`, 'AssumeRole', asked);
+    return this.#issue(found, { ...asked, holder: accessKeyId, accessKeyId }, request);
+  }
+
+  async #assumeRoleWithWebIdentity(request: Request): Promise<XmlFields> {
+    const asked = readRoleRequest(request.parameters, 'WebIdentityToken');
+    // Clients send the content of the token's file as it is, with its last line break.
+    const token = request.parameters.get('WebIdentityToken')?.trim() ?? '';
+    if (token === '') throw stsError('ValidationError', 'WebIdentityToken is missing');
+    const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });
+    const trust = found?.role.trust;
+    if (found === undefined || trust?.issuer === undefined)
+      throw notAuthorized('The token', 'AssumeRoleWithWebIdentity', asked);
+    this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(this.#options.clock));
+    const claims = await (await this.#verifier).verify(token, { ...trust, issuer: trust.issuer }).catch(refuseToken);
+    const holder = holderOf(claims);
+    request.outcome.accessKeyId = `${found.role.accessKeyId}/${holder}`;
+    if (!isTrusted(trust, claims)) throw notAuthorized(`Subject ${claims.sub}`, 'AssumeRoleWithWebIdentity', asked);
+    return {
+      ...(await this.#issue(found, { ...asked, holder }, request)),
+      SubjectFromWebIdentityToken: claims.sub,
+      Provider: trust.issuer,
+      Audience: trust.audiences.find((audience) => [claims.aud].flat().includes(audience)),
+    };
+  }
+
+  async #authenticate({ head, bodySha256, signal, outcome }: Request): Promise<Sender> {
+    const identity = head.headers.has('authorization')
+      ? await this.#authenticator.authenticateWithBody(head, bodySha256, { signal })
+      : undefined;
+    if (identity === undefined || identity.kind === 'anonymous')
+      throw stsError('MissingAuthenticationToken', 'This request must be signed in the Authorization header');
+    outcome.accessKeyId = identity.accessKeyId;
+    return identity;
+  }
+
+  async #issue(
+    { credential, role }: FoundRole,
+    asked: RoleRequest & { readonly holder: string; readonly accessKeyId?: string },
+    { signal, outcome }: Request,
+  ): Promise<XmlFields> {
+    const { holder, sessionName, accessKeyId, policy } = asked;
+    const longest = role.trust?.maxSessionSeconds ?? defaultSessionSeconds;
+    const { seconds = Math.min(defaultSessionSeconds, longest) } = asked;
+    if (seconds > longest)
+      throw stsError('ValidationError', `DurationSeconds exceeds the longest session of this role, ${longest} seconds`);
+    const { credentials: all, clock } = this.#options;
+    // The token is bound to the role as it was checked, so that it ends if the role's sessions were ended since.
+    const find: typeof all.find = async (id, options) => (id === role.accessKeyId ? credential : all.find(id, options));
+    const grant: Grant = {
+      source: { roles: [role.name], holder, sessionName, accessKeyId },
+      durationMs: seconds * 1000,
+      policy,
+    };
+    const parts = { credentials: { find }, clock, random: systemRandom };
+    const issued = await issueTemporaryCredentials(parts, grant, { signal }).catch(refuseLargeToken);
+    outcome.accessKeyId = `${role.accessKeyId}/${holder}`;
+    return {
+      Credentials: {
+        AccessKeyId: issued.accessKeyId,
+        SecretAccessKey: issued.secretAccessKey,
+        SessionToken: issued.sessionToken,
+        Expiration: isoTime(issued.expiresAtMs),
+      },
+      AssumedRoleUser: this.#roleUser(role, sessionName),
+    };
+  }
+
+  #roleUser({ accessKeyId, name }: Role, sessionName: string) {
+    const Arn = `arn:aws:sts::${this.#options.accountId()}:assumed-role/${name}/${sessionName}`;
+    return { Arn, AssumedRoleId: `${accessKeyId}:${sessionName}` };
+  }
+}
+
+async function readBody(source: BodySource): Promise<Buffer> {
+  const body = Buffer.alloc(maxBodyBytes);
+  let bytes = 0;
+  for await (const buffer of source) {
+    const fits = bytes + buffer.bytes.byteLength <= maxBodyBytes;
+    if (fits) body.set(buffer.bytes, bytes);
+    bytes += buffer.bytes.byteLength;
+    buffer.release();
+    if (!fits) throw stsError('ValidationError', `The request is larger than ${maxBodyBytes} bytes`);
+  }
+  return body.subarray(0, bytes);
+}
+
+function notAuthorized(who: string, operation: string, { roleArn }: RoleRequest) {
+  const reason = 'the role does not exist, is disabled or does not trust it';
+  return stsError('AccessDenied', `${who} is not authorized to perform sts:${operation} on ${roleArn}: ${reason}`);
+}
+
+function refuseToken(error: unknown): never {
+  if (isCopysetError(error, 'openid.unreachable')) throw stsError('IDPCommunicationError', error.message);
+  if (!isCopysetError(error, 'access.denied')) throw error;
+  throw stsError(
+    error.details.what === 'expired_token' ? 'ExpiredTokenException' : 'InvalidIdentityToken',
+    error.message,
+  );
+}
+
+function refuseLargeToken(error: unknown): never {
+  const isTooLarge = isCopysetError(error, 'request.invalid') && error.details.what === 'session_token';
+  throw isTooLarge ? stsError('PackedPolicyTooLarge', error.message) : error;
+}
