@@ -92,7 +92,7 @@ export function useStatus(): UseQueryResult<ResultOf<'status'>> {
   return useAdmin('status', {}, { everyMs: 1500, timeoutMs: 7000 });
 }
 
-export type FollowedJob<Progress extends JobProgress> = {
+export type FollowedJob<Progress extends JobProgress = JobProgress> = {
   /** The latest report, with the findings of all reports so far. */
   readonly progress: Progress | undefined;
   readonly error: unknown;

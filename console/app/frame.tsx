@@ -49,7 +49,7 @@ export function Frame() {
 
 function Place() {
   const { group, node } = useStatus().data ?? {};
-  return <Brand place={[group && `Site ${group.self}`, node && `Node ${node}`].filter(Boolean).join(' · ')} />;
+  return <Brand place={[group && `Site ${group.self}`, node].filter(Boolean).join(' · ')} />;
 }
 
 function MenuLink({ entry: { path, label, icon: Icon, needs } }: { readonly entry: (typeof menu)[number] }) {

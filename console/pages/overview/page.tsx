@@ -1,5 +1,145 @@
-import { Page } from '../../ui/page.tsx';
+/** Answers "is my data safe, and where?" at a glance. */
+import { Box, Button, Group, Stack, Text } from '@mantine/core';
+import { ScanSearch, ShieldAlert, ShieldCheck, ShieldQuestionMark, ShieldX } from 'lucide-react';
+import { type ReactNode, useState } from 'react';
+import type { StoreStatus } from '../../../src/admin/contract.ts';
+import { type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
+import { isDenied } from '../../api/request.ts';
+import { useCan } from '../../api/session.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { Ago } from '../../ui/data.tsx';
+import { JobBar } from '../../ui/job-bar.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { ErrorNotice, Notice } from '../../ui/notice.tsx';
+import { Page, Section } from '../../ui/page.tsx';
+import { Capacity } from './capacity.tsx';
+import { FirstSteps } from './first-steps.tsx';
+import { Protection } from './protection.tsx';
+import { Traffic } from './traffic.tsx';
 
 export function OverviewPage() {
-  return <Page title="Overview" />;
+  const query = useStatus();
+  const scrub = useJob();
+  const { data, error, dataUpdatedAt } = query;
+  // An earlier "safe" must not stay on the screen when nobody can confirm it any more.
+  if (data !== undefined && error !== null && !isDenied(error))
+    return (
+      <Page title="Overview">
+        <Headline safety="unknown" summary="The state of your data is unknown.">
+          The last report arrived <Ago ms={dataUpdatedAt} />. This page keeps trying.
+        </Headline>
+        <ErrorNotice error={error} />
+      </Page>
+    );
+  return (
+    <Page title="Overview" actions={<ScrubButton job={scrub} />}>
+      <Loaded query={query}>
+        {(status) => (
+          <>
+            <Headline safety={status.safety} summary={status.summary} hasProblems={status.problems.length > 0}>
+              {status.survives?.summary}
+            </Headline>
+            <Problems status={status} />
+            <Jobs status={status} scrub={scrub} />
+            <FirstSteps />
+            <Protection status={status} />
+            <Capacity status={status} />
+            <Traffic />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+const looks = {
+  safe: { tone: 'good', Icon: ShieldCheck },
+  degraded: { tone: 'warn', Icon: ShieldAlert },
+  unknown: { tone: 'warn', Icon: ShieldQuestionMark },
+  lost: { tone: 'bad', Icon: ShieldX },
+};
+
+type HeadlineProps = Pick<StoreStatus, 'safety' | 'summary'> & {
+  readonly hasProblems?: boolean;
+  readonly children: ReactNode;
+};
+
+function Headline({ safety, summary, hasProblems, children }: HeadlineProps) {
+  // The server also reports `safe` for a store that is configured to have only one copy.
+  const hasReservations = safety === 'safe' && (hasProblems || !summary.startsWith('Your data is safe'));
+  const { tone, Icon } = looks[hasReservations ? 'degraded' : safety];
+  return (
+    <Group className="card" data-tone={tone} wrap="nowrap" gap="lg" p="lg">
+      <div className="symbol">
+        <Icon size={26} aria-hidden />
+      </div>
+      <Box miw={0}>
+        <Text size="xl" fw={600} lh={1.35} role="status" aria-label="Safety">
+          {summary}
+        </Text>
+        {children && (
+          <Text c="dimmed" mt={2}>
+            {children}
+          </Text>
+        )}
+      </Box>
+    </Group>
+  );
+}
+
+function Problems({ status: { problems, warnings = [], safety } }: { readonly status: StoreStatus }) {
+  if (problems.length + warnings.length === 0) return null;
+  return (
+    <Section title="Needs attention">
+      <Stack gap="xs">
+        {problems.map((text) => (
+          <Notice key={text} tone={safety === 'lost' ? 'bad' : 'warn'}>
+            {text}
+          </Notice>
+        ))}
+        {warnings.map((text) => (
+          <Notice key={text}>{text}</Notice>
+        ))}
+      </Stack>
+    </Section>
+  );
+}
+
+/** The status lists only running jobs, so the result of this user's scrub comes from its own stream. */
+function Jobs({ status, scrub }: { readonly status: StoreStatus; readonly scrub: FollowedJob }) {
+  const others = status.jobs.filter(({ id, node }) => node !== undefined || id !== scrub.progress?.id);
+  if (others.length === 0 && scrub.progress === undefined) return null;
+  return (
+    <Section title="Jobs">
+      <JobBar {...scrub} />
+      {others.map((job) => (
+        <JobBar key={`${job.node} ${job.id}`} progress={job} />
+      ))}
+    </Section>
+  );
+}
+
+function ScrubButton({ job }: { readonly job: FollowedJob }) {
+  const [isOpen, setOpen] = useState(false);
+  if (!useCan('admin:scrub')) return null;
+  return (
+    <>
+      <Button variant="default" leftSection={<ScanSearch size={16} />} onClick={() => setOpen(true)}>
+        Verify all copies
+      </Button>
+      {isOpen && (
+        <ActionDialog
+          title="Verify all copies"
+          label="Start"
+          command="copyset scrub"
+          run={() => job.start((signal) => streamAdmin('scrub', {}, signal))}
+          onClose={() => setOpen(false)}
+        >
+          <Text>
+            A scrub reads every copy on every volume, and repairs damaged ones. The store keeps serving meanwhile.
+          </Text>
+        </ActionDialog>
+      )}
+    </>
+  );
 }

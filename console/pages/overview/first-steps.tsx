@@ -1,0 +1,51 @@
+import { Button, Tabs } from '@mantine/core';
+import { Link } from 'wouter';
+import { useAdmin } from '../../api/admin.ts';
+import { useCan, useSession } from '../../api/session.ts';
+import { Command, sh } from '../../ui/command.tsx';
+import { Section } from '../../ui/page.tsx';
+
+/** Shows how to store the first object, for as long as the store has no bucket. */
+export function FirstSteps() {
+  const { s3Url } = useSession();
+  const buckets = useAdmin('listBuckets', { withoutCounting: true }, { everyMs: 5000 }).data;
+  const canCreate = useCan('admin:createBucket');
+  if (buckets?.length !== 0) return null;
+  const snippets = {
+    'AWS CLI': sh`export AWS_ENDPOINT_URL=${s3Url}\naws s3 mb s3://models\naws s3 cp model.safetensors s3://models/`,
+    Python: [
+      'import boto3',
+      `s3 = boto3.client("s3", endpoint_url=${JSON.stringify(s3Url)})`,
+      's3.create_bucket(Bucket="models")',
+      's3.upload_file("model.safetensors", "models", "model.safetensors")',
+    ].join('\n'),
+  };
+  return (
+    <Section
+      title="Store your first object"
+      description="Upload it here, or use any S3 client with an access key."
+      actions={
+        canCreate && (
+          <Button component={Link} href="/objects">
+            Create a bucket
+          </Button>
+        )
+      }
+    >
+      <Tabs defaultValue="0">
+        <Tabs.List mb="sm">
+          {Object.keys(snippets).map((client, at) => (
+            <Tabs.Tab key={client} value={String(at)}>
+              {client}
+            </Tabs.Tab>
+          ))}
+        </Tabs.List>
+        {Object.entries(snippets).map(([client, text], at) => (
+          <Tabs.Panel key={client} value={String(at)}>
+            <Command label="example">{text}</Command>
+          </Tabs.Panel>
+        ))}
+      </Tabs>
+    </Section>
+  );
+}

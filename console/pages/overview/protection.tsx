@@ -1,0 +1,125 @@
+/** Three cards that say where the data is: on the disks of this site, in other sites, and in backups. */
+import { Anchor, Group, SimpleGrid, Stack, Text, Title } from '@mantine/core';
+import { Archive, Globe, HardDrive, type LucideIcon } from 'lucide-react';
+import type { ReactNode } from 'react';
+import { Link } from 'wouter';
+import type { StoreStatus } from '../../../src/admin/contract.ts';
+import { linksOf } from '../../../src/admin/replication-status.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { Ago } from '../../ui/data.tsx';
+import { Badge, type Tone } from '../../ui/state.tsx';
+
+type Layer = { readonly tone: Tone; readonly state: string; readonly value: ReactNode; readonly detail: ReactNode };
+
+export function Protection({ status }: { readonly status: StoreStatus }) {
+  return (
+    <SimpleGrid cols={{ base: 1, md: 3 }} spacing="lg">
+      <Card title="This site" icon={HardDrive} href="/storage" layer={describeVolumes(status)} />
+      <Card title="Other sites" icon={Globe} href="/sites" layer={describeSites(status)} />
+      <Card title="Backups" icon={Archive} href="/backups" layer={describeBackups(status)} />
+    </SimpleGrid>
+  );
+}
+
+type CardProps = { readonly title: string; readonly icon: LucideIcon; readonly href: string; readonly layer: Layer };
+
+function Card({ title, icon: Icon, href, layer }: CardProps) {
+  return (
+    <Stack component="section" aria-label={title} className="card" p="lg" gap={4}>
+      <Group gap="xs" mb="xs" wrap="nowrap">
+        <Icon size={17} color="var(--dimmed)" aria-hidden />
+        <Title order={2} size="0.875rem" flex={1}>
+          <Anchor component={Link} href={href} inherit c="inherit">
+            {title}
+          </Anchor>
+        </Title>
+        <Badge tone={layer.tone}>{layer.state}</Badge>
+      </Group>
+      <Text size="xl" fw={600}>
+        {layer.value}
+      </Text>
+      <Text c="dimmed">{layer.detail}</Text>
+    </Stack>
+  );
+}
+
+function describeVolumes({ volumes, nodes, copies, underReplicatedBlocks, safety }: StoreStatus): Layer {
+  const inUse = volumes.filter(({ state }) => state !== 'drained' && state !== 'retired');
+  const offline = inUse.filter(({ state }) => state === 'gone' || state === 'suspect').length;
+  const down = nodes?.filter(({ state }) => state !== 'up').length ?? 0;
+  const upOf = (away: number, all: number, noun: string) =>
+    `${away === 0 ? '' : `${all - away} of `}${counted(all, noun)}`;
+  const volumesUp = upOf(offline, inUse.length, 'volume');
+  const facts = {
+    value: nodes === undefined ? volumesUp : `${upOf(down, nodes.length, 'node')} up`,
+    detail: `${nodes === undefined ? 'One server' : volumesUp}. New buckets get ${counted(copies, 'copy', 'copies')}.`,
+  };
+  if (safety === 'lost') return { ...facts, tone: 'bad', state: 'Data lost' };
+  if (offline + down > 0) return { ...facts, tone: 'warn', state: 'Degraded' };
+  if (underReplicatedBlocks > 0) return { ...facts, tone: 'warn', state: 'Repairing' };
+  return { ...facts, tone: 'good', state: 'Healthy' };
+}
+
+function describeSites({ group, replication = [] }: StoreStatus): Layer {
+  const links = linksOf(replication);
+  if (group === undefined || links.length === 0) {
+    const detail =
+      group === undefined
+        ? 'A second site keeps your data safe if this one is lost.'
+        : 'The sites are connected, but no bucket is replicated.';
+    return { tone: 'neutral', state: 'Off', value: 'No replicas', detail };
+  }
+  const others = [...new Set(links.flatMap(({ from, to }) => [from, to]))].filter((name) => name !== group.self);
+  const peers = others.length === 1 ? others[0] : counted(others.length, 'site');
+  const oldestMs = Math.min(...links.map(({ watermarkMs = 0 }) => watermarkMs));
+  const facts = {
+    value: `${counted(replication.length, 'bucket')} shared with ${peers}`,
+    detail:
+      oldestMs === 0 ? (
+        'The first copy is not complete yet.'
+      ) : (
+        <>
+          Replicas have all writes up to <Ago ms={oldestMs} />.
+        </>
+      ),
+  };
+  if (links.some(({ state }) => state === 'stopped')) return { ...facts, tone: 'bad', state: 'Stopped' };
+  if (links.some(({ state }) => state === 'unreachable')) return { ...facts, tone: 'warn', state: 'Unreachable' };
+  if (links.some(({ state }) => state !== 'in-sync')) return { ...facts, tone: 'accent', state: 'Catching up' };
+  return { ...facts, tone: 'good', state: 'In sync' };
+}
+
+function describeBackups({ backups }: StoreStatus): Layer {
+  if (backups === undefined)
+    return {
+      tone: 'neutral',
+      state: 'Off',
+      value: 'No backups',
+      detail: 'A backup also protects against deletes and mistakes.',
+    };
+  const { lastGoodMs, nextMs, error, isOverdue, unreadable } = backups.backup;
+  const facts = {
+    value:
+      lastGoodMs === undefined ? (
+        'None yet'
+      ) : (
+        <>
+          Last one <Ago ms={lastGoodMs} />
+        </>
+      ),
+    detail:
+      nextMs === undefined ? (
+        'There is no schedule.'
+      ) : (
+        <>
+          The next one is due <Ago ms={nextMs} />.
+        </>
+      ),
+  };
+  if (error !== undefined || backups.drill.error !== undefined) return { ...facts, tone: 'bad', state: 'Failed' };
+  if (unreadable + backups.drill.unreadable > 0) return { ...facts, tone: 'warn', state: 'Incomplete' };
+  if (isOverdue) return { ...facts, tone: 'warn', state: 'Overdue' };
+  return lastGoodMs === undefined
+    ? { ...facts, tone: 'neutral', state: 'Waiting' }
+    : { ...facts, tone: 'good', state: 'Current' };
+}
