@@ -97,7 +97,7 @@ export type FollowedJob<Progress extends JobProgress = JobProgress> = {
   readonly progress: Progress | undefined;
   readonly error: unknown;
   /** Resolves as soon as the job has started, and rejects if it was refused. The reports continue to arrive. */
-  start(open: (signal: AbortSignal) => AsyncIterable<Progress>): Promise<void>;
+  readonly start: (open: (signal: AbortSignal) => AsyncIterable<Progress>) => Promise<void>;
 };
 
 /** Follows a job. The job continues on the server when the user leaves the page. */

@@ -21,10 +21,11 @@ export function Jobs({ own: { progress, error }, running, children }: Props) {
     if (ownId !== undefined) place.current?.scrollIntoView({ block: 'nearest' });
   }, [ownId]);
   const others = running.filter(({ id, node }) => id !== ownId || node !== progress?.node);
+  const isAnyRunning = others.length > 0 || progress?.state === 'running';
   if (progress === undefined && error === undefined && others.length === 0) return null;
   return (
     <div ref={place}>
-      <Section title="Jobs" description="A job continues when you leave this page.">
+      <Section title="Jobs" description={isAnyRunning && 'A job continues when you leave this page.'}>
         <JobBar progress={progress} error={error} />
         {children}
         {others.map((job) => (

@@ -1,5 +1,28 @@
+/** Who may use the store: access keys, and roles for single sign-on. */
+import { useStatus } from '../../api/admin.ts';
+import { useCan } from '../../api/session.ts';
+import { Notice } from '../../ui/notice.tsx';
 import { Page } from '../../ui/page.tsx';
+import { Results } from '../../ui/result.tsx';
+import { Keys } from './keys.tsx';
+import { Roles } from './roles.tsx';
 
 export function AccessPage() {
-  return <Page title="Access" />;
+  const group = useStatus().data?.group;
+  const isAtHome = group?.self === group?.home;
+  const maySeeRoles = useCan('admin:listRoles');
+  return (
+    <Results>
+      <Page title="Access" description="Who may use the store, and for what.">
+        {!isAtHome && (
+          <Notice>
+            Access is managed at the group’s home, site {group?.home}. What you disable here is disabled only at this
+            site.
+          </Notice>
+        )}
+        <Keys isAtHome={isAtHome} />
+        {maySeeRoles && <Roles isAtHome={isAtHome} />}
+      </Page>
+    </Results>
+  );
 }

@@ -16,13 +16,14 @@ import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { FailoverDialog } from './failover.tsx';
-import { describeWatermark, toneOf } from './links.ts';
+import { describeWatermark, replicationOf, toneOf } from './links.ts';
 import { ReplicateDialog } from './replicate.tsx';
 
 type Props = { readonly store: StoreStatus; readonly group: GroupStatus; readonly rejoin: FollowedJob<JobProgress> };
 type Row = { readonly status: BucketReplicationStatus };
 
-export function Buckets({ store: { replication = [] }, group, rejoin }: Props) {
+export function Buckets({ store, group, rejoin }: Props) {
+  const replication = replicationOf(store);
   const hasPeers = group.sites.length > 1;
   const columns: readonly Column<BucketReplicationStatus>[] = [
     { head: 'Bucket', cell: (status) => <Name status={status} /> },

@@ -62,6 +62,7 @@ export function FailoverDialog({ self, onClose, ...given }: Props) {
       isDisabled={
         dryRun.isFetching || !steps.some(({ result }) => result !== 'failed') || (forced.length > 0 && !isAccepted)
       }
+      isWide
       run={run}
       onClose={onClose}
     >

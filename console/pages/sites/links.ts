@@ -1,6 +1,7 @@
 /** How the picture and the tables show links and sites. */
+import type { StoreStatus } from '../../../src/admin/contract.ts';
 import type { GroupSiteStatus } from '../../../src/admin/group-service.ts';
-import type { LinkStatus } from '../../../src/admin/replication-status.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/admin/replication-status.ts';
 import { printTime } from '../../../src/command/describe-links.ts';
 import type { Tone } from '../../ui/state.tsx';
 
@@ -24,4 +25,12 @@ export function describeWatermark(links: readonly LinkStatus[]): string {
   const watermarks = links.flatMap(({ watermarkMs }) => watermarkMs ?? []);
   if (watermarks.length < links.length) return 'no complete copy yet';
   return `safe up to ${printTime(Math.min(...watermarks), Date.now())}`;
+}
+
+/** A link notices an outage later than the group does. It must not look healthy in the meantime. */
+export function replicationOf({ replication = [], group }: StoreStatus): BucketReplicationStatus[] {
+  const isSilent = (site: string) => group?.sites.find(({ name }) => name === site)?.state === 'unreachable';
+  const shown = (link: LinkStatus): LinkStatus =>
+    link.state !== 'stopped' && (isSilent(link.from) || isSilent(link.to)) ? { ...link, state: 'unreachable' } : link;
+  return replication.map((status) => ({ ...status, links: status.links.map(shown) }));
 }

@@ -14,6 +14,7 @@ import { Results } from '../../ui/result.tsx';
 import { Buckets } from './buckets.tsx';
 import { Conflicts } from './conflicts.tsx';
 import { InviteButton, JoinButton } from './connect.tsx';
+import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
 
@@ -59,7 +60,7 @@ function Links({ store, group }: { readonly store: StoreStatus; readonly group: 
       title="Links"
       description="Everything that was written before “safe up to” is durable where the arrow ends."
     >
-      <Picture group={group} replication={replication} />
+      <Picture group={group} replication={replicationOf(store)} />
       {texts.slice(0, maxProblems).map((text) => (
         <Notice key={text} tone="warn">
           {text}

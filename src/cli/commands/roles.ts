@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { RoleStatus, RoleTrust } from '../../admin/role-service.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { describeMembers } from '../../command/describe-role.ts';
 import type { Column } from '../../command/print.ts';
 import type { Values } from '../../config/options.ts';
 import { reasonOf } from '../report-error.ts';
@@ -13,13 +14,8 @@ const columns: readonly Column<RoleStatus>[] = [
   stateColumn,
   { head: 'ARN', cell: ({ arn }) => arn },
   { head: 'ISSUER', cell: ({ issuer }) => issuer ?? '' },
-  { head: 'FOR', cell: trusted },
+  { head: 'FOR', cell: describeMembers },
 ];
-
-function trusted({ groups, subjects, accessKeys }: RoleStatus): string {
-  const all = [...groups.map((name) => `group ${name}`), ...subjects, ...accessKeys.map((id) => `key ${id}`)];
-  return all.length === 0 ? 'the root key only' : all.join(', ');
-}
 
 const roleArgument = { name: 'name', text: 'name of the role' };
 const trustOptions = [

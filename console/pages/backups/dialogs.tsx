@@ -1,0 +1,139 @@
+/** The dialogs that verify, restore and prune snapshots. */
+import { Checkbox, List, NativeSelect, Text, TextInput } from '@mantine/core';
+import { useInputState } from '@mantine/hooks';
+import { useEffect, useState } from 'react';
+import type { BackupProgress, SnapshotStatus } from '../../../src/admin/backup-service.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printBytes } from '../../../src/command/print.ts';
+import { type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { BucketInput } from '../../ui/bucket-input.tsx';
+import { sh } from '../../ui/command.tsx';
+import { JobBar } from '../../ui/job-bar.tsx';
+import { Notice } from '../../ui/notice.tsx';
+
+type Props = { readonly job: FollowedJob<BackupProgress>; readonly onClose: () => void };
+type SnapshotProps = Props & { readonly snapshot: SnapshotStatus };
+
+const maxListed = 8;
+
+export const shortId = ({ id }: SnapshotStatus) => id.slice(0, 8);
+export const timeOf = (ms: number) =>
+  new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+
+export function VerifyDialog({ snapshot, job, onClose }: SnapshotProps) {
+  const [percent, setPercent] = useInputState('100');
+  const choices = [
+    { value: '100', label: `All of it (up to ${printBytes(snapshot.bytes)})` },
+    { value: '5', label: 'A sample of 5 %' },
+    { value: '0', label: 'Only the metadata' },
+  ];
+  const input = { snapshot: snapshot.id, percent: Number(percent) };
+  return (
+    <ActionDialog
+      title={`Verify the snapshot of ${timeOf(snapshot.atMs)}`}
+      label="Verify"
+      command={
+        sh`copyset backup verify --at ${shortId(snapshot)}` + (percent === '100' ? '' : sh` --read-percent ${percent}`)
+      }
+      run={() => job.start((signal) => streamAdmin('verifyBackup', input, signal))}
+      onClose={onClose}
+    >
+      <Text>This checks that the snapshot can be restored, and lists the objects that cannot.</Text>
+      <NativeSelect label="Data to read" data={choices} value={percent} onChange={setPercent} data-autofocus />
+    </ActionDialog>
+  );
+}
+
+export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & { readonly url: string }) {
+  const [bucket, setBucket] = useInputState('');
+  const [prefix, setPrefix] = useInputState('');
+  const [into, setInto] = useInputState('');
+  const [overwrite, setOverwrite] = useState(false);
+  const input = { snapshot: snapshot.id, bucket, prefix, into: into || undefined, overwrite };
+  const command = [
+    sh`copyset backup restore ${url} ${`s3://${bucket || 'BUCKET'}/${prefix}`} --at ${shortId(snapshot)}`,
+    into && sh`--into ${into}`,
+    overwrite && '--overwrite',
+  ];
+  return (
+    <ActionDialog
+      title={`Restore from the snapshot of ${timeOf(snapshot.atMs)}`}
+      label="Restore"
+      command={command.filter(Boolean).join(' ')}
+      confirmName={overwrite && bucket !== '' ? into || bucket : undefined}
+      isDisabled={bucket === ''}
+      run={() => job.start((signal) => streamAdmin('restoreBackup', input, signal))}
+      onClose={onClose}
+    >
+      <BucketInput
+        label="Bucket"
+        description="It may have been deleted since."
+        value={bucket}
+        onChange={setBucket}
+        data-autofocus
+      />
+      <TextInput
+        label="Prefix (optional)"
+        description="Only the objects whose keys begin with it are restored."
+        value={prefix}
+        onChange={setPrefix}
+      />
+      <TextInput
+        label="Restore into another bucket (optional)"
+        description="It is created if it does not exist."
+        value={into}
+        onChange={setInto}
+      />
+      <Checkbox
+        label="Overwrite the objects that have changed"
+        description="Otherwise they are listed and kept. Objects that are not in the snapshot always stay."
+        checked={overwrite}
+        onChange={({ target }) => setOverwrite(target.checked)}
+      />
+    </ActionDialog>
+  );
+}
+
+export function PruneDialog({ job, onClose }: Props) {
+  const { progress, error, start } = useJob<BackupProgress>();
+  const [refusal, setRefusal] = useState<unknown>();
+  useEffect(() => {
+    start((signal) => streamAdmin('pruneBackups', { dryRun: true }, signal)).catch(setRefusal);
+  }, [start]);
+  const result = progress?.state === 'done' ? progress.result : undefined;
+  const { removed = [], freedBytes = 0 } = result ?? {};
+  const hasWork = removed.length > 0 || freedBytes > 0;
+  return (
+    <ActionDialog
+      title="Prune the snapshots"
+      label="Prune"
+      command="copyset backup prune"
+      confirmName={hasWork ? 'prune' : undefined}
+      isDisabled={!hasWork}
+      run={() => job.start((signal) => streamAdmin('pruneBackups', {}, signal))}
+      onClose={onClose}
+    >
+      <Text c="dimmed">This is the dry run. Nothing has changed yet.</Text>
+      {result === undefined && <JobBar progress={progress} error={error ?? refusal} />}
+      {result !== undefined && !hasWork && (
+        <Notice tone="good">The retention keeps all snapshots, so there is nothing to prune.</Notice>
+      )}
+      {hasWork && (
+        <Notice tone="warn">
+          <Text fw={600}>
+            {counted(removed.length, 'snapshot')} would be removed. That frees {printBytes(freedBytes)}.
+          </Text>
+          <List size="sm" mt={6}>
+            {removed.slice(0, maxListed).map((snapshot) => (
+              <List.Item key={snapshot.id}>
+                {timeOf(snapshot.atMs)} ({shortId(snapshot)})
+              </List.Item>
+            ))}
+            {removed.length > maxListed && <List.Item>and {removed.length - maxListed} more</List.Item>}
+          </List>
+        </Notice>
+      )}
+    </ActionDialog>
+  );
+}
