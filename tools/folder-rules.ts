@@ -1,7 +1,7 @@
 /** Which folders of src/ may use drivers, I/O, the clock and the environment. `npm run check` enforces this. */
 
 /** These modules select drivers. Others may import only the types of a driver. */
-export const driverUsers: readonly string[] = ['storage', 'backup', 'server', 'doctor'];
+export const driverUsers: readonly string[] = ['storage', 'edge', 'backup', 'server', 'doctor'];
 
 /** Only `driverUsers` and tests may import the code in these folders. */
 export const driverFolders: readonly string[] = [

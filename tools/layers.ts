@@ -217,6 +217,13 @@ export const modules = {
       'It knows how far each replica has come.',
     ],
   },
+  edge: {
+    imports: ['observe', 'disk', 'kv', 'catalog', 'volume', 'replica', 'admin', 'jobs', 'object', 'site'],
+    purpose: [
+      'An edge, which lists some buckets of a site and caches their blocks on a disk.',
+      'It serves what it has while the site cannot be reached.',
+    ],
+  },
   backup: {
     imports: [
       'config',
@@ -276,6 +283,7 @@ export const modules = {
     imports: [
       'console-server',
       'openid',
+      'edge',
       'events',
       'backup',
       'balancer',

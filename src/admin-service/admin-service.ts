@@ -89,6 +89,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...parts.console,
     ...parts.backups.service,
     ...parts.sites.group.service,
+    ...parts.sites.edges.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
     rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
   };

@@ -1,5 +1,6 @@
 /** The part of `status` about this site's group and its replicated buckets. */
 import type { StoreStatus } from '../admin/contract.ts';
+import type { EdgeStatus } from '../admin/edge-service.ts';
 import type { GroupStatus } from '../admin/group-service.ts';
 import type { BucketReplicationStatus, LinkStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -13,7 +14,10 @@ import { describeUnreplicated, judgeRoles } from './role-problems.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type GroupHealth = {
-  readonly fields: Pick<StoreStatus, 'group' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes' | 'kept'>;
+  readonly fields: Pick<
+    StoreStatus,
+    'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes' | 'kept'
+  >;
   readonly problems: readonly string[];
   readonly warnings: readonly string[];
   /** The worst problem, as the end of the status summary. */
@@ -30,6 +34,7 @@ export async function groupHealth(
 ): Promise<GroupHealth> {
   const group = await parts.sites.group.status(options);
   const replication = withoutContact(await parts.sites.replication.status(options), group);
+  const edges = await parts.sites.edges.status(options);
   const arbiter = parts.arbiter?.status();
   const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
   const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
@@ -37,11 +42,22 @@ export async function groupHealth(
   const roles = judgeRoles(replication, { self: group?.self, arbiter });
   const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
   return {
-    fields: { group, replication, arbiter, unreplicated, receivedBytes, kept },
+    fields: { group, edges, replication, arbiter, unreplicated, receivedBytes, kept },
     problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems, ...kept.flatMap(describeMassDeletion)],
-    warnings: [...unreplicated.map(describeUnreplicated), ...kept.flatMap(describeGivenUp)],
+    warnings: [
+      ...unreplicated.map(describeUnreplicated),
+      ...kept.flatMap(describeGivenUp),
+      ...edges.flatMap(warnAboutEdge),
+    ],
     degradation: roles.degradation ?? links.degradation,
   };
+}
+
+/** An edge has no data of its own, so its troubles are no problems of this site. */
+function warnAboutEdge({ name, state }: EdgeStatus): string[] {
+  if (state !== 'disconnected') return [];
+  const advice = `Check its machine and its link. If it is gone or was stolen, run \`copyset edge remove ${name}\`.`;
+  return [`Edge ${name} does not call, so it may serve outdated objects. ${advice}`];
 }
 
 /**

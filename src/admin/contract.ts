@@ -16,6 +16,7 @@ import type { BackupService, BackupStatus } from './backup-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { ConsoleService } from './console-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
+import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
@@ -187,6 +188,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly lifecycle?: readonly LifecycleStatus[];
   /** Undefined if this site is in no group. */
   readonly group?: GroupStatus | undefined;
+  readonly edges?: readonly EdgeStatus[];
   /** Undefined if no arbiter is configured. */
   readonly arbiter?: ArbiterStatus | undefined;
   /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
@@ -342,6 +344,7 @@ export type AdminService = CatalogService &
   NodeService &
   OldCatalogService &
   EncryptionService &
+  EdgeService &
   GroupService &
   ReplicationService &
   RoleService &

@@ -17,6 +17,7 @@ export type JobKind =
   | 'drill'
   | 'restore'
   | 'rewrap'
+  | 'warmup'
   | 'loss-search'
   | 'catalog-verify'
   | 'catalog-rebuild'

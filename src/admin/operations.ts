@@ -60,6 +60,7 @@ const trust = {
   ...{ accessKeys: names, groups: names, subjects: names, issuer: maybeText, audiences: names },
   ...{ groupsClaim: maybeText, ca: maybeText, jwks: maybeText, maxSessionSeconds: whole(900, 43_200) },
 };
+const edgeGrant = { name: text, buckets: v.array(bucket) };
 const backupLocation = { url: v.optional(path), secret: maybeText };
 const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
 
@@ -256,6 +257,15 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   takeOverGroup: { ...change, summary: 'Make this site the home of its group', input: { force: flag, dryRun: flag } },
   leaveGroup: { ...change, summary: 'Leave the group', input: {} },
   limitSite: { ...change, summary: 'Limit the bandwidth to a site', input: { name: text, bytesPerSecond: whole(0) } },
+
+  addEdge: { ...change, summary: 'Let an edge read buckets', input: edgeGrant, needsAdministrator: true },
+  setEdge: { ...change, summary: 'Change the buckets of an edge', input: edgeGrant, needsAdministrator: true },
+  removeEdge: { ...change, summary: 'Revoke an edge', input: { name: text } },
+  warmEdge: {
+    ...job,
+    summary: 'Pin, check or evict objects; only an edge accepts this',
+    input: { bucket, prefix: text, action: v.picklist(['pin', 'check', 'evict']) },
+  },
 
   acceptOldCatalog: { ...change, summary: 'Make a catalog that was restored from an old copy current', input: {} },
   verifyCatalog: { ...list, summary: 'Verify the catalog and its journals', input: {} },

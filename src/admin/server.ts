@@ -78,6 +78,13 @@ export async function startAdmin(options: AdminOptions): Promise<AdminServer> {
   };
 }
 
+/** Serves the admin API only on the Unix socket. */
+export function startLocalAdmin(options: HandlerOptions & Pick<AdminOptions, 'directory'>) {
+  const own = { ...options, gate: () => operator, running: new Map<string, number>() };
+  const load = async () => (await import('./handle.ts')).handlerOf(own);
+  return listenLocally(options.directory, lazyHandler(options, load));
+}
+
 /** A call of the admin API belongs to the console if it has no signature, and shows any sign of a browser. */
 function isForConsole({ url = '', headers }: IncomingMessage): boolean {
   if (url === openApiPath || headers.authorization?.startsWith('AWS')) return false;

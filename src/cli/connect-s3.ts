@@ -102,6 +102,13 @@ async function clientCertificate({
   return { clientCertificate: { cert, key } };
 }
 
+/** Returns the endpoint that a flag or a variable names, unless a flag names a store instead. */
+export function givenEndpoint({ options, origins }: EndpointCall, { terminal }: CommandContext): string | undefined {
+  const shared = terminal.environment.AWS_ENDPOINT_URL_S3 || terminal.environment.AWS_ENDPOINT_URL || undefined;
+  const namesStore = storeFlags({ options, origins }).length > 0;
+  return origins.endpoint === '--endpoint' || !namesStore ? (options.endpoint ?? shared) : undefined;
+}
+
 /**
  * Chooses the endpoint. Flags take precedence over environment variables: first --endpoint, then those that name a
  * store. Among the variables, an endpoint takes precedence over COPYSET_DIR, so that a command never uses a different
@@ -110,9 +117,7 @@ async function clientCertificate({
 async function findEndpoint({ options, origins }: EndpointCall, context: CommandContext): Promise<Endpoint> {
   const { environment } = context.terminal;
   const { region, dir } = options;
-  const shared = environment.AWS_ENDPOINT_URL_S3 || environment.AWS_ENDPOINT_URL || undefined;
-  const namesStore = storeFlags({ options, origins }).length > 0;
-  const given = origins.endpoint === '--endpoint' || !namesStore ? (options.endpoint ?? shared) : undefined;
+  const given = givenEndpoint({ options, origins }, context);
   const signedFor = origins.region === 'default' ? environment.AWS_REGION || region : region;
   const isRemote = context.adminUrls.length > 0;
   if (given === undefined) return { ...(await (isRemote ? remoteStore : localStore)(dir, context)), region: signedFor };

@@ -19,6 +19,7 @@ import { conflicts } from './commands/conflicts.ts';
 import { consoleCommand } from './commands/console.ts';
 import { dev } from './commands/dev.ts';
 import { doctor } from './commands/doctor.ts';
+import { edgeCommands } from './commands/edges.ts';
 import { encryptionCommands } from './commands/encryption.ts';
 import { exportCommand } from './commands/export.ts';
 import { failover } from './commands/failover.ts';
@@ -66,6 +67,7 @@ export const commands: readonly Command[] = [
   ...nodeCommands,
   balancerCommand,
   ...siteCommands,
+  ...edgeCommands,
   conflicts,
   undo,
   failover,
@@ -86,6 +88,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   volume: 'manage the volumes (disks) that store the data',
   node: 'list, drain, replace and remove the nodes of a site',
   site: 'connect sites to a group, in which buckets can be replicated',
+  edge: 'cache buckets on machines that are far away or not trusted',
   format: 'enable new storage formats after an upgrade',
   object: 'show and verify the copies of an object, and list lost objects',
   catalog: 'verify and rebuild the metadata',

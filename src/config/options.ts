@@ -8,6 +8,7 @@ import { MiB } from '../base/units.ts';
 import { backupOptions } from './backup-options.ts';
 import { balancerOptions } from './balancer-options.ts';
 import { consoleOptions } from './console-options.ts';
+import { edgeOptions } from './edge-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
@@ -351,6 +352,7 @@ export const options = {
   ),
   ...schedulingOptions,
   ...siteOptions,
+  ...edgeOptions,
   ...backupOptions,
   ...balancerOptions,
   ...consoleOptions,

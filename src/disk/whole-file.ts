@@ -27,14 +27,14 @@ export async function readWholeFile(
 export async function replaceFile(
   disk: Disk,
   path: string,
-  bytes: Uint8Array,
+  bytes: Uint8Array | readonly Uint8Array[],
   options: CallOptions = {},
 ): Promise<void> {
   const temporary = `${path}.new`;
   await disk.remove(temporary, options);
   const file = await disk.open(temporary, 'create-new', options);
   try {
-    await file.write([bytes], 0, options);
+    await file.write(bytes instanceof Uint8Array ? [bytes] : bytes, 0, options);
     await file.sync(options);
   } finally {
     await file.close();

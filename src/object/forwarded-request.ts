@@ -21,7 +21,12 @@ export type ForwardedRequest = {
   readonly clientAddress: string;
   /** Whether the client uses TLS. */
   readonly isSecure: boolean;
+  /** The receiving site sets this field if the sender is one of its edges. */
+  readonly edge?: ForwardingEdge | undefined;
 };
+
+/** The access key and the buckets of an edge. */
+export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: readonly string[] };
 
 export type ForwardOptions = CallOptions & {
   /** The access key that is charged for the request. It is empty for an anonymous request. */

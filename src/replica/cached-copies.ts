@@ -12,9 +12,8 @@ import type { VolumeId } from '../base/ids.ts';
 import type { Random } from '../base/random.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SharedFileRange } from '../volume/page-cache.ts';
-import type { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
+import type { BlockSource, RecentChecksums, ResidentReader } from '../volume/read-block.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
-import type { Volume } from '../volume/volume.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
 /** The chunks [first, end) of a block that has `of` chunks in total. */
@@ -90,7 +89,7 @@ export class VerifiedPlaces {
  */
 export function placeMarker(
   verified: VerifiedPlaces,
-  volume: Volume,
+  volume: BlockSource,
   address: BlockAddress,
 ): (range: ByteRange) => void {
   const before = verified.isEnabled ? volume.pageCache?.placeOf(address) : undefined;

@@ -19,6 +19,7 @@ import type { Clock } from '../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { ObjectStore, Tags } from '../object/store.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
+import { limitToEdge, needsOwnCopy } from './edge-requests.ts';
 import { accessDenied, s3Error } from './errors.ts';
 import { ExistingTags, type ScopedPermission } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
@@ -129,6 +130,7 @@ export class Authorizer {
     const { identity } = request;
     if (options.sender && identity.kind !== 'anonymous') options.sender.accessKeyId = identity.accessKeyId;
     const { headers } = request.head;
+    const isEdgesOwn = limitToEdge(head, target, identity);
     const policies = new Policies(this.#accessOf);
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
     const operation =
@@ -147,6 +149,7 @@ export class Authorizer {
         ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
         : undefined;
     const destination = sites && chooseDestination(sites);
+    if (destination !== undefined && isEdgesOwn) throw needsOwnCopy(destination.site);
     if (destination !== undefined) return { target, query: request.query, operation, identity, destination };
     const { ownSite } = policies.get(resource.bucket);
     if (isRoot && !policies.hasAny) {

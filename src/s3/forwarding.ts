@@ -25,6 +25,8 @@ export type Destination = {
   readonly site: string;
   /** Whether the site is the bucket's home. Otherwise it is the writer in which an upload began. */
   readonly isHome: boolean;
+  /** Whether this server is an edge, and the site is its upstream. */
+  readonly isUpstream?: boolean | undefined;
   /** The bucket that the request may change visibly. */
   readonly changes: string | undefined;
 };
@@ -68,11 +70,11 @@ const uploadOperations: ReadonlySet<string> = new Set([
 /** Returns undefined if this site serves the request. Throws if no site can serve it. */
 export function chooseDestination(request: Request): Destination | undefined {
   const { operation, head, bucket, sources, policies } = request;
-  if (head.forwarded !== undefined) requireShared(request, head.forwarded.site);
+  if (isFromSite(head)) requireShared(request, head.forwarded?.site ?? '');
   const site = request.query.has('uploadId') ? chooseForUpload(request) : chooseHome(request);
   if (site === undefined) return undefined;
   // A request is never forwarded a second time.
-  if (head.forwarded !== undefined) throw hasMoved(site);
+  if (isFromSite(head)) throw hasMoved(site);
   const isHome = site === policies.get(bucket).replicaOf?.home;
   for (const source of sources) {
     // The other site may have another bucket of that name.
@@ -87,6 +89,11 @@ export function chooseDestination(request: Request): Destination | undefined {
   return { site, isHome, changes: isInvisible ? undefined : bucket };
 }
 
+/** A request from an edge counts as that of a client, so it may be forwarded to the home. */
+function isFromSite({ forwarded }: RequestHead): boolean {
+  return forwarded !== undefined && forwarded.edge === undefined;
+}
+
 function isRead({ method }: AnyOperation): boolean {
   return method === 'GET' || method === 'HEAD';
 }
@@ -96,7 +103,7 @@ function chooseHome({ operation, head, bucket, policies, needsHome }: Request): 
   const { replicaOf } = policies.get(bucket);
   if (replicaOf === undefined || localOperations.has(operation.name)) return undefined;
   const { home, isIncomplete, isWriter } = replicaOf;
-  if (isIncomplete || needsHome === true || head.forwarded !== undefined) return home;
+  if (isIncomplete || needsHome === true || isFromSite(head)) return home;
   if (operation.name === 'ListCopysetLocks') return home;
   if (writerOperations.has(operation.name))
     return isWriter && (isRead(operation) || !head.headers.hasAny(writeConditions)) ? undefined : home;
@@ -164,7 +171,7 @@ const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
 export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
-  const { isHome, changes, key, signal, source, ...origin } = sending;
+  const { isHome, isUpstream, changes, key, signal, source, ...origin } = sending;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw() };
   try {
     if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
@@ -175,7 +182,8 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     if (!isCopysetError(cause, 'site.unreachable', 'site.refused', 'not_serving')) throw cause;
     const problem = cause.code === 'site.refused' ? 'refuses this site' : 'cannot be reached';
     const need = isHome ? "This request needs the bucket's home site" : 'The upload began in site';
-    const message = `${need} ${request.site}, which ${problem}; try again`;
+    const site = isUpstream ? "This request needs the edge's upstream" : `${need} ${request.site}`;
+    const message = `${site}, which ${problem}; try again`;
     throw new CopysetError(cause.code, message, { cause, details: { s3: 'ServiceUnavailable' } });
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import { fromUtf8 } from '../base/bytes.ts';
+import type { ForwardingEdge } from '../object/forwarded-request.ts';
 import { checkBucketName, checkKey, maxKeyBytes } from '../object/names.ts';
 import { percentDecode, queryPairs, splitTarget } from '../sigv4/canonical.ts';
 import { s3Error } from './errors.ts';
@@ -19,6 +20,7 @@ export type RequestHead = {
     readonly site: string;
     /** That site's domains for virtual-hosted requests. */
     readonly domains: readonly string[];
+    readonly edge?: ForwardingEdge | undefined;
   };
 };
 

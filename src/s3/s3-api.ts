@@ -12,6 +12,7 @@ import { canonicalPath, splitTarget } from '../sigv4/canonical.ts';
 import { type AclLimits, type AuthorizedRequest, Authorizer, type AuthorizerOptions, unlimited } from './authorizer.ts';
 import { expectEmpty, Payload, readExpectedBody } from './body.ts';
 import { CrossOrigin, type CrossOriginOptions } from './cors.ts';
+import { type EdgeRoute, type EdgeView, routeAtEdge } from './edge-requests.ts';
 import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
@@ -31,6 +32,8 @@ export type S3ApiOptions = AuthorizerOptions &
     readonly region?: string;
     /** Addresses or ranges of the proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted. */
     readonly trustedProxies?: readonly string[] | undefined;
+    /** Set if this server is an edge. */
+    readonly edge?: EdgeView | undefined;
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
@@ -50,6 +53,8 @@ export class S3Api {
   readonly authorizer: Authorizer;
   readonly crossOrigin: CrossOrigin;
   readonly proxies: TrustedProxies;
+  /** Undefined unless this server is an edge. */
+  readonly routeAtEdge: ((head: RequestHead) => EdgeRoute) | undefined;
   readonly #store: ObjectStore;
   readonly #limits: S3Limits;
   readonly #clock: Clock;
@@ -63,6 +68,8 @@ export class S3Api {
   constructor(options: S3ApiOptions) {
     const { store, limits } = options;
     this.#options = options;
+    const { store, limits, edge } = options;
+    this.routeAtEdge = edge && ((head) => routeAtEdge(edge, head, this.#domains));
     this.#store = store;
     this.#limits = limits;
     this.#clock = options.clock;

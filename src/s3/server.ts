@@ -1,5 +1,6 @@
 /** Starts the S3 API with the configured HTTP server. */
 
+import type { Credentials } from '../access/credentials.ts';
 import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { idBytes, type RequestId } from '../base/ids.ts';
@@ -56,11 +57,34 @@ export async function startS3(options: S3Options): Promise<S3Server> {
   return Object.assign(server, { status });
 }
 
+export type ForwardedOptions = Omit<S3Options, 'listen' | 'random'>;
+
 /** Creates the S3 API for the requests that other sites forward. It has its own limits, and no port. */
-export function forwardedS3(options: Omit<S3Options, 'listen' | 'random'>): Forward {
+export function forwardedS3(options: ForwardedOptions): Forward {
   const limits = { ...defaultS3Limits, ...options.limits };
   const s3Api = new S3Api({ ...options, limits });
   return serveForwarded({ waiting: () => 0, ...options, limits, s3Api, sharesBodies: false });
+}
+
+/**
+ * Works like `forwardedS3` for the requests of edges, which therefore cannot use up the limits of replicas. Only this
+ * API knows the keys of edges, and it accepts each only from its own edge.
+ */
+export function forwardedByEdges(options: ForwardedOptions, edgeKeys: Credentials): Forward {
+  const { credentials, domains = [] } = options;
+  const find: Credentials['find'] = async (...query) => (await edgeKeys.find(...query)) ?? credentials.find(...query);
+  let serve: Forward | undefined;
+  return async (request, ...rest) => {
+    // With other domains, an edge could make a signed request name another bucket.
+    const foreign = request.domains.find((domain) => !domains.includes(domain));
+    if (foreign !== undefined || request.method === 'OPTIONS') {
+      const problem =
+        foreign === undefined ? 'An edge answers OPTIONS itself' : `${foreign} is not in host-domains here`;
+      throw new CopysetError('request.invalid', `The upstream refuses the request. ${problem}`);
+    }
+    serve ??= forwardedS3({ ...options, credentials: { find } });
+    return await serve({ ...request, domains }, ...rest);
+  };
 }
 
 /** Returns a generator of request ids. It creates the ids in batches, because a batch costs little more than one id. */

@@ -9,7 +9,7 @@ import type { ObjectStore } from '../object/store.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
 import type { Address, Certificate, HttpServer } from '../s3/http/http-server.ts';
 import { defaultS3Limits, minHeldBytes, type S3Limits } from '../s3/limits.ts';
-import { forwardedS3 } from '../s3/server.ts';
+import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../s3/server.ts';
 import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
@@ -34,7 +34,7 @@ type ServeS3Options = {
   readonly dataKey: Uint8Array | undefined;
   readonly monitoring: Monitoring;
   readonly storage: Storage;
-  readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication'>;
+  readonly sites: Pick<Sites, 'forward' | 'serveForwarded' | 'replication' | 'edges'>;
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
@@ -75,20 +75,21 @@ export function storeOf({ storage, sites }: Pick<ServeS3Options, 'storage' | 'si
 }
 
 /**
- * Serves the requests that replicas forward. They run in the main thread, where the connections of other sites arrive.
+ * Serves the requests that replicas and edges forward. They run in the main thread, where their connections arrive.
  * Their signed chunks and documents get the smallest possible memory budgets, in addition to those of the S3 API.
  */
-function serveReplicas({ storage, sites, monitoring }: ServeS3Options, settings: S3Settings) {
+function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
+  const { storage, sites, monitoring } = parts;
   const { api, setAccount } = apiOnStore(sites.replication.guard(createObjectStore(storage.context)), settings);
   const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
-  sites.serveForwarded(
-    forwardedS3({
-      ...api,
-      log: (record) => monitoring.record(record),
-      waiting: () => storage.context.memory.waiting,
-      limits: { heldChunkBytes, heldDocumentBytes },
-    }),
-  );
+  const options: ForwardedOptions = {
+    ...api,
+    log: (record) => monitoring.record(record),
+    waiting: () => storage.context.memory.waiting,
+    limits: { heldChunkBytes, heldDocumentBytes },
+  };
+  const forEdges = forwardedByEdges({ ...options, store: storeOf(parts) }, sites.edges.credentials);
+  sites.serveForwarded({ forSites: forwardedS3(options), forEdges });
   return { setAccount };
 }
 

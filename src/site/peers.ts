@@ -38,13 +38,16 @@ export type Peers = {
   call(site: string, method: string, request: Uint8Array, options?: PeerCallOptions): AsyncIterable<Uint8Array>;
 };
 
+/** The IP address at the other end of the connection. */
+type CallerAddress = { readonly address?: string | undefined };
+
 export type PeerMethod = {
   /** The name of the method is unique among all methods, and is valid as one segment of a URL path. */
   readonly name: string;
   /** Whether the answer counts against the bandwidth limit. Other answers never wait behind those that do. */
   readonly isBulk?: boolean;
   /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
-  answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload): AsyncIterable<Uint8Array>;
+  answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload & CallerAddress): AsyncIterable<Uint8Array>;
 };
 
 /** The largest request, and the largest answer that `ask` accepts. */

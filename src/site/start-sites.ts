@@ -3,6 +3,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Forward } from '../object/forwarded-request.ts';
+import { Edges } from './edges/edges.ts';
 import { answerForwarded, forwardToHomes } from './forward.ts';
 import { Group } from './group/group.ts';
 import type { GroupParts } from './group/parts.ts';
@@ -13,21 +14,32 @@ import { startReplication } from './start-replication.ts';
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
   Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits' | 'arbiter'> & { readonly context: ObjectContext };
 
+type ForwardedApis = { readonly forSites: Forward; readonly forEdges: Forward };
+
 export type Sites = {
   readonly group: Group;
   readonly peers: Peers;
   readonly replication: Replication;
+  readonly edges: Edges;
   /** Sends an S3 request to the home of a bucket. */
   readonly forward: Forward;
-  /** Passes the requests that replicas forward to this S3 API. Until then they are refused. */
-  serveForwarded(s3: Forward): void;
+  /** Passes the requests that replicas and edges forward to these S3 APIs. Until then they are refused. */
+  serveForwarded(apis: ForwardedApis): void;
   stop(): Promise<void>;
 };
 
 export async function startSites(options: SitesOptions, call: CallOptions): Promise<Sites> {
   const { context, clock } = options;
   await using starting = new AsyncDisposableStack();
-  const group = new Group({ ...options, kv: context.kv, random: context.random });
+  const refuse: Forward = () => Promise.reject(new CopysetError('not_serving', 'The site is starting'));
+  let s3: ForwardedApis = { forSites: refuse, forEdges: refuse };
+  const edges: Edges = new Edges({
+    ...options,
+    listen: (each) => group.listen(each),
+    readAddresses: (each) => group.readAddresses(each),
+    s3: (...request) => s3.forEdges(...request),
+  });
+  const group = new Group({ ...options, kv: context.kv, random: context.random }, edges);
   starting.defer(() => group.stop());
   const { peers } = group;
   const replication = startReplication({
@@ -37,11 +49,11 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     wallMs: () => clock.wallMs(),
   });
   starting.defer(() => replication.stop());
-  let s3: Forward = () => Promise.reject(new CopysetError('not_serving', 'The site is starting'));
-  const serveForwarded = (api: Forward) => {
-    s3 = api;
+  const serveForwarded = (apis: ForwardedApis) => {
+    s3 = apis;
   };
-  await group.start([...replication.methods, answerForwarded((...request) => s3(...request), clock)], call);
+  const forwarded = answerForwarded((...request) => s3.forSites(...request), clock);
+  await group.start([...replication.methods, ...edges.methods, forwarded], call);
   const forward = forwardToHomes({
     ...options,
     peers,
@@ -49,5 +61,5 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     flush: (bucket, each) => replication.flush(bucket, each),
   });
   const running = starting.move();
-  return { group, peers, replication, forward, serveForwarded, stop: () => running.disposeAsync() };
+  return { group, peers, replication, edges, forward, serveForwarded, stop: () => running.disposeAsync() };
 }

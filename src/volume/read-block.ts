@@ -23,26 +23,37 @@ import {
 } from './stored-form.ts';
 import type { Volume } from './volume.ts';
 
+/** The part of a volume that reading needs. */
+export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCache'>;
+
 /** Reports the damage to the volume, and returns the error for the reader. */
-function damaged(volume: Volume, address: BlockAddress, why: string): CopysetError {
+function damaged(volume: BlockSource, address: BlockAddress, why: string): CopysetError {
   volume.reportDamage?.(address);
   return new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${why}`);
 }
 
 /** Returns the payload of a whole block, verified against its name. Rejects with `block.missing` or `block.damaged`. */
-export function readWholeBlock(volume: Volume, address: BlockAddress, options: CallOptions = {}): Promise<Uint8Array> {
+export function readWholeBlock(
+  volume: BlockSource,
+  address: BlockAddress,
+  options: CallOptions = {},
+): Promise<Uint8Array> {
   return readWhole(volume, address, { ...options, findWrong: findDamage });
 }
 
 /**
  * Returns the payload of a whole block, verified by chunk checksums. Rejects with `block.missing` or `block.damaged`.
  */
-export function readBlockChunks(volume: Volume, address: BlockAddress, options: CallOptions = {}): Promise<Uint8Array> {
+export function readBlockChunks(
+  volume: BlockSource,
+  address: BlockAddress,
+  options: CallOptions = {},
+): Promise<Uint8Array> {
   return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
 }
 
 async function readWhole(
-  volume: Volume,
+  volume: BlockSource,
   address: BlockAddress,
   { findWrong, ...options }: CallOptions & { readonly findWrong: typeof findDamage },
 ): Promise<Uint8Array> {
@@ -60,7 +71,7 @@ export type RangeOptions = CallOptions & {
 
 /** Returns payload bytes [from, to), verified by chunk checksums. Rejects with `block.missing` or `block.damaged`. */
 export async function readBlockRange(
-  volume: Volume,
+  volume: BlockSource,
   address: BlockAddress,
   range: { readonly from: number; readonly to: number },
   options: RangeOptions,
@@ -88,7 +99,11 @@ export class RecentChecksums {
   /** The checksums by volume and address, with the most recently used entry last. */
   readonly #copies = new Map<string, BlockChecksums>();
 
-  async read(volume: Volume, address: BlockAddress, { payloadBytes, signal }: RangeOptions): Promise<BlockChecksums> {
+  async read(
+    volume: BlockSource,
+    address: BlockAddress,
+    { payloadBytes, signal }: RangeOptions,
+  ): Promise<BlockChecksums> {
     const key = volume.id + addressKey(address);
     const known = this.#copies.get(key);
     if (known !== undefined) {
@@ -116,7 +131,7 @@ export class RecentChecksums {
 type RangeParts = { readonly head: Uint8Array; readonly data: Uint8Array; readonly table: Uint8Array };
 
 type ExpectedRange = {
-  readonly volume: Volume;
+  readonly volume: BlockSource;
   readonly address: BlockAddress;
   readonly range: { readonly from: number; readonly to: number };
   readonly payloadBytes: number;
@@ -163,7 +178,7 @@ export class ResidentReader {
    * Returns verified bytes in a pooled buffer; undefined if they are not in the page cache. Throws `block.damaged` or
    * `format.unknown_version`.
    */
-  read(volume: Volume, address: BlockAddress, range: Range): Uint8Array | undefined {
+  read(volume: BlockSource, address: BlockAddress, range: Range): Uint8Array | undefined {
     const span = chunkSpan(range.of, range.from, range.to);
     const tableBytes = span.table.to - span.table.from;
     if (tableBytes > this.#table.byteLength || !volume.pageCache?.readNow(address, 0, this.#head)) return undefined;

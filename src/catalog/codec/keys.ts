@@ -37,6 +37,7 @@ export const keyPrefixes = {
   usedKeys: 'm',
   event: 'e',
   eventQueue: 'f',
+  edge: 'g',
   history: 'h',
   lifecyclePass: 'z',
   logHead: 'j',

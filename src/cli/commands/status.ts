@@ -1,4 +1,5 @@
 import type { CacheTierStatus, JournalStatus, OpenUploads, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
+import { isAtEdge } from '../../admin/edge-service.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
@@ -8,6 +9,7 @@ import { type Column, printBytes, printCount, printLine, printTable } from '../.
 import { followProgress } from '../progress.ts';
 import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
+import { describeEdges, printAtEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
@@ -24,7 +26,7 @@ export const status = defineCommand({
   options: ['details', 'dir', 'json'],
   run: async ({ options }, { connect, output }) => {
     const found = await connect(options.dir).status({});
-    output.value(found, () => printStatus(found, options.details));
+    output.value(found, () => (isAtEdge(found) ? printAtEdge(found) : printStatus(found, options.details)));
     return found.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });
@@ -94,6 +96,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeObjectLock(store),
     engine === 'native' ? '' : `Hashing (${names}) is slow: the native package is missing, so ${engine} is used\n`,
     store.group === undefined ? '' : `${describeSites(store.group)}\n`,
+    describeEdges(store.edges),
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
     ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),

@@ -1,8 +1,10 @@
 /**
  * Loads objects into the server's caches. With --admin-url, or at the server of the data directory, the command uses
  * the admin API to load, show, pin or evict objects in the cache tiers. With any other endpoint, it simply reads every
- * object once, so that the server caches the data as it reads its volumes.
+ * object once, so that the server caches the data as it reads its volumes. At an edge, it pins the prefix.
  */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import type { AdminService } from '../../admin/contract.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -11,10 +13,11 @@ import { type CommandContext, defineCommand, exitCodes } from '../../command/com
 import { type Column, printBytes } from '../../command/print.ts';
 import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
 import type { Transfer } from '../../transfer/transfer.ts';
-import { connectS3, endpointOptionNames, statusAt } from '../connect-s3.ts';
+import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint, statusAt } from '../connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { runOne } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
+import { warmEdge } from './edges.ts';
 
 type TierRow = { readonly tier: string; bytes: number; cachedBytes: number };
 
@@ -34,6 +37,10 @@ export const warmup = defineCommand({
     const location = parseS3Location(args[0] ?? '');
     const asked = (['pin', 'check', 'evict'] as const).filter((name) => options[name]);
     if (asked.length > 1) throw new CopysetError('request.invalid', `--${asked.join(' and --')} exclude one another`);
+    if (await isForEdge(call, context)) {
+      const target = { bucket: location.bucket, prefix: location.key };
+      return warmEdge(options.dir, { ...target, action: asked[0] ?? 'pin' }, context);
+    }
     using client = await connectS3(call, context, options.parallel + 2);
     const progress = new TransferProgress(context, systemClock);
     const bounds = { atOnce: options.parallel, maxBytes: options.parallel, bytesOf: () => 1 };
@@ -66,6 +73,14 @@ export const warmup = defineCommand({
     return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });
+
+/** Whether the data directory is that of an edge, and the command does not name another endpoint. */
+async function isForEdge(call: EndpointCall, context: CommandContext): Promise<boolean> {
+  const { dir } = call.options;
+  if (context.adminUrls.length > 0 || !existsSync(join(dir, 'edge.json'))) return false;
+  const endpoint = givenEndpoint(call, context);
+  return endpoint === undefined || (await statusAt(endpoint, dir, context)) !== undefined;
+}
 
 /**
  * Returns the store's admin API if the store has cache tiers. Otherwise, returns a message that explains why the

@@ -122,7 +122,7 @@ export class ManifestBuilder {
 /** A data block and the position of its bytes in the content. */
 export type PlacedRef = { readonly ref: BlockRef; readonly at: number };
 
-type WalkOptions = CallOptions & {
+export type WalkOptions = CallOptions & {
   readonly from?: number;
   readonly to?: number;
   /** Called for each manifest block that the walk visits. */

@@ -13,7 +13,7 @@ import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import type { FileRange, Piece, PooledBuffer } from '../store.ts';
 import { maxCachedBytes, minSharedBytes } from './block-sizes.ts';
-import { onlyReference, type PlacedRef, walkContent } from './manifest.ts';
+import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
 
 export type Window = {
   readonly from: number;
@@ -80,10 +80,11 @@ export async function* readSlabs(
   }
 }
 
-function walkWithCachedNodes(
+/** Works like `walkContent`, with the cache of manifest nodes. */
+export function walkWithCachedNodes(
   context: ObjectContext,
   content: Content,
-  options: CallOptions & Window,
+  options: Window & Omit<WalkOptions, 'readNode'>,
 ): Iterable<PlacedRef> | AsyncIterable<PlacedRef> {
   const { blocks, nodes } = context;
   const readNode =

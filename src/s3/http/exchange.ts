@@ -10,12 +10,13 @@ import type { BodySource } from '../../object/store.ts';
 import { splitTarget } from '../../sigv4/canonical.ts';
 import type { AuthorizedRequest } from '../authorizer.ts';
 import type { CorsHeaders } from '../cors.ts';
+import type { EdgeRoute } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
 import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
-import type { HeaderFields, RequestHead, Target } from '../request.ts';
+import type { RequestHead, Target } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
@@ -26,6 +27,7 @@ import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
 import type { RequestRecord } from './request-record.ts';
+import { checkFraming, originForm } from './request-syntax.ts';
 import { sendBuffers, sendStream } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
@@ -62,6 +64,7 @@ export class Exchange {
   readonly #client: Client;
   readonly #startedAtMs: number;
   #crossOrigin: CorsHeaders | undefined;
+  #edgeHeaders: EdgeRoute['headers'];
   #form: Form | undefined;
   #firstByteMs: number | undefined;
 
@@ -86,7 +89,7 @@ export class Exchange {
       if (work === undefined) await refuseAsOverloaded();
       this.#checkHead();
       if (this.#head.headers.has('origin')) await this.#readCrossOrigin();
-      const reply = await (this.#head.method === 'OPTIONS' ? this.#preflight(outcome) : this.#serve(outcome));
+      const reply = await (this.#head.method === 'OPTIONS' ? this.#preflight(outcome) : this.#route(outcome));
       outcome.reply = reply;
       if (reply.failure !== undefined) throw reply.failure;
       const sending = reply.body.kind === 'late' ? this.#sendLate(reply, reply.body.reply, outcome) : this.#send(reply);
@@ -123,6 +126,22 @@ export class Exchange {
     const reply = await this.#context.s3Api.crossOrigin.preflight(this.#head, { signal: this.#transport.signal });
     outcome.operation = 'Preflight';
     return reply;
+  }
+
+  #route(outcome: Outcome): Promise<Reply> {
+    const route = this.#context.s3Api.routeAtEdge?.(this.#head);
+    return route === undefined ? this.#serve(outcome) : this.#serveAtEdge(route, outcome);
+  }
+
+  async #serveAtEdge({ headers, destination }: EdgeRoute, outcome: Outcome): Promise<Reply> {
+    this.#edgeHeaders = headers;
+    try {
+      if (headers !== undefined) return await this.#serve(outcome);
+    } catch (error) {
+      if (!isCopysetError(error, 'site.not_home')) throw error;
+    }
+    this.#edgeHeaders = undefined;
+    return await this.#forward(destination, this.#transport.readBody(), outcome);
   }
 
   async #serve(outcome: Outcome): Promise<Reply> {
@@ -320,7 +339,7 @@ export class Exchange {
     const { isArriving, awaitsContinue } = this.#transport;
     // The connection is not reused after an unfinished request, whose rest would be parsed as the next request.
     if (isArriving || awaitsContinue || this.#context.isDraining()) own.connection = 'close';
-    return Object.assign(own, this.#crossOrigin);
+    return Object.assign(own, this.#crossOrigin, this.#edgeHeaders);
   }
 
   #report(outcome: Outcome, endedAtMs: number): void {
@@ -352,19 +371,6 @@ export class Exchange {
   }
 }
 
-/** Rejects unknown transfer encodings, because the encoded bytes would be stored as data. */
-function checkFraming(headers: HeaderFields): void {
-  headers.required('host');
-  const coding = headers.get('transfer-encoding');
-  if (coding !== undefined && coding.toLowerCase() !== 'chunked') {
-    throw s3Error('NotImplemented', `Transfer-Encoding: ${coding} is not supported; only chunked is`);
-  }
-  const expected = headers.get('expect');
-  if (expected !== undefined && expected.toLowerCase() !== '100-continue') {
-    throw s3Error('InvalidRequest', `Expect: ${expected} is not supported; only 100-continue is`);
-  }
-}
-
 /**
  * Throws `busy`, but first lets the server read a body that arrived with the head, so that the connection can be
  * reused.
@@ -377,16 +383,6 @@ async function refuseAsOverloaded(): Promise<never> {
 function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {
   if (body.kind === 'none') return 0;
   return body.kind === 'bytes' ? body.bytes.byteLength : body.bytes;
-}
-
-/**
- * Reduces an absolute URL to its path and query. Clients that use a proxy send such a URL as the request target, and
- * servers must accept it (RFC 9112, section 3.2.2). The host can be dropped, because the Host header repeats it.
- */
-function originForm(target: string): string {
-  const [, rest] = /^https?:\/\/[^/?]*(.*)$/i.exec(target) ?? [];
-  if (rest === undefined) return target;
-  return rest.startsWith('/') ? rest : `/${rest}`;
 }
 
 /** The document without the XML declaration, which has already been sent. */

@@ -54,12 +54,12 @@ class ForwardedTransport implements Transport {
   readonly #call: LinkedAbort;
 
   constructor(
-    { method, target, headers, site, domains, clientAddress, isSecure }: ForwardedRequest,
+    { method, target, headers, site, domains, clientAddress, isSecure, edge }: ForwardedRequest,
     body: AsyncIterable<PooledBuffer>,
     { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
   ) {
     this.client = { address: clientAddress, isSecure };
-    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains } };
+    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge } };
     this.remoteAddress = clientAddress;
     this.clientWait = clientWait;
     this.signal = call.signal;

@@ -27,6 +27,8 @@ export type MonitoringOptions = {
   /** Whether the audit log also records writes and deletes of objects; `off` by default. */
   readonly auditWrites?: 'on' | 'off';
   readonly clock: Clock;
+  /** An edge has no store, and defines the metrics of its status itself. */
+  readonly isEdge?: boolean;
 };
 
 export type Monitoring = {
@@ -67,11 +69,11 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   const traffic = new TrafficHistory(clock);
   const countSts = stsMetrics(metrics);
   const readProcess = processMetrics(metrics);
-  const status = statusMetrics(metrics, clock);
+  const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
   let shown: AdminService | undefined;
   const scrape = async () => {
     await readProcess();
-    if (shown !== undefined) await status.refresh(shown);
+    if (shown !== undefined) await status?.refresh(shown);
     return metrics.print();
   };
   const server = await serveObservability({ listen, readiness, scrape, log });

@@ -10,6 +10,7 @@ import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineBackups } from './backup-metrics.ts';
 import { defineConflicts } from './conflict-metrics.ts';
+import { defineEdges } from './edge-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles } from './link-metrics.ts';
@@ -49,6 +50,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineEncryption(gauge);
   defineLinks(gauge, clock);
   defineRoles(gauge);
+  defineEdges(gauge);
   return {
     refresh: async (service) => {
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');

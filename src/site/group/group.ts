@@ -26,7 +26,7 @@ import { SiteListener } from './listener.ts';
 import { copying, greeting, handingOver, joining } from './messages.ts';
 import { answerHandOver, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
-import type { GroupParts } from './parts.ts';
+import type { GroupParts, OtherCallers } from './parts.ts';
 import { homeOf, isHome, membersOf, peersOf, selfOf } from './site-list.ts';
 
 const pauseMs = 1_000;
@@ -43,6 +43,7 @@ export class Group {
   readonly #records: GroupRecords;
   readonly #listener: SiteListener;
   readonly #greetings: Greetings;
+  readonly #others: OtherCallers;
   /** The job must not close the listener while a command is about to store the group. */
   readonly #lock = new Semaphore('changes of the group', 1, 100);
   #methods: readonly PeerMethod[] = [];
@@ -50,7 +51,8 @@ export class Group {
   #rounds = 0;
   #failure: string | undefined;
 
-  constructor(parts: GroupParts) {
+  constructor(parts: GroupParts, others: OtherCallers) {
+    this.#others = others;
     const { clock, log } = parts;
     const records = new GroupRecords(parts);
     const limitOf = (name: string) => records.latest?.group.limits.find(({ site }) => site === name)?.bytesPerSecond;
@@ -67,8 +69,9 @@ export class Group {
         log,
         limitOf,
         methods: this.#methods,
-        findCaller: (identity) => records.latest && findCaller(records.latest, identity),
-        refreshCallers: async () => void (await records.read({})),
+        findCaller: (identity) =>
+          others.findCaller(identity) ?? (records.latest && findCaller(records.latest, identity)),
+        refreshCallers: async () => void (await Promise.all([records.read({}), others.refresh({})])),
       }),
     );
     const readAddresses = (options: CallOptions) => listener.readAddresses(options);
@@ -108,6 +111,19 @@ export class Group {
   wake(): void {
     this.#rounds = 0;
     this.#job?.wake();
+  }
+
+  /** Opens the listener for callers that were just stored, and returns the addresses of the nodes that listen. */
+  async listen(options: CallOptions): Promise<string[]> {
+    const { clock } = this.#records.parts;
+    await this.#locked(() => this.#listener.open(options), options);
+    for (let waitedMs = 0; waitedMs < courtesyMs && !(await this.#listener.hasAllNodes(options)); waitedMs += pollMs)
+      await clock.sleep(pollMs, options);
+    return this.readAddresses(options);
+  }
+
+  readAddresses(options: CallOptions): Promise<string[]> {
+    return this.#listener.readAddresses(options);
   }
 
   /** Reads the group from the catalog. Resolves with undefined if this site is in none. */
@@ -233,16 +249,19 @@ export class Group {
   /** Makes this node's account and listener fit the record. What it cannot do becomes a problem in `status`. */
   async #followRecord(options: CallOptions): Promise<void> {
     const records = this.#records;
-    if ((await records.read(options)) === undefined) {
+    const [group, hasOthers] = await Promise.all([records.read(options), this.#others.refresh(options)]);
+    if (group === undefined && !hasOthers) {
       this.#failure = undefined;
       return this.#listener.close();
     }
     const failures: CopysetError[] = [];
     const note = (error: unknown) => void failures.push(toCopysetError(error));
-    await records
-      .require(options)
-      .then(({ secrets }) => followAccount(records.parts, secrets, options))
-      .catch(note);
+    if (group !== undefined) {
+      await records
+        .require(options)
+        .then(({ secrets }) => followAccount(records.parts, secrets, options))
+        .catch(note);
+    }
     await this.#listener
       .open(options)
       .then(() => (records.parts.isCoordinator() ? this.#listener.publish(options) : undefined))

@@ -22,16 +22,26 @@ const prefix = 'copyset-invitation-';
 const checksumBytes = 4;
 
 export function printInvitation(invitation: Invitation): string {
-  const bytes = codec.encode(invitation);
-  return prefix + Buffer.from(concatBytes(bytes, checksumOf(bytes))).toString('base64url');
+  return printChecked(prefix, codec.encode(invitation));
 }
 
-/** Ignores white space, which terminals and mail programs add. Throws `request.invalid` if the text is damaged. */
-export function parseInvitation(given: string): Invitation {
+/** Prints bytes with a checksum, as a word that people can copy. */
+export function printChecked(start: string, bytes: Uint8Array): string {
+  return start + Buffer.from(concatBytes(bytes, checksumOf(bytes))).toString('base64url');
+}
+
+/** Ignores white space, which terminals and mail programs add. Returns undefined if the text is damaged. */
+export function readChecked(start: string, given: string): Uint8Array | undefined {
   const text = given.replaceAll(/\s/g, '');
-  const all = new Uint8Array(Buffer.from(text.slice(prefix.length), 'base64url'));
+  const all = new Uint8Array(Buffer.from(text.slice(start.length), 'base64url'));
   const bytes = all.slice(0, -checksumBytes);
-  if (text.startsWith(prefix) && equalBytes(all.slice(-checksumBytes), checksumOf(bytes))) return codec.decode(bytes);
+  return text.startsWith(start) && equalBytes(all.slice(-checksumBytes), checksumOf(bytes)) ? bytes : undefined;
+}
+
+/** Throws `request.invalid` if the text is damaged. */
+export function parseInvitation(given: string): Invitation {
+  const bytes = readChecked(prefix, given);
+  if (bytes !== undefined) return codec.decode(bytes);
   throw new CopysetError(
     'request.invalid',
     `This is not a complete invitation. Copy the whole text that \`copyset site invite\` prints, from "${prefix}" on`,

@@ -6,6 +6,7 @@ import type { Random } from '../../base/random.ts';
 import type { Address } from '../../config/value.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
+import type { Caller } from '../wire/answer.ts';
 
 /** The root key and account id with which this process runs. */
 export type RunningAccount = {
@@ -18,6 +19,13 @@ export type RunningAccount = {
 
 /** `listen` and `address` may have port 0, which stands for the port that the listener gets. */
 export type SiteAddresses = { readonly listen: Address; readonly address: Address };
+
+/** The callers of the listener that do not belong to the group. The listener is open while there are any. */
+export type OtherCallers = {
+  /** Reads them from the catalog, and resolves with whether there are any. */
+  refresh(options: CallOptions): Promise<boolean>;
+  findCaller(identity: string): Caller | undefined;
+};
 
 export type GroupParts = {
   readonly kv: Kv;

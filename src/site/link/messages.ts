@@ -16,7 +16,7 @@ import { bucketCodec } from '../../catalog/records/bucket.ts';
 import { logBatchCodec } from '../../catalog/records/bucket-log.ts';
 import { rolesField } from '../../catalog/records/bucket-sites.ts';
 import { logPositionField } from '../../catalog/records/log-position.ts';
-import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
+import { versionCodec, versionNameCodec, versionNameFields } from '../../catalog/records/version.ts';
 
 type Fields = Parameters<typeof defineRecord>[2];
 
@@ -185,6 +185,8 @@ export const lookUpVersions = question(
   { ...seenFields, states: required(1, listField(enumField(['stored', 'removed', 'unknown', 'moved']))) },
 );
 
+const placeFields = { ...versionNameFields, bucket: required(4, idField<BucketId>()), at: required(5, uintField) };
+
 const wantedFields = {
   name: required(1, blockNameField),
   /** The placement class of the block in the source. */
@@ -193,6 +195,8 @@ const wantedFields = {
   bytes: optional(3, uintField),
   /** The caller already has the bytes before this offset. */
   from: required(4, uintField),
+  /** An edge must name a version that contains the block, and the block's offset in that version. */
+  of: optional(5, recordField(defineRecord('place of a block', 1, placeFields))),
 };
 
 export type WantedBlock = RecordOf<typeof wantedFields>;

@@ -4,7 +4,7 @@ import { concatBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
 import type { BlockStore } from '../../replica/block-store.ts';
-import { decodeMessage, type PeerMethod } from '../peers.ts';
+import { decodeMessage, type Peer, type PeerMethod } from '../peers.ts';
 import { readBlocks, sizeFieldBytes, unavailableSize, type WantedBlock } from './messages.ts';
 
 /** An answer holds about this much memory at a time. */
@@ -12,13 +12,22 @@ const pieceBytes = MiB;
 /** Small blocks are read in parallel, because a volume may be on another node or in a storage engine. */
 const maxBlocksAtOnce = 32;
 
-export function serveBlocks(blocks: BlockStore): PeerMethod {
+/** Returns the block that may be sent for a wanted one. Undefined makes the block unavailable. */
+type Admit = (block: WantedBlock) => Promise<WantedBlock | undefined>;
+
+/** Without `admitFor`, the caller may read every block. */
+export function serveBlocks(
+  blocks: BlockStore,
+  admitFor?: (peer: Peer, options: CallOptions) => Promise<Admit>,
+): PeerMethod {
   return {
     name: readBlocks.name,
     isBulk: true,
     async *answer(peer, bytes, options) {
       const request = decodeMessage(readBlocks.request, bytes, { site: peer.name, method: readBlocks.name });
-      for (const group of inGroups(request.blocks)) {
+      const admit = await admitFor?.(peer, options);
+      for (const wanted of inGroups(request.blocks)) {
+        const group = admit === undefined ? wanted : await Promise.all(wanted.map(admit));
         const beginnings = await Promise.all(group.map((block) => readBeginning(blocks, block, options)));
         yield concatBytes(...beginnings.flat());
         // Only a block that forms a group of its own can have more pieces.
@@ -48,15 +57,20 @@ function* inGroups(wanted: readonly WantedBlock[]): Generator<WantedBlock[]> {
 }
 
 /** Returns the size field and the first piece. For a block that cannot be read, it returns only the size field. */
-async function readBeginning(blocks: BlockStore, block: WantedBlock, options: CallOptions): Promise<Uint8Array[]> {
+async function readBeginning(
+  blocks: BlockStore,
+  block: WantedBlock | undefined,
+  options: CallOptions,
+): Promise<Uint8Array[]> {
   const size = Buffer.alloc(sizeFieldBytes);
+  size.writeUInt32BE(unavailableSize);
+  if (block === undefined) return [size];
   try {
     const piece = await readPiece(blocks, block, options);
     size.writeUInt32BE(block.bytes ?? block.from + piece.byteLength);
     return [size, piece];
   } catch (error) {
     if (!isCopysetError(error, 'block.unavailable')) throw error;
-    size.writeUInt32BE(unavailableSize);
     return [size];
   }
 }

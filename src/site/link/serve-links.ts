@@ -172,7 +172,12 @@ export function rangeAfter({ from, to }: KeyRange, after: Uint8Array | undefined
   return { from: after === undefined || compareBytes(after, from) < 0 ? from : successor(after), to };
 }
 
-async function readPage<R>(kv: Kv, codec: RecordCodec<R>, range: KeyRange, { signal }: CallOptions): Promise<R[]> {
+export async function readPage<R>(
+  kv: Kv,
+  codec: RecordCodec<R>,
+  range: KeyRange,
+  { signal }: CallOptions,
+): Promise<R[]> {
   const records: R[] = [];
   let bytes = 0;
   for await (const { record, value } of scanRecords(kv, codec, range, { signal })) {

@@ -15,7 +15,14 @@ export type Caller = {
   readonly peer: Peer;
   /** If this list is given, the caller is not a member of the group and may call only these methods. */
   readonly onlyMethods?: readonly string[] | undefined;
+  /** An edge has the limits of a member, and loses its running calls when it is removed. */
+  readonly isEdge?: boolean | undefined;
 };
+
+/** A guest makes a few short calls, such as the one that uses up its invitation. */
+export function isGuest({ onlyMethods, isEdge }: Caller): boolean {
+  return onlyMethods !== undefined && isEdge !== true;
+}
 
 /** This is far below the limit on a peer's connections, so that other calls always find room. */
 const maxBulkAnswers = 512;
@@ -85,7 +92,11 @@ async function run(call: Call, answering: Answering): Promise<void> {
   if (method.isBulk === true) held.use(await share.bulkAnswers.acquire(1, { signal }));
   if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
   const { message, upload } = await readMessage(call, bytes);
-  for await (const piece of method.answer(caller.peer, message, { signal, upload })) {
+  for await (const piece of method.answer(caller.peer, message, {
+    signal,
+    upload,
+    address: request.socket.remoteAddress,
+  })) {
     for (let rest = piece; rest.byteLength > 0; ) {
       const wanted = Math.min(rest.byteLength, maxPieceBytes);
       const allowed = method.isBulk === true ? await share.bandwidth.take(wanted, { signal }) : wanted;

@@ -9,7 +9,7 @@ import { CopysetError } from '../../base/errors.ts';
 import { http } from '../../base/node-http.ts';
 import type { Log } from '../../observe/log.ts';
 import type { PeerMethod } from '../peers.ts';
-import { answerCall, type Caller, PeerShare } from './answer.ts';
+import { answerCall, type Caller, isGuest, PeerShare } from './answer.ts';
 import { Bandwidth } from './bandwidth.ts';
 import { Gate, type Proof } from './gate.ts';
 import { stallMs } from './protocol.ts';
@@ -24,7 +24,7 @@ export type PeerListenerOptions = {
   readonly clock: Clock;
   /**
    * Finds the key and the caller that belong to a TLS identity. It is asked again for every request and during every
-   * answer, so that a removed site loses its open connections. An answer to a caller with `onlyMethods` is completed.
+   * answer, so that a removed site loses its open connections. An answer to a guest is completed.
    */
   readonly findCaller: (identity: string) => Caller | undefined;
   /** Called before the handshake of a new connection, so that a key that another node has just stored is known. */
@@ -111,7 +111,7 @@ class Connections {
       if (sockets.delete(socket) && sockets.size === 0) this.#accounts.delete(proof.identity);
     });
     // A cut link leaves dead connections behind, so an old one gives way to the new one. Idle ones go first.
-    if (sockets.size > maxConnections[caller.onlyMethods === undefined ? 'member' : 'guest']) {
+    if (sockets.size > maxConnections[isGuest(caller) ? 'guest' : 'member']) {
       const [oldest = socket] = sockets;
       const idle = sockets.values().find((each) => each !== socket && this.#connections.get(each)?.isBusy === false);
       sockets.delete((idle ?? oldest).destroy());
@@ -161,9 +161,10 @@ class Connections {
   #callerCheck({ identity, key }: Proof): () => Caller {
     let caller: Caller | undefined;
     return () => {
-      if (caller?.onlyMethods !== undefined) return caller;
+      if (caller !== undefined && isGuest(caller)) return caller;
+      const wasEdge = caller?.isEdge === true;
       caller = this.#options.findCaller(identity);
-      if (caller !== undefined && equalBytes(caller.key, key)) return caller;
+      if (caller !== undefined && equalBytes(caller.key, key) && (caller.isEdge === true || !wasEdge)) return caller;
       throw new CopysetError('site.refused', 'The site that was called no longer accepts the key of this site');
     };
   }

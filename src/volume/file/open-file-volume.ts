@@ -26,7 +26,7 @@ import { FileVolume } from './file-volume.ts';
 import { newGroupWriter, type SpanLimits } from './group-writer.ts';
 import { VolumeGuard, volumeGone } from './guard.ts';
 import { OpenSegments } from './open-segments.ts';
-import { identityPath, lockPath, newIdentityPath, segmentsPath } from './paths.ts';
+import { identityPath, lockPath, newIdentityPath, segmentPath, segmentsPath } from './paths.ts';
 import { type SpareLimits, SpareSegments } from './segment-files.ts';
 import { loadSegments } from './start.ts';
 
@@ -139,7 +139,7 @@ async function openLocked(options: OpenFileVolume, identity: VolumeIdentity, loc
   const writer = await newGroupWriter(logDisk, identityPath, limits);
   const started = await loadSegments({ disk: logDisk, identity, guard, writer });
   const ledger = new Ledger(started.segments);
-  const segments = new OpenSegments(disk, limits.maxOpenSegments);
+  const segments = new OpenSegments(disk, limits.maxOpenSegments, segmentPath);
   const spares = new SpareSegments({ disk: logDisk, isDirect: writer.direct, limits, found: started.spareFiles });
   const shared = { clock, identity, ledger, guard, writer, limits, spares };
   const log: AppendLog = new AppendLog({

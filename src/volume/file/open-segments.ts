@@ -5,31 +5,32 @@
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import type { Disk, DiskFile } from '../../disk/disk.ts';
 import type { SharedFileRange } from '../page-cache.ts';
-import { segmentPath } from './paths.ts';
 
-type Entry = {
-  readonly segment: number;
+type Entry<Id> = {
+  readonly segment: Id;
   readonly file: Promise<DiskFile>;
   readonly closed: PromiseWithResolvers<void>;
   opened: DiskFile | undefined;
   users: number;
 };
 
-export class OpenSegments {
+export class OpenSegments<Id = number> {
   readonly #disk: Disk;
   readonly #maxOpen: number;
+  readonly #pathOf: (segment: Id) => string;
   /** The open segments, with the most recently used segment last. */
-  readonly #entries = new Map<number, Entry>();
+  readonly #entries = new Map<Id, Entry<Id>>();
   /** Dropped segments that still have readers. */
-  readonly #leaving = new Set<Entry>();
+  readonly #leaving = new Set<Entry<Id>>();
 
-  constructor(disk: Disk, maxOpen: number) {
+  constructor(disk: Disk, maxOpen: number, pathOf: (segment: Id) => string) {
+    this.#pathOf = pathOf;
     this.#disk = disk;
     this.#maxOpen = maxOpen;
   }
 
   /** Runs `work` with the open segment and keeps it open meanwhile. Rejects with `disk.not_found` if it is missing. */
-  async use<T>(segment: number, work: (file: DiskFile) => Promise<T>, options: CallOptions = {}): Promise<T> {
+  async use<T>(segment: Id, work: (file: DiskFile) => Promise<T>, options: CallOptions = {}): Promise<T> {
     const entry = this.#entry(segment);
     entry.users++;
     try {
@@ -44,7 +45,7 @@ export class OpenSegments {
    * Returns a range of an open segment if the range is in the page cache. The file stays open until `release` is
    * called, which must happen exactly once.
    */
-  share(segment: number, position: number, bytes: number): SharedFileRange | undefined {
+  share(segment: Id, position: number, bytes: number): SharedFileRange | undefined {
     const entry = this.#entries.get(segment);
     const span = entry?.opened?.cachedRange?.(position, bytes);
     if (entry === undefined || span === undefined) return undefined;
@@ -57,17 +58,17 @@ export class OpenSegments {
   }
 
   /** Reads from the page cache without waiting. Returns false if the segment is not open or the data is not cached. */
-  readNow(segment: number, into: Uint8Array, position: number): boolean {
+  readNow(segment: Id, into: Uint8Array, position: number): boolean {
     return this.#entries.get(segment)?.opened?.readCached?.(into, position) ?? false;
   }
 
   /** Returns a value that changes whenever the segment's file is written, or undefined if the segment is not open. */
-  changeOf(segment: number): string | undefined {
+  changeOf(segment: Id): string | undefined {
     return this.#entries.get(segment)?.opened?.changeMarker?.();
   }
 
   /** Drops a segment that was deleted or is rarely used. */
-  drop(segment: number): void {
+  drop(segment: Id): void {
     const entry = this.#entries.get(segment);
     if (entry === undefined) return;
     this.#entries.delete(segment);
@@ -76,7 +77,7 @@ export class OpenSegments {
   }
 
   /** Resolves when the last reader of a dropped segment has finished. */
-  async unread(segment: number): Promise<void> {
+  async unread(segment: Id): Promise<void> {
     const readers = [...this.#leaving].filter((entry) => entry.segment === segment);
     await Promise.all(readers.map(({ closed }) => closed.promise));
   }
@@ -87,7 +88,7 @@ export class OpenSegments {
     await Promise.all([...this.#leaving].map(({ closed }) => closed.promise));
   }
 
-  #entry(segment: number): Entry {
+  #entry(segment: Id): Entry<Id> {
     const entry = this.#entries.get(segment) ?? this.#open(segment);
     this.#entries.delete(segment);
     this.#entries.set(segment, entry);
@@ -98,9 +99,9 @@ export class OpenSegments {
     return entry;
   }
 
-  #open(segment: number): Entry {
-    const file = this.#disk.open(segmentPath(segment), 'read');
-    const entry: Entry = { segment, file, closed: Promise.withResolvers<void>(), opened: undefined, users: 0 };
+  #open(segment: Id): Entry<Id> {
+    const file = this.#disk.open(this.#pathOf(segment), 'read');
+    const entry: Entry<Id> = { segment, file, closed: Promise.withResolvers<void>(), opened: undefined, users: 0 };
     file.then(
       (opened) => {
         entry.opened = opened;
@@ -111,11 +112,11 @@ export class OpenSegments {
   }
 
   /** Removes a segment that could not be opened, so that the next reader tries again. */
-  #dropFailed(segment: number, entry: Entry): void {
+  #dropFailed(segment: Id, entry: Entry<Id>): void {
     if (this.#entries.get(segment) === entry) this.drop(segment);
   }
 
-  #closeUnused(entry: Entry): void {
+  #closeUnused(entry: Entry<Id>): void {
     if (entry.users > 0 || !this.#leaving.has(entry)) return;
     const closing = closeOpened(entry.file).then(() => this.#leaving.delete(entry));
     entry.closed.resolve(closing.then(() => undefined));

@@ -1,0 +1,48 @@
+/** The edges of a site, and what each has last reported. docs/decisions/edges.md explains the design. */
+import { bytesField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  /** A random id. An edge that is added again under the same name gets a new one. */
+  id: required(1, idField<string>()),
+  name: required(2, textField),
+  buckets: required(3, listField(textField)),
+  /** The secret of the edge's token, encrypted with the data key. */
+  encryptedSecret: required(4, bytesField),
+  createdAtMs: required(5, uintField),
+  /** The record of a removed edge stays for some time, so that the edge can learn that it must delete its data. */
+  removedAtMs: optional(6, uintField),
+};
+
+export type EdgeRecord = RecordOf<typeof fields>;
+export const edgeCodec = defineRecord('edge', 1, fields);
+
+export function edgeKey(id: string): Uint8Array {
+  return keyOf('edge', textKey(`e${id}`));
+}
+
+export const allEdges = rangeOf('edge', textKey('e'));
+
+const reportFields = {
+  budgetBytes: required(1, uintField),
+  usedBytes: required(2, uintField),
+  pinnedBytes: required(3, uintField),
+  /** The pinned bytes that the edge does not have. */
+  missingBytes: required(4, uintField),
+  /** The age of the oldest view of a bucket. It is missing until the edge has listed all its buckets. */
+  viewAgeMs: optional(5, uintField),
+  /** The time at which the report arrived, by the upstream's clock. */
+  atMs: required(6, uintField),
+};
+
+/** An edge is not trusted, so its report has only numbers, and nothing but `status` reads them. */
+export type EdgeReport = RecordOf<typeof reportFields>;
+export const edgeReportCodec = defineRecord('edge report', 1, reportFields);
+
+export function edgeReportKey(id: string): Uint8Array {
+  return keyOf('edge', textKey(`r${id}`));
+}
+
+/** Every addition of an edge expects and replaces this key, so that no two edges get the same name. */
+export const additionKey = keyOf('edge', textKey('a'));

@@ -1,0 +1,155 @@
+/** The `copyset edge` commands, and what `status` and `warmup` do for edges. */
+import { once } from 'node:events';
+import { resolve } from 'node:path';
+import type { EdgeStatus, StatusAtEdge, Warmup } from '../../admin/edge-service.ts';
+import { systemClock } from '../../base/clock.ts';
+import { type Command, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
+import { type Column, printBytes, printDuration, printTable } from '../../command/print.ts';
+import { printAddress } from '../../config/value.ts';
+import { tlsOf } from '../../server/server-options.ts';
+import { followProgress } from '../progress.ts';
+import { stopSignal } from '../serving.ts';
+import { serveDefaults } from './serve.ts';
+
+const edgeArgument = { name: 'name', text: 'name of the edge' };
+
+const add = defineCommand({
+  name: 'edge add',
+  text: 'let a new edge read some buckets, and print its token and its access key',
+  arguments: [edgeArgument],
+  options: ['buckets', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { buckets = [], dir } }, { connect, output }) => {
+    const edge = await connect(dir).addEdge({ name, buckets });
+    const isLocal = edge.addresses.every((address) => /^(127\.|\[::1\]|localhost:)/.test(address));
+    output.value(
+      edge,
+      () =>
+        `Edge ${name} may read ${edge.buckets.join(', ')}. Run this on its machine, with the disk space that it may ` +
+        `use:\n\n  copyset edge serve --budget 100GiB --token ${edge.token}\n\n` +
+        'Applications read at the edge with this key, which works nowhere else:\n\n' +
+        `  AWS_ACCESS_KEY_ID=${edge.accessKeyId}\n  AWS_SECRET_ACCESS_KEY=${edge.secretAccessKey}\n\n` +
+        'Neither is shown again.\n' +
+        (isLocal
+          ? `This site listens at ${edge.addresses.join(', ')}. For other machines, restart it with --site-listen, ` +
+            'and give the edge that address with --upstream.\n'
+          : ''),
+    );
+    return exitCodes.ok;
+  },
+});
+
+const serverNames = [
+  ...(['dir', 'token', 'budget', 'upstream', 'listen', 'metricsListen', 'tlsCert', 'tlsKey', 'tlsClientCa'] as const),
+  ...(['hostDomains', 'trustedProxies', 'region', 'memoryBytes', 'drainTimeoutMs', 'logLevel'] as const),
+];
+
+const serve = defineCommand({
+  name: 'edge serve',
+  text: 'serve the buckets of another site from a cache on this machine',
+  arguments: [],
+  options: ['json', ...serverNames],
+  inFile: serverNames,
+  defaults: serveDefaults,
+  run: async ({ options }, { output }) => {
+    const { startEdge } = await import('../../server/start-edge.ts');
+    const stopping = stopSignal();
+    const own = { budgetBytes: options.budget, upstream: options.upstream?.map(printAddress) };
+    await using edge = await startEdge({ ...options, ...own, directory: resolve(options.dir), tls: tlsOf(options) });
+    const status = edge.status();
+    output.value({ ...status, pid: process.pid }, () => printAtEdge(status));
+    if (!stopping.aborted) await once(stopping, 'abort');
+    return exitCodes.ok;
+  },
+});
+
+const list = defineCommand({
+  name: 'edge ls',
+  text: 'list the edges of this site',
+  arguments: [],
+  options: ['dir', 'json'],
+  run: async ({ options: { dir } }, { connect, output }) => {
+    output.rows((await connect(dir).status({})).edges ?? [], columns);
+    return exitCodes.ok;
+  },
+});
+
+const set = defineCommand({
+  name: 'edge set',
+  text: 'change the buckets that an edge may read',
+  arguments: [edgeArgument],
+  options: ['buckets', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { buckets = [], dir } }, { connect, output }) => {
+    const edge = await connect(dir).setEdge({ name, buckets });
+    output.value(edge, () => `Edge ${name} may read ${edge.buckets.join(', ')}.\n`);
+    return exitCodes.ok;
+  },
+});
+
+const remove = defineCommand({
+  name: 'edge remove',
+  text: 'revoke the token and the access key of an edge, even if it is unreachable',
+  arguments: [edgeArgument],
+  options: ['dir', 'json'],
+  run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
+    output.value(
+      await connect(dir).removeEdge({ name }),
+      () => `Edge ${name} gets nothing more from this site. It keeps what it has cached until it calls again.\n`,
+    );
+    return exitCodes.ok;
+  },
+});
+
+export const edgeCommands: readonly Command[] = [add, serve, list, set, remove];
+
+const ifKnown = (value: number | undefined, print: (value: number) => string) =>
+  value === undefined ? '' : print(value);
+
+const columns: readonly Column<EdgeStatus>[] = [
+  { head: 'EDGE', cell: ({ name }) => name },
+  { head: 'STATE', cell: ({ state }) => state },
+  {
+    head: 'LAST REPORT',
+    cell: ({ lastContactMs }) => ifKnown(lastContactMs, (ms) => `${printDuration(systemClock.wallMs() - ms)} ago`),
+  },
+  { head: 'VIEW AGE', cell: ({ viewAgeMs }) => ifKnown(viewAgeMs, printDuration), right: true },
+  { head: 'USED', cell: ({ usedBytes }) => ifKnown(usedBytes, printBytes), right: true },
+  { head: 'PINNED', cell: ({ pinnedBytes }) => ifKnown(pinnedBytes, printBytes), right: true },
+  { head: 'BUDGET', cell: ({ budgetBytes }) => ifKnown(budgetBytes, printBytes), right: true },
+  { head: 'BUCKETS', cell: ({ buckets }) => buckets.join(', ') },
+];
+
+/** The line of `status` at the upstream. It is empty if there are no edges. */
+export function describeEdges(edges: readonly EdgeStatus[] = []): string {
+  const connected = edges.filter(({ state }) => state === 'connected').length;
+  return edges.length === 0 ? '' : `Edges: ${connected} of ${edges.length} connected; see \`copyset edge ls\`\n`;
+}
+
+export function printAtEdge(status: StatusAtEdge): string {
+  const { summary, version, endpoint, upstream, usedBytes, budgetBytes, buckets, pins, problems } = status;
+  const bucketColumns: readonly Column<(typeof buckets)[number]>[] = [
+    { head: 'BUCKET', cell: ({ name }) => name },
+    { head: 'VIEW', cell: ({ viewAgeMs: ms }) => (ms === undefined ? 'not listed yet' : `${printDuration(ms)} old`) },
+  ];
+  const pinColumns: readonly Column<(typeof pins)[number]>[] = [
+    { head: 'PIN', cell: ({ bucket, prefix }) => `s3://${bucket}/${prefix}` },
+    { head: 'CACHED', cell: ({ bytes, missingBytes }) => printBytes(bytes - missingBytes), right: true },
+    { head: 'OF', cell: ({ bytes }) => printBytes(bytes), right: true },
+  ];
+  return [
+    `${summary}\nCopyset ${version} is serving at ${endpoint}; the upstream is ${upstream.join(', ')}\n`,
+    `Cache: ${printBytes(usedBytes)} of ${printBytes(budgetBytes)} used\n`,
+    buckets.length === 0 ? '' : `\n${printTable(bucketColumns, buckets)}`,
+    pins.length === 0 ? '' : `\n${printTable(pinColumns, pins)}`,
+    problems.length === 0 ? '' : `\nProblems:\n${problems.map((problem) => `  ${problem}\n`).join('')}`,
+  ].join('');
+}
+
+export async function warmEdge(dir: string, warmup: Warmup, context: CommandContext): Promise<ExitCode> {
+  const progress = context.connect(dir).warmEdge(warmup);
+  if (warmup.action === 'pin') return followProgress(progress, context);
+  for await (const { done: cachedBytes, total: bytes = 0 } of progress) {
+    const verb = warmup.action === 'check' ? 'The edge has' : 'Unpinned. The edge had';
+    context.output.value({ cachedBytes, bytes }, () => `${verb} ${printBytes(cachedBytes)} of ${printBytes(bytes)}.\n`);
+  }
+  return exitCodes.ok;
+}

@@ -1,0 +1,88 @@
+/**
+ * The two ends of S3 requests at an edge (docs/decisions/edges.md). The edge serves the reads that it can authorize
+ * itself, and forwards everything else without looking at its signature. The upstream does not trust the edge.
+ */
+import type { Identity } from '../access/credentials.ts';
+import { edgeOfKey } from '../access/edge-keys.ts';
+import { CopysetError, throwIfBug } from '../base/errors.ts';
+import { s3Error } from './errors.ts';
+import type { Destination } from './forwarding.ts';
+import { parseHead, type RequestHead, type Target } from './request.ts';
+import { claimedAccessKeyId } from './signature/authenticate.ts';
+
+/** What the S3 API of an edge needs to know. Its store rejects with `site.not_home` whatever must be forwarded. */
+export type EdgeView = {
+  /** The only access key that the edge knows. */
+  readonly accessKeyId: string;
+  /** Returns how old the edge's list of the bucket is, or undefined if the edge does not serve the bucket. */
+  ageMsOf(bucket: string): number | undefined;
+};
+
+export type EdgeRoute = {
+  /** The headers of a reply from the edge itself. Undefined if the request must be forwarded. */
+  readonly headers: Readonly<Record<string, string>> | undefined;
+  readonly destination: Destination;
+};
+
+function isRead({ method }: RequestHead): boolean {
+  return method === 'GET' || method === 'HEAD';
+}
+
+export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
+  const { bucket, isUpload } = describe(head, domains);
+  const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
+  const isVisibleChange = ageMs !== undefined && !isRead(head) && !(isUpload && head.method === 'PUT');
+  const destination = {
+    site: 'upstream',
+    isHome: true,
+    isUpstream: true,
+    changes: isVisibleChange ? bucket : undefined,
+  };
+  const claimed = claimedAccessKeyId(head);
+  const isOwnKey = claimed === edge.accessKeyId;
+  // The upstream does not know which buckets the edge's key may list.
+  if (bucket === undefined) return { headers: isOwnKey ? {} : undefined, destination };
+  const isLocal = isRead(head) && (isOwnKey || claimed === undefined) && !isUpload;
+  if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
+  return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
+}
+
+function describe(head: RequestHead, domains: readonly string[]): { bucket?: string | undefined; isUpload: boolean } {
+  try {
+    const { target, query } = parseHead(head, domains);
+    return { bucket: bucketOf(target), isUpload: query.has('uploadId') || query.has('uploads') };
+  } catch (error) {
+    throwIfBug(error); // The request gets this error when it is served.
+    return { isUpload: false };
+  }
+}
+
+function bucketOf(target: Target): string | undefined {
+  return target.level === 'service' ? undefined : target.bucket;
+}
+
+/**
+ * Runs at the upstream. Whoever has stolen an edge can send requests without a signature or with the edge's key. Those
+ * may only read the edge's buckets, whatever a bucket policy or an ACL allows. Returns whether the request is one.
+ */
+export function limitToEdge(head: RequestHead, target: Target, identity: Identity): boolean {
+  const edge = head.forwarded?.edge;
+  if (edge === undefined) return false;
+  if (identity.kind !== 'anonymous' && identity.accessKeyId !== edge.accessKeyId) {
+    if (edgeOfKey(identity.accessKeyId) === undefined) return false;
+    throw s3Error('InvalidAccessKeyId');
+  }
+  if (isRead(head) && edge.buckets.includes(bucketOf(target) ?? '')) return true;
+  throw s3Error(
+    'AccessDenied',
+    "Without a key of the upstream, a request through an edge can only read the edge's buckets",
+  );
+}
+
+/** The error for a read with an edge's key that only the bucket's home could serve. The home does not know that key. */
+export function needsOwnCopy(home: string): CopysetError {
+  return new CopysetError(
+    'site.not_home',
+    `Only site ${home} can serve this request, and it is not the edge's upstream`,
+  );
+}

@@ -1,0 +1,183 @@
+/** Starts the process of an edge: its directory, its S3 API, its metrics, and the admin API on a Unix socket. */
+import { join } from 'node:path';
+import type { Writable } from 'node:stream';
+import type { Credentials } from '../access/credentials.ts';
+import { readerKeyOf, readerOf } from '../access/edge-keys.ts';
+import type { AdminService } from '../admin/contract.ts';
+import type { EdgeService, StatusAtEdge } from '../admin/edge-service.ts';
+import { operationNames } from '../admin/operations.ts';
+import { startLocalAdmin } from '../admin/server.ts';
+import { fromUtf8, utf8 } from '../base/bytes.ts';
+import { steadyClock, systemClock } from '../base/clock.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { systemRandom } from '../base/random.ts';
+import { ReadBufferPool } from '../base/read-buffer-pool.ts';
+import { MiB } from '../base/units.ts';
+import { MemoryCache } from '../cache/memory-cache.ts';
+import { Stamps } from '../catalog/stamps.ts';
+import type { Disk } from '../disk/disk.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { readWholeFile, replaceFile } from '../disk/whole-file.ts';
+import { type Edge, openEdge } from '../edge/edge.ts';
+import { viewLimits } from '../edge/view.ts';
+import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
+import { bucketRules } from '../s3/bucket-rules.ts';
+import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
+import type { Certificate } from '../s3/http/http-server.ts';
+import { defaultS3Limits } from '../s3/limits.ts';
+import { type S3Options, startS3 } from '../s3/server.ts';
+import { type EdgeToken, parseToken } from '../site/edges/token.ts';
+import { databasePath, removeDatabase } from '../storage/catalog/database.ts';
+import { makeDirectory } from '../storage/directory/make-directory.ts';
+import { assembleStorage } from '../storage/storage.ts';
+import { divideMemory, type MemoryShares } from './memory-shares.ts';
+import { defineAtEdge } from './monitoring/edge-metrics.ts';
+import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
+import type { ServerOptions } from './running-server.ts';
+import { urlOf } from './url.ts';
+import { version } from './version.ts';
+
+type Shared = 'directory' | 'listen' | 'metricsListen' | 'tls' | 'hostDomains' | 'trustedProxies' | 'region';
+
+export type EdgeServerOptions = Pick<ServerOptions, Shared | 'memoryBytes' | 'logLevel' | 'drainTimeoutMs'> & {
+  /** The next three are stored in the directory, so only the first start needs the token and the budget. */
+  readonly token?: string | undefined;
+  readonly budgetBytes?: number | undefined;
+  readonly upstream?: readonly string[] | undefined;
+  readonly logTo?: Writable | undefined;
+};
+
+export type RunningEdge = AsyncDisposable & { status(): StatusAtEdge };
+
+type Settings = { readonly token: string; readonly budgetBytes: number; readonly upstream?: readonly string[] };
+
+const settingsPath = 'edge.json';
+const verifiedForMs = 10 * 60_000;
+
+export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge> {
+  await using stack = new AsyncDisposableStack();
+  const { directory } = options;
+  await makeDirectory(directory);
+  const home = openOsDisk(directory);
+  stack.adopt(await home.lock('lock'), (lock) => lock.release());
+  const { budgetBytes, upstream: addresses, ...settings } = await settle(home, options);
+  const token = parseToken(settings.token);
+  const { metricsListen: listen, logLevel, logTo = process.stderr } = options;
+  const monitoring = await startMonitoring({ listen, logLevel, logTo, clock: systemClock, isEdge: true });
+  stack.defer(() => monitoring.close());
+  const { log, audit, metrics, readiness } = monitoring;
+  const shares = divideMemory(options.memoryBytes, defaultS3Limits);
+  const context = await openContext(stack, directory, { shares, monitoring });
+  const disks = { home, blocksDisk: openOsDisk(join(directory, 'blocks')), budgetBytes, verifiedForMs };
+  const edge = await openEdge(stack, { ...disks, context, token, addresses, clock: systemClock, log });
+  const own = { waiting: () => context.memory.waiting, limits: shares.s3Api };
+  const endpoint = await serveReads(stack, { edge, token, monitoring, options }, own);
+  const status = () => ({ ...edge.status(), version, endpoint, metrics: monitoring.url });
+  const admin = await startLocalAdmin({ service: serviceOf(status, edge.warmEdge), directory, log, audit });
+  stack.defer(() => admin.close());
+  defineAtEdge(metrics, status, edge.evictedBytes);
+  readiness.serve(() => [status().state === 'removed' ? 'the edge was removed' : undefined]);
+  stack.defer(() => readiness.drain());
+  const running = stack.move();
+  return { status, [Symbol.asyncDispose]: () => running.disposeAsync() };
+}
+
+/** Combines the options with those of the last start, and stores the result. */
+async function settle(home: Disk, { token, budgetBytes, upstream }: EdgeServerOptions): Promise<Settings> {
+  const bytes = await readWholeFile(home, settingsPath);
+  const stored = bytes && (JSON.parse(fromUtf8(bytes) ?? '') as Settings);
+  const others = stored ? [] : (await home.list('')).filter((name) => !/^(lock|lost\+found|edge\.json)/.test(name));
+  if (others.length > 0)
+    throw new CopysetError('not_empty', `${home.root} holds ${others[0]}; choose an empty directory for an edge`);
+  // The addresses belong to the upstream of the old token.
+  const kept = token === undefined || token === stored?.token ? stored : { budgetBytes: stored?.budgetBytes };
+  const next = { ...kept, ...(token && { token }), ...(budgetBytes && { budgetBytes }), ...(upstream && { upstream }) };
+  if (!('token' in next) || next.budgetBytes === undefined) {
+    const advice = '`copyset edge add NAME --buckets BUCKET` at the upstream prints the token';
+    throw new CopysetError('request.invalid', `The first start of an edge needs --token and --budget. ${advice}`);
+  }
+  parseToken(next.token ?? '');
+  // A full disk must not prevent a restart.
+  if (JSON.stringify(next) !== JSON.stringify(stored))
+    await replaceFile(home, settingsPath, utf8(JSON.stringify(next)));
+  return next as Settings;
+}
+
+/** Opens the edge's catalog. A damaged one is replaced, because a scan fills it again. */
+async function openContext(
+  stack: AsyncDisposableStack,
+  directory: string,
+  { shares, monitoring }: { readonly shares: MemoryShares; readonly monitoring: Monitoring },
+) {
+  const open = () => openSqliteKv({ path: databasePath(directory), random: systemRandom, limits: viewLimits });
+  const kv = await open().catch(async (error: unknown) => {
+    if (!isCopysetError(error, 'catalog.damaged')) throw error;
+    monitoring.log.warn('The list of objects is damaged. The edge will scan its buckets again.', { error });
+    await removeDatabase(directory);
+    return open();
+  });
+  stack.defer(() => kv.close());
+  return assembleStorage({
+    ...{ kv, clock: steadyClock(systemClock), stamps: new Stamps(systemClock), random: systemRandom },
+    cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics: monitoring.metrics }),
+    memoryBytes: shares.bodyBytes,
+    readMemory: new ReadBufferPool({ maxFreeBytes: shares.keptReadBytes }),
+    // An edge has no volumes and writes no objects, so the remaining options have no effect.
+    ...{ hash: 'sha256', verifiedForMs, onBadCopy: () => undefined, onFailure: () => undefined },
+    bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: MiB, md5Etags: true },
+  }).context;
+}
+
+type Serving = {
+  readonly edge: Edge;
+  readonly token: EdgeToken;
+  readonly monitoring: Monitoring;
+  readonly options: EdgeServerOptions;
+};
+
+/** Starts the S3 API, and returns its URL. */
+async function serveReads(
+  stack: AsyncDisposableStack,
+  { edge: { store, view }, token, monitoring, options }: Serving,
+  own: Pick<S3Options, 'waiting' | 'limits'>,
+): Promise<string> {
+  const { listen, region, trustedProxies, hostDomains: domains, tls: files } = options;
+  const { accessKeyId } = readerKeyOf(token);
+  let reader = { accountId: '', credential: readerOf(token, '') };
+  const find: Credentials['find'] = async (id) => {
+    const { accountId } = view;
+    if (reader.accountId !== accountId) reader = { accountId, credential: readerOf(token, accountId) };
+    return id === accessKeyId ? reader.credential : undefined;
+  };
+  const tls = files && (await readCertificate(files));
+  const server = await startS3({
+    ...{ ...own, ...bucketRules(store), store, listen, region, trustedProxies, domains, tls },
+    ...{ credentials: { find }, accountId: () => view.accountId, clock: systemClock, random: systemRandom },
+    edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket) },
+    log: (record) => monitoring.record(record),
+  });
+  stack.defer(() => server.drain(options.drainTimeoutMs));
+  if (files !== undefined && tls !== undefined) {
+    const stopping = new AbortController();
+    const onChange = (certificate: Certificate) => server.setCertificate?.(certificate);
+    const watching = watchCertificate(
+      { files, current: tls, onChange, clock: systemClock, log: monitoring.log },
+      stopping,
+    );
+    stack.defer(async () => {
+      stopping.abort();
+      await watching;
+    });
+  }
+  return urlOf(server.address, tls === undefined ? 'http' : 'https');
+}
+
+/** An edge has only two operations, and its status is not that of a store. */
+function serviceOf(status: () => StatusAtEdge, warmEdge: EdgeService['warmEdge']): AdminService {
+  const refuse = () => {
+    const details = { hint: 'run the command at the upstream' };
+    throw new CopysetError('request.invalid', 'This is an edge, which has only `status` and `warmup`', { details });
+  };
+  const refused = Object.fromEntries(operationNames.map((name) => [name, refuse]));
+  return { ...refused, status: async () => status(), warmEdge } as unknown as AdminService;
+}
