@@ -18,6 +18,7 @@ export type ResultSection =
   | 'repair'
   | 'sites'
   | 'failover'
+  | 'edge'
   | 'backup'
   | 'lifecycle'
   | 'shards'

@@ -36,6 +36,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'deploy/npm-package.test.ts': ['npm run package', /^npm install --global /],
   'deploy/docker-image.long.test.ts': [/^docker /, /^image=/],
   'deploy/helm-chart.test.ts': [/^(helm|kubectl) /],
+  'edges/model.long.test.ts': [/^copyset edge /, /^copyset warmup .*copyset-edge$/],
   'nodes/dev-site.ci.test.ts': ['npm start -- --nodes 3'],
   'sites/dev-sites.ci.test.ts': [/^npm start -- --sites /],
   'nodes/node-commands.ci.test.ts': [/^copyset node (drain|forget|replace) /],

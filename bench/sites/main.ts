@@ -1,6 +1,6 @@
 /**
- * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, and then failover:
- * `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,failover] [--mbits N] [--write]`.
+ * Measures replication over a slow link, next to MinIO's bucket replication and `rclone sync`, then failover and an
+ * edge: `npm run bench:sites -- [--quick] [--only copyset,minio,rclone,failover,edge] [--mbits N] [--write]`.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -12,11 +12,12 @@ import { markdownTable } from '../../tools/docs/table.ts';
 import { loadText, machine } from '../machine.ts';
 import { type ResultSection, writeResult } from '../results-file.ts';
 import { formatFixed, formatWhole, median } from '../statistics.ts';
+import { measureEdge } from './edge.ts';
 import { type FailoverTimes, measureFailover } from './failover.ts';
 import { type Place, replicators } from './replicators.ts';
 import { largeBytes, type Measured, measure, smallBytes } from './workloads.ts';
 
-const parts = [...Object.keys(replicators), 'failover'];
+const parts = [...Object.keys(replicators), 'failover', 'edge'];
 const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
@@ -124,6 +125,20 @@ function failoverTable({ localPutMs, synchronousPutMs, movePausesMs, resumeMs }:
   );
 }
 
+async function readAtEdge(): Promise<string[]> {
+  await using cleanUp = new AsyncDisposableStack();
+  const { bytes, cold, warm, local } = await measureEdge(await placeFor('edge', cleanUp), values.quick ? 12 : 96);
+  const row = (what: string, rate: number, limit: number) => {
+    const rates = `${formatFixed(rate / limit, 2)} (${formatWhole(rate / MiB)} of ${formatWhole(limit / MiB)} MiB/s)`;
+    return [what, rates, '>= 0.9', verdictOf(rate >= 0.9 * limit)];
+  };
+  const results = [
+    row("cold: share of the link's rate", cold, quality.bytesPerSecond),
+    row('warm: share of the rate at the upstream itself', warm, local),
+  ];
+  return [markdownTable([`one GET of ${bytes / MiB} MiB at an edge`, 'Copyset', 'accepted', ''], results)];
+}
+
 async function placeFor(id: string, cleanUp: AsyncDisposableStack): Promise<Place> {
   console.error(`Measuring ${id}`);
   const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-sites-'));
@@ -145,3 +160,4 @@ const unknown = only.find((id) => !parts.includes(id));
 if (unknown !== undefined) throw new Error(`--only takes some of ${parts.join()}, not ${unknown}`);
 if (only.some((id) => id in replicators)) await report('sites', () => compareReplicators(only));
 if (only.includes('failover')) await report('failover', timeFailover);
+if (only.includes('edge')) await report('edge', readAtEdge);

@@ -379,6 +379,19 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="CopysetOpenIdProvider", way="web_identity"}', value: 1 }
+  - name: an edge that is cut off, and one whose pins do not fit
+    interval: 1m
+    input_series:
+      - { series: 'copyset_edge_connected{job="copyset", instance="a", edge="cut"}', values: "0x70" }
+      - { series: 'copyset_edge_connected{job="copyset", instance="a", edge="full"}', values: "1x70" }
+      - { series: 'copyset_edge_pinned_missing_bytes{job="copyset", instance="a", edge="cut"}', values: "0x70" }
+      - { series: 'copyset_edge_pinned_missing_bytes{job="copyset", instance="a", edge="full"}', values: "9x70" }
+    promql_expr_test:
+      - expr: count by (alertname, edge) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{alertname="CopysetEdgeDisconnected", edge="cut"}', value: 1 }
+          - { labels: '{alertname="CopysetEdgePinsIncomplete", edge="full"}', value: 1 }
 
   - name: a repair that makes progress causes no alert
     interval: 1m

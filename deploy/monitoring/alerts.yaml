@@ -114,6 +114,22 @@ groups:
           summary: "Site {{ $labels.to }} is {{ $value | humanizeDuration }} behind site {{ $labels.from }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetreplicationlag
 
+      - alert: CopysetEdgeDisconnected
+        expr: min by (edge) (copyset_edge_connected) == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.edge }} has no contact with its upstream"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgedisconnected
+
+      - alert: CopysetEdgePinsIncomplete
+        expr: max by (edge) (copyset_edge_pinned_missing_bytes) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Edge {{ $labels.edge }} lacks {{ $value | humanize1024 }}B of its pinned objects"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgepinsincomplete
+
       - alert: CopysetManyPendingChanges
         expr: sum by (from, to) (max by (bucket, from, to) (copyset_link_pending_changes)) > 500000
         for: 10m

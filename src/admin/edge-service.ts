@@ -28,7 +28,6 @@ export type EdgePin = {
   readonly missingBytes: number;
 };
 
-/** What `status` returns at an edge, instead of the status of a store. */
 export type StatusAtEdge = EdgeUsage & {
   readonly edge: string;
   readonly summary: string;
@@ -45,10 +44,6 @@ export type StatusAtEdge = EdgeUsage & {
   readonly receivedBytes: number;
   readonly problems: readonly string[];
 };
-
-export function isAtEdge(status: object): status is StatusAtEdge {
-  return 'edge' in status;
-}
 
 export type EdgeGrant = { readonly name: string; readonly buckets: readonly string[] };
 
@@ -71,8 +66,10 @@ export type EdgeService = {
   setEdge(input: EdgeGrant, options?: CallOptions): Promise<EdgeGrant>;
   /** The edge gets nothing more from this site, and deletes its data at its next contact. */
   removeEdge(input: { readonly name: string }, options?: CallOptions): Promise<EdgeGrant>;
+  /** Only an edge has this operation and the next one, and it has no others. */
+  statusAtEdge(input: Readonly<Record<never, never>>, options?: CallOptions): Promise<StatusAtEdge>;
   /**
-   * Only an edge has this operation. `pin` rejects with `request.too_large` if the objects do not fit. For `check`, the
+   * `pin` rejects with `request.too_large` if the objects do not fit. For `check`, the
    * progress says how many of their bytes the edge has.
    */
   warmEdge(input: Warmup, options?: CallOptions): AsyncIterable<JobProgress>;

@@ -261,6 +261,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   addEdge: { ...change, summary: 'Let an edge read buckets', input: edgeGrant, needsAdministrator: true },
   setEdge: { ...change, summary: 'Change the buckets of an edge', input: edgeGrant, needsAdministrator: true },
   removeEdge: { ...change, summary: 'Revoke an edge', input: { name: text } },
+  statusAtEdge: { ...read, summary: 'Show the link, the cache and the pins; only an edge accepts this', input: {} },
   warmEdge: {
     ...job,
     summary: 'Pin, check or evict objects; only an edge accepts this',

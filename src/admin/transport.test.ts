@@ -8,6 +8,7 @@ import { silentLog } from '../observe/log.ts';
 import { operator } from './caller.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
+import type { EdgeService } from './edge-service.ts';
 import type { GroupService } from './group-service.ts';
 import type { LocalityService } from './locality-service.ts';
 import type { NodeService } from './node-service.ts';
@@ -39,7 +40,7 @@ function farEnd(): FarEnd {
     throw new CopysetError('not_found', 'there is no such bucket');
   };
   const service: AdminService = {
-    ...({} as LocalityService & NodeService & GroupService & ReplicationService),
+    ...({} as EdgeService & LocalityService & NodeService & GroupService & ReplicationService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

@@ -6,6 +6,7 @@ import { accessKey, bucket, copies, draining, progress, status, volume } from '.
 import { operator } from '../admin/caller.ts';
 import type { ConsoleService } from '../admin/console-service.ts';
 import type { AdminService, JobProgress } from '../admin/contract.ts';
+import type { EdgeService } from '../admin/edge-service.ts';
 import type { GroupService } from '../admin/group-service.ts';
 import type { LocalityService } from '../admin/locality-service.ts';
 import type { NodeService } from '../admin/node-service.ts';
@@ -46,6 +47,7 @@ const service: AdminService = {
     calls.push(input);
     return { ...volume('c'), path: input.path };
   },
+  ...({} as EdgeService),
   setVolume: recorded(volume('a')),
   drainVolume: recordedJob(draining),
   retireVolume: () => each([progress({ kind: 'retire', state: 'failed', error: 'no room elsewhere' })]),

@@ -34,7 +34,7 @@ export type Edge = Pick<EdgeService, 'warmEdge'> & {
   readonly store: ObjectStore;
   readonly view: Pick<View, 'accountId' | 'ageMsOf'>;
   status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics'>;
-  evictedBytes(): number;
+  readonly evictedBytes: () => number;
 };
 
 /** A start waits this long for the upstream, so that an edge that was removed or has an old view serves nothing old. */

@@ -3,7 +3,7 @@ import { type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
 import { type BlockName, knownNameHash, nameBlock } from '../base/block-name.ts';
 import type { Clock } from '../base/clock.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';
 import { KiB, MiB } from '../base/units.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
@@ -56,13 +56,13 @@ export class Fetcher {
    */
   load(block: Wanted, { signal }: CallOptions = {}): Promise<Uint8Array | undefined> {
     if (this.cache.touch(block.name)) return Promise.resolve(undefined);
-    let running = this.#running.get(block.name);
-    if (running === undefined) {
-      running = this.#fetch(block).finally(() => this.#running.delete(block.name));
-      running.catch(() => undefined);
-      this.#running.set(block.name, running);
-    }
-    return raceAbort(running, signal);
+    const running = this.#running.get(block.name);
+    if (running === undefined) return raceAbort(this.#start(block), signal);
+    return raceAbort(running, signal).catch((error: unknown) => {
+      // The other caller may have named a version that has since been deleted, while this caller's has the same block.
+      if (!isCopysetError(error, 'block.unavailable')) throw error;
+      return raceAbort(this.#running.get(block.name) ?? this.#start(block), signal);
+    });
   }
 
   /** Works like `load`, but rejects as soon as the upstream is known to be down. */
@@ -103,6 +103,12 @@ export class Fetcher {
     const bytes = (await read()) ?? (await this.loadNow(node, options)) ?? (await read());
     if (bytes === undefined) throw thrashing();
     return bytes;
+  }
+
+  #start(block: Wanted): Promise<Uint8Array | undefined> {
+    const running = this.#fetch(block).finally(() => this.#running.delete(block.name));
+    this.#running.set(block.name, running);
+    return running;
   }
 
   async #fetch(block: Wanted): Promise<Uint8Array | undefined> {

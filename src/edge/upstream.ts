@@ -11,7 +11,7 @@ import { connectToPeers, type PeerClient } from '../site/wire/connect.ts';
 export const upstreamName = 'upstream';
 
 /** A link that has delivered blocks within this time is up, even if it is so full that a call has timed out. */
-const recentMs = 5_000;
+const recentMs = 2_000;
 
 export type UpstreamOptions = {
   readonly token: EdgeToken;

@@ -105,6 +105,7 @@ export class View {
   readonly #options: ViewOptions;
   #state: State;
   #settings = '';
+  #isErased = false;
   #storedAtMs = Number.NEGATIVE_INFINITY;
   #job: BackgroundJob | undefined;
   /** The next round settles this promise. */
@@ -202,7 +203,7 @@ export class View {
       throw error;
     }
     const { buckets, dropped } = this.#state;
-    return answer.hasMore || buckets.some(mustScan) || dropped.length > 0;
+    return answer.hasMore || buckets.some(mustScan) || dropped.length > 0 || answer.isRemoved;
   }
 
   async #apply(answer: SyncAnswer, { scanned, askedAtMs, listener }: Asked, options: CallOptions): Promise<void> {
@@ -254,13 +255,13 @@ export class View {
   async #deleteDropped(listener: ViewListener, options: CallOptions): Promise<void> {
     const { kv } = this.#options;
     const { dropped, isRemoved } = this.#state;
-    if (dropped.length === 0) return;
+    if (dropped.length === 0 && isRemoved === this.#isErased) return;
     for (const id of dropped) await deleteRange(kv, versionsIn(id), [], options);
     listener.onChanges();
     if (isRemoved) await listener.onRemoved();
     const state = { ...this.#state, dropped: [] };
     await commitLatest(kv, [{ key: stateKey, value: stateCodec.encode(state) }]);
-    this.#state = state;
+    [this.#state, this.#isErased] = [state, isRemoved];
   }
 }
 

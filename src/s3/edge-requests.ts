@@ -41,7 +41,7 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
   const claimed = claimedAccessKeyId(head);
   const isOwnKey = claimed === edge.accessKeyId;
   // The upstream does not know which buckets the edge's key may list.
-  if (bucket === undefined) return { headers: isOwnKey ? {} : undefined, destination };
+  if (bucket === undefined) return { headers: isOwnKey && isRead(head) ? {} : undefined, destination };
   const isLocal = isRead(head) && (isOwnKey || claimed === undefined) && !isUpload;
   if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
   return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };

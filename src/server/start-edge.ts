@@ -4,6 +4,7 @@ import type { Writable } from 'node:stream';
 import type { Credentials } from '../access/credentials.ts';
 import { readerKeyOf, readerOf } from '../access/edge-keys.ts';
 import type { AdminService } from '../admin/contract.ts';
+import { edgeSettingsName as settingsPath } from '../admin/edge-directory.ts';
 import type { EdgeService, StatusAtEdge } from '../admin/edge-service.ts';
 import { operationNames } from '../admin/operations.ts';
 import { startLocalAdmin } from '../admin/server.ts';
@@ -51,7 +52,6 @@ export type RunningEdge = AsyncDisposable & { status(): StatusAtEdge };
 
 type Settings = { readonly token: string; readonly budgetBytes: number; readonly upstream?: readonly string[] };
 
-const settingsPath = 'edge.json';
 const verifiedForMs = 10 * 60_000;
 
 export async function startEdge(options: EdgeServerOptions): Promise<RunningEdge> {
@@ -172,12 +172,11 @@ async function serveReads(
   return urlOf(server.address, tls === undefined ? 'http' : 'https');
 }
 
-/** An edge has only two operations, and its status is not that of a store. */
 function serviceOf(status: () => StatusAtEdge, warmEdge: EdgeService['warmEdge']): AdminService {
   const refuse = () => {
     const details = { hint: 'run the command at the upstream' };
     throw new CopysetError('request.invalid', 'This is an edge, which has only `status` and `warmup`', { details });
   };
   const refused = Object.fromEntries(operationNames.map((name) => [name, refuse]));
-  return { ...refused, status: async () => status(), warmEdge } as unknown as AdminService;
+  return { ...refused, statusAtEdge: async () => status(), warmEdge } as unknown as AdminService;
 }

@@ -1,6 +1,7 @@
 import { hostname } from 'node:os';
 import type { AccessKey } from '../access/credentials.ts';
 import { countDevNodes, countDevSites } from '../admin/dev-site.ts';
+import { isEdgeDirectory } from '../admin/edge-directory.ts';
 import { createAdminService } from '../admin-service/admin-service.ts';
 import { backendOf } from '../balancer/backend.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -244,8 +245,10 @@ function checkVolumeCount({ volumes, copies, catalog }: ServerOptions): void {
   throw new CopysetError('request.invalid', `${copies} copies need at least ${copies} volumes, not ${count}`);
 }
 
-/** A single server would create a second, empty store next to the nodes or sites. */
+/** A single server would create a second, empty store next to the nodes, the sites or the edge. */
 function refuseDevSite({ directory }: ServerOptions): void {
+  if (isEdgeDirectory(directory))
+    throw new CopysetError('request.invalid', `${directory} belongs to an edge. Start it with \`copyset edge serve\``);
   if (countDevNodes(directory) + countDevSites(directory) === 0) return;
   const content = countDevSites(directory) > 0 ? 'the sites of a development group' : 'the nodes of a development site';
   const advice = 'Start it with `copyset dev`, or choose another directory';

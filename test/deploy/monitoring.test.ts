@@ -39,6 +39,8 @@ const siteMetrics = [
   'copyset_node_in_maintenance',
   'copyset_node_slow',
   'copyset_survivable_node_failures',
+  'copyset_edge_connected',
+  'copyset_edge_pinned_missing_bytes',
   'copyset_link_state',
   'copyset_link_lag_seconds',
   'copyset_link_pending_bytes',

@@ -78,7 +78,7 @@ test('eight cold readers fetch each block once, and the edge serves them again a
   expect((await site.admin.status()).edges).toMatchObject([
     { name: 'eight', state: 'connected', budgetBytes: 64 * MiB },
   ]);
-  expect(await (await fetch(`${site.server.metrics}/metrics`)).text()).toContain(
+  expect(await (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text()).toContain(
     'copyset_edge_connected{edge="eight"} 1',
   );
 });

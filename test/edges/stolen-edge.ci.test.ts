@@ -4,11 +4,13 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { AccessKey } from '../../src/access/credentials.ts';
-import { readerKeyOf } from '../../src/access/edge-keys.ts';
+import { readerKeyOf, readerOf } from '../../src/access/edge-keys.ts';
+import { issueTemporaryCredentials } from '../../src/access/temporary-credentials.ts';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { nameBlock } from '../../src/base/block-name.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import type { BucketId } from '../../src/base/ids.ts';
+import { systemRandom } from '../../src/base/random.ts';
 import { versionCodec } from '../../src/catalog/records/version.ts';
 import { createLog } from '../../src/observe/log.ts';
 import { amzDate } from '../../src/sigv4/canonical.ts';
@@ -75,15 +77,17 @@ async function firstPage(through: Peers, bucket?: BucketId) {
   return { bucket: id as BucketId, versions: page?.map(({ value = new Uint8Array() }) => versionCodec.decode(value)) };
 }
 
-async function forward(line: string, key: AccessKey | undefined, claims: object = {}): Promise<number> {
+async function forward(
+  line: string,
+  key: (AccessKey & { sessionToken?: string }) | undefined,
+  claims: object = {},
+): Promise<number> {
   const [method = '', target = ''] = line.split(' ');
+  const session = key?.sessionToken === undefined ? [] : ([['x-amz-security-token', key.sessionToken]] as const);
   const unsigned = {
     method,
     target,
-    headers: [
-      ['host', 'private.example'],
-      ['content-length', '0'],
-    ] as const,
+    headers: [['host', 'private.example'], ['content-length', '0'], ...session] as const,
   };
   const { headers } = key ? sign(key, { ...unsigned, payload: sha256Hex(''), amzDate: amzDate(Date.now()) }) : unsigned;
   const own: Peers = { call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
@@ -155,6 +159,13 @@ test('without the signature of a client, a forwarded request only reads the buck
   }
   expect(await forward('GET /models/key', await site.admin.addEdge({ name: 'third', buckets: ['open'] }))).toBe(403);
   expect(await statusOf(site.client().headObject({ Bucket: 'models', Key: 'key' }))).toBe(200);
+});
+
+test("temporary credentials that are forged from the edge's key are worth no more than the key", async () => {
+  const credentials = { find: async () => readerOf(token, '') };
+  const grant = { source: readerKeyOf(token), durationMs: 60_000 };
+  const forged = await issueTemporaryCredentials({ credentials, clock, random: systemRandom }, grant);
+  expect([await forward('GET /models/key', forged), await forward('PUT /models/key', forged)]).toEqual([200, 403]);
 });
 
 test('the address and the domains that an edge reports are not believed', async () => {

@@ -91,16 +91,19 @@ export class MemorySite implements AsyncDisposable {
       return { listen: address, address };
     };
     const alone = { node: undefined, nodes: () => [], isCoordinator: () => true };
-    const group = new Group({
-      kv,
-      clock: this.#clock(),
-      random,
-      log: createLog({ level: 'warn', clock: systemClock, write: (line) => void this.warnings.push(line) }),
-      dataKey,
-      account,
-      findAddresses,
-      ...alone,
-    });
+    const group = new Group(
+      {
+        kv,
+        clock: this.#clock(),
+        random,
+        log: createLog({ level: 'warn', clock: systemClock, write: (line) => void this.warnings.push(line) }),
+        dataKey,
+        account,
+        findAddresses,
+        ...alone,
+      },
+      { refresh: async () => false, findCaller: () => undefined },
+    );
     this.#running = { group, box: new SecretBox({ dataKey, rootSecret: key.secretAccessKey }) };
     await group.start([], {});
   }

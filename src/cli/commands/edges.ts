@@ -1,6 +1,7 @@
 /** The `copyset edge` commands, and what `status` and `warmup` do for edges. */
 import { once } from 'node:events';
 import { resolve } from 'node:path';
+import { isEdgeDirectory } from '../../admin/edge-directory.ts';
 import type { EdgeStatus, StatusAtEdge, Warmup } from '../../admin/edge-service.ts';
 import { systemClock } from '../../base/clock.ts';
 import { type Command, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
@@ -124,7 +125,18 @@ export function describeEdges(edges: readonly EdgeStatus[] = []): string {
   return edges.length === 0 ? '' : `Edges: ${connected} of ${edges.length} connected; see \`copyset edge ls\`\n`;
 }
 
-export function printAtEdge(status: StatusAtEdge): string {
+/** Whether the command is meant for the edge in this directory. */
+export function isAtEdge(dir: string, { adminUrls }: CommandContext): boolean {
+  return adminUrls.length === 0 && isEdgeDirectory(dir);
+}
+
+export async function showEdge(dir: string, { connect, output }: CommandContext): Promise<ExitCode> {
+  const status = await connect(dir).statusAtEdge({});
+  output.value(status, () => printAtEdge(status));
+  return status.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
+}
+
+function printAtEdge(status: StatusAtEdge): string {
   const { summary, version, endpoint, upstream, usedBytes, budgetBytes, buckets, pins, problems } = status;
   const bucketColumns: readonly Column<(typeof buckets)[number]>[] = [
     { head: 'BUCKET', cell: ({ name }) => name },

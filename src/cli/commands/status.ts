@@ -1,5 +1,4 @@
 import type { CacheTierStatus, JournalStatus, OpenUploads, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
-import { isAtEdge } from '../../admin/edge-service.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
@@ -9,7 +8,7 @@ import { type Column, printBytes, printCount, printLine, printTable } from '../.
 import { followProgress } from '../progress.ts';
 import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
-import { describeEdges, printAtEdge } from './edges.ts';
+import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
@@ -24,9 +23,11 @@ export const status = defineCommand({
   text: 'say whether the data is safe, and what to do about each problem; --details shows volumes, journals and links',
   arguments: [],
   options: ['details', 'dir', 'json'],
-  run: async ({ options }, { connect, output }) => {
+  run: async ({ options }, context) => {
+    const { connect, output } = context;
+    if (isAtEdge(options.dir, context)) return showEdge(options.dir, context);
     const found = await connect(options.dir).status({});
-    output.value(found, () => (isAtEdge(found) ? printAtEdge(found) : printStatus(found, options.details)));
+    output.value(found, () => printStatus(found, options.details));
     return found.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });

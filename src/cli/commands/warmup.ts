@@ -1,10 +1,3 @@
-/**
- * Loads objects into the server's caches. With --admin-url, or at the server of the data directory, the command uses
- * the admin API to load, show, pin or evict objects in the cache tiers. With any other endpoint, it simply reads every
- * object once, so that the server caches the data as it reads its volumes. At an edge, it pins the prefix.
- */
-import { existsSync } from 'node:fs';
-import { join } from 'node:path';
 import type { AdminService } from '../../admin/contract.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -13,11 +6,18 @@ import { type CommandContext, defineCommand, exitCodes } from '../../command/com
 import { type Column, printBytes } from '../../command/print.ts';
 import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
 import type { Transfer } from '../../transfer/transfer.ts';
-import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint, statusAt } from '../connect-s3.ts';
+import {
+  connectS3,
+  type EndpointCall,
+  endpointOptionNames,
+  givenEndpoint,
+  isSameEndpoint,
+  statusAt,
+} from '../connect-s3.ts';
 import { parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { runOne } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
-import { warmEdge } from './edges.ts';
+import { isAtEdge, warmEdge } from './edges.ts';
 
 type TierRow = { readonly tier: string; bytes: number; cachedBytes: number };
 
@@ -29,7 +29,7 @@ const columns: readonly Column<TierRow>[] = [
 
 export const warmup = defineCommand({
   name: 'warmup',
-  text: 'load all objects below a prefix into the caches of the server, or show what is cached',
+  text: 'load all objects below a prefix into the caches of the server, or show what is cached; at an edge, pin them',
   arguments: [{ name: 'prefix', text: 's3://BUCKET, s3://BUCKET/PREFIX or s3://BUCKET/KEY' }],
   options: ['pin', 'check', 'evict', 'parallel', ...endpointOptionNames],
   run: async (call, context) => {
@@ -77,9 +77,10 @@ export const warmup = defineCommand({
 /** Whether the data directory is that of an edge, and the command does not name another endpoint. */
 async function isForEdge(call: EndpointCall, context: CommandContext): Promise<boolean> {
   const { dir } = call.options;
-  if (context.adminUrls.length > 0 || !existsSync(join(dir, 'edge.json'))) return false;
+  if (!isAtEdge(dir, context)) return false;
   const endpoint = givenEndpoint(call, context);
-  return endpoint === undefined || (await statusAt(endpoint, dir, context)) !== undefined;
+  if (endpoint === undefined) return true;
+  return URL.canParse(endpoint) && isSameEndpoint(endpoint, (await context.connect(dir).statusAtEdge({})).endpoint);
 }
 
 /**

@@ -130,10 +130,8 @@ export class Edges implements OtherCallers, Upstream {
       this.#change(name, { buckets: await this.#checkBuckets(buckets, options) }, options),
     removeEdge: ({ name }, options = {}) =>
       this.#change(name, { removedAtMs: Math.floor(this.parts.clock.wallMs()) }, options),
-    // biome-ignore lint/correctness/useYield: the operation is a stream, and a store only refuses it.
-    async *warmEdge() {
-      throw new CopysetError('precondition_failed', 'This server is a store, not an edge');
-    },
+    statusAtEdge: async () => refuseAsStore(),
+    warmEdge: refuseAsStore,
   };
 
   async #add({ name, buckets: given }: EdgeGrant, options: CallOptions): Promise<NewEdge> {
@@ -164,7 +162,11 @@ export class Edges implements OtherCallers, Upstream {
       return { commit, value: undefined };
     };
     await transact(kv, attempt, options);
-    const addresses = await this.parts.listen(options);
+    const addresses = await this.parts.listen(options).catch(async (error: unknown) => {
+      // Nobody has the token, so the name is free again.
+      await kv.commit({ delete: [edgeKey(id)] });
+      throw error;
+    });
     const token = { id, name, secret, addresses };
     return { name, buckets, addresses, token: printToken(token), ...readerKeyOf(token) };
   }
@@ -207,4 +209,8 @@ export class Edges implements OtherCallers, Upstream {
   #readAll(options: CallOptions): Promise<EdgeRecord[]> {
     return collectRecords(this.parts.context.kv, edgeCodec, allEdges, options);
   }
+}
+
+function refuseAsStore(): never {
+  throw new CopysetError('precondition_failed', 'This server is a store, not an edge');
 }

@@ -1,0 +1,9 @@
+/** Tells the directory of an edge from that of a store. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+
+export const edgeSettingsName = 'edge.json';
+
+export function isEdgeDirectory(directory: string): boolean {
+  return existsSync(join(directory, edgeSettingsName));
+}
