@@ -379,6 +379,7 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="CopysetOpenIdProvider", way="web_identity"}', value: 1 }
+
   - name: an edge that is cut off, and one whose pins do not fit
     interval: 1m
     input_series:

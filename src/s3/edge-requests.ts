@@ -5,6 +5,8 @@
 import type { Identity } from '../access/credentials.ts';
 import { edgeOfKey } from '../access/edge-keys.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
+import type { ForwardedRequest } from '../object/forwarded-request.ts';
+import { splitTarget } from '../sigv4/canonical.ts';
 import { s3Error } from './errors.ts';
 import type { Destination } from './forwarding.ts';
 import { parseHead, type RequestHead, type Target } from './request.ts';
@@ -59,6 +61,19 @@ function describe(head: RequestHead, domains: readonly string[]): { bucket?: str
 
 function bucketOf(target: Target): string | undefined {
   return target.level === 'service' ? undefined : target.bucket;
+}
+
+/** Runs at the upstream, before anything else. It refuses the requests that the authorizer would not see or judge. */
+export function checkFromEdge({ method, target, domains }: ForwardedRequest, ownDomains: readonly string[]): void {
+  const refuse = (problem: string) =>
+    new CopysetError('request.invalid', `The upstream refuses the request. ${problem}`);
+  // With other domains, an edge could make a signed request name another bucket.
+  const foreign = domains.find((domain) => !ownDomains.includes(domain));
+  if (foreign !== undefined) throw refuse(`${foreign} is not in its host-domains`);
+  if (method === 'OPTIONS' || !target.startsWith('/')) throw refuse('An edge does not send such requests');
+  // The edge would see the temporary credentials, and its own key must not get any.
+  const isForService = method === 'POST' && splitTarget(target).path === '/' && !/^\/\?delete=?$/.test(target);
+  if (isForService) throw refuse('Send requests for temporary credentials to the upstream itself');
 }
 
 /**

@@ -66,9 +66,8 @@ export class S3Api {
   #tokenService: Promise<TokenService> | undefined;
 
   constructor(options: S3ApiOptions) {
-    const { store, limits } = options;
-    this.#options = options;
     const { store, limits, edge } = options;
+    this.#options = options;
     this.routeAtEdge = edge && ((head) => routeAtEdge(edge, head, this.#domains));
     this.#store = store;
     this.#limits = limits;

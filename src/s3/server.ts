@@ -7,6 +7,7 @@ import { idBytes, type RequestId } from '../base/ids.ts';
 import { libc } from '../base/libc.ts';
 import type { Random } from '../base/random.ts';
 import type { Forward } from '../object/forwarded-request.ts';
+import { checkFromEdge } from './edge-requests.ts';
 import { startFastHttpServer } from './http/fast/connection.ts';
 import { Llhttp } from './http/fast/request-parser.ts';
 import { serveForwarded } from './http/forwarded-server.ts';
@@ -75,13 +76,7 @@ export function forwardedByEdges(options: ForwardedOptions, edgeKeys: Credential
   const find: Credentials['find'] = async (...query) => (await edgeKeys.find(...query)) ?? credentials.find(...query);
   let serve: Forward | undefined;
   return async (request, ...rest) => {
-    // With other domains, an edge could make a signed request name another bucket.
-    const foreign = request.domains.find((domain) => !domains.includes(domain));
-    if (foreign !== undefined || request.method === 'OPTIONS') {
-      const problem =
-        foreign === undefined ? 'An edge answers OPTIONS itself' : `${foreign} is not in host-domains here`;
-      throw new CopysetError('request.invalid', `The upstream refuses the request. ${problem}`);
-    }
+    checkFromEdge(request, domains);
     serve ??= forwardedS3({ ...options, credentials: { find } });
     return await serve({ ...request, domains }, ...rest);
   };

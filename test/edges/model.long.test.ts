@@ -32,7 +32,10 @@ test.skipIf(!isFullRun)(
       await mkdir(model).then(() => writeFile(join(model, 'weights'), randomBytes(200 * MiB)));
     const files = await readdir(model);
     const contents = await Promise.all(files.map((file) => readFile(join(model, file))));
-    const [digests, bytes] = [await Promise.all(contents.map((content) => digestOf([content]))), contents.reduce((sum, { byteLength }) => sum + byteLength, 0)];
+    const [digests, bytes] = [
+      await Promise.all(contents.map((content) => digestOf([content]))),
+      contents.reduce((sum, { byteLength }) => sum + byteLength, 0),
+    ];
     const [home, far] = [join(folder, 'home'), join(folder, 'edge')];
     const run = async (line: string, dir = home) => {
       const { code, err, last } = await runCommand([...line.split(' '), '--dir', dir]);
@@ -49,9 +52,15 @@ test.skipIf(!isFullRun)(
     const serve = (...args: string[]) =>
       whenReady(new CopysetProgram(['edge', 'serve', '--dir', far, ...ports, ...args]));
     const load = async (endpoint: string) => {
-      using client = new S3Client({ ...grant, endpoint });
+      const credentials = { accessKeyId: grant.accessKeyId, secretAccessKey: grant.secretAccessKey };
+      const client = new S3({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true });
+      onTestFinished(() => client.destroy());
       const found: string[] = [];
-      for (const file of files) found.push(digestOf((await client.get('models', `llama/${file}`))?.body));
+      // The link runs in this process, so hashing a whole file at once would stall it.
+      for (const file of files)
+        found.push(
+          await digestOf((await client.getObject({ Bucket: 'models', Key: `llama/${file}` })).Body as Readable),
+        );
       expect(found).toEqual(digests);
     };
 

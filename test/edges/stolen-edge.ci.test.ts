@@ -154,8 +154,8 @@ test('without the signature of a client, a forwarded request only reads the buck
       expect([line, await forward(line, key)]).toEqual([line, 403]);
     for (const line of ['GET /private/key', 'GET /open/key', 'PUT /open/key'])
       expect([line, await forward(line, key)]).toEqual([line, 403]);
-    for (const method of ['GET', 'POST'])
-      expect(await forward(`${method} /?Action=GetSessionToken&Version=2011-06-15`, key)).toBeGreaterThanOrEqual(400);
+    for (const target of ['/?Action=GetSessionToken', '/', 'http://host/?Action=AssumeRole'])
+      await expect(forward(`POST ${target}`, key)).rejects.toThrow('refuses the request');
   }
   expect(await forward('GET /models/key', await site.admin.addEdge({ name: 'third', buckets: ['open'] }))).toBe(403);
   expect(await statusOf(site.client().headObject({ Bucket: 'models', Key: 'key' }))).toBe(200);

@@ -14,6 +14,7 @@ import { Results } from '../../ui/result.tsx';
 import { Buckets } from './buckets.tsx';
 import { Conflicts } from './conflicts.tsx';
 import { InviteButton, JoinButton } from './connect.tsx';
+import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
@@ -35,6 +36,7 @@ export function SitesPage() {
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
             <Conflicts counts={store.conflicts ?? []} />
             {group && <Members store={store} group={group} />}
+            <Edges edges={store.edges ?? []} />
           </Results>
         )}
       </Loaded>

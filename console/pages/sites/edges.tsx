@@ -1,0 +1,69 @@
+/** The edges of this site. The section is hidden if there are none. */
+import { Text } from '@mantine/core';
+import type { EdgeStatus } from '../../../src/admin/edge-service.ts';
+import { printBytes, printDuration } from '../../../src/command/print.ts';
+import { callAdmin } from '../../api/admin.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { ActionButton } from '../../ui/actions.tsx';
+import { sh } from '../../ui/command.tsx';
+import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Named } from '../../ui/named.tsx';
+import { Section } from '../../ui/page.tsx';
+import { Badge } from '../../ui/state.tsx';
+
+const tones = { new: 'neutral', connected: 'good', disconnected: 'warn' } as const;
+
+const columns: readonly Column<EdgeStatus>[] = [
+  { head: 'Edge', cell: ({ name, buckets }) => <Named detail={buckets.join(', ')}>{name}</Named> },
+  { head: 'State', cell: ({ state }) => <Badge tone={tones[state]}>{state}</Badge> },
+  { head: 'Last report', cell: ({ lastContactMs: ms }) => ms !== undefined && <Ago ms={ms} /> },
+  { head: 'Age of its view', right: true, cell: ({ viewAgeMs: ms }) => ms !== undefined && printDuration(ms) },
+  { head: 'Cache', right: true, cell: ({ usedBytes = 0, budgetBytes }) => printPart(usedBytes, budgetBytes) },
+  {
+    head: 'Pinned and loaded',
+    right: true,
+    cell: ({ pinnedBytes = 0, missingBytes = 0 }) => printPart(pinnedBytes - missingBytes, pinnedBytes),
+  },
+  {
+    head: 'Actions',
+    isHeadHidden: true,
+    right: true,
+    cell: ({ name }) => (
+      <ActionButton
+        id={`remove-edge:${name}`}
+        label="Remove"
+        look="small"
+        needs={{ action: 'admin:removeEdge' }}
+        dialog={(onClose) => <RemoveDialog name={name} onClose={onClose} />}
+      />
+    ),
+  },
+];
+
+function printPart(bytes: number, totalBytes = 0): string {
+  return totalBytes === 0 ? '' : `${printBytes(bytes)} of ${printBytes(totalBytes)}`;
+}
+
+export function Edges({ edges }: { readonly edges: readonly EdgeStatus[] }) {
+  if (edges.length === 0) return null;
+  return (
+    <Section title="Edges" description="These machines cache buckets of this site, and cannot change them." isFlush>
+      <DataTable label="Edges" columns={columns} rows={edges} keyOf={({ name }) => name} />
+    </Section>
+  );
+}
+
+function RemoveDialog({ name, onClose }: { readonly name: string; readonly onClose: () => void }) {
+  return (
+    <ActionDialog
+      title={`Remove edge ${name}`}
+      label="Remove"
+      command={sh`copyset edge remove ${name}`}
+      confirmName={name}
+      run={() => callAdmin('removeEdge', { name })}
+      onClose={onClose}
+    >
+      <Text>The edge gets nothing more from this site. It deletes what it has cached when it calls again.</Text>
+    </ActionDialog>
+  );
+}
