@@ -143,7 +143,7 @@ async function runPage(page: string, prepare: Prepare = (command) => command): P
 }
 
 test('install, configure, monitor', async () => {
-  for (const page of ['install', 'configure', 'monitor']) await runPage(page);
+  for (const page of ['install', 'configure', 'console', 'monitor']) await runPage(page);
 });
 
 test('access keys', async () => {

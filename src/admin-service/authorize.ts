@@ -11,7 +11,7 @@ import { type Input, type OperationName, operationOf } from '../admin/operations
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
-import { missingPermission, visibleItem } from './object-names.ts';
+import { missingPermission, visibleReply } from './object-names.ts';
 
 type Sender = {
   readonly identity: Exclude<Identity, { readonly kind: 'anonymous' }>;
@@ -23,7 +23,7 @@ type Sender = {
 const administratorHint = 'use the root key, or a key whose policy allows admin:* on * and denies nothing';
 
 /** Calls that run at the same time can exceed this limit by their number, which is limited too. */
-const maxKeysUnderOne = 1_000;
+const maxKeysUnderOne = 100;
 
 const keyChanges: readonly OperationName[] = ['createKey', 'setKey', 'removeKey'];
 
@@ -40,7 +40,7 @@ export function rightsOf(sender: Sender): Authenticated {
       await requirePermissions(call, sender, options);
       return keyChanges.includes(call.name) ? confineToOwnKeys(call, sender, options) : call.input;
     },
-    show: (name, item, options) => visibleItem(name, item, sender, options),
+    show: (name, reply, options) => visibleReply(name, reply, sender, options),
   };
 }
 

@@ -3,7 +3,8 @@ import type { Action, ConditionValues, RequestContext, Resource } from '../acces
 import type { Identity } from '../access/credentials.ts';
 import { decide } from '../access/decide.ts';
 import type { AdminCall } from '../admin/caller.ts';
-import type { ObjectPath } from '../admin/contract.ts';
+import type { ObjectPath, StoreStatus } from '../admin/contract.ts';
+import type { LostObject } from '../admin/object-data.ts';
 import type { OperationName } from '../admin/operations.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { isCopysetError } from '../base/errors.ts';
@@ -30,14 +31,19 @@ export async function missingPermission(
 }
 
 /**
- * Returns an item of a streamed reply as the viewer may see it, or undefined to leave it out. A lost object is reported
- * without its name, so that nobody is told that nothing is lost.
+ * Returns a reply, or an item of a streamed one, as the viewer may see it. Undefined leaves an item out. A lost object
+ * is reported without its name, so that nobody is told that nothing is lost.
  */
-export async function visibleItem(name: OperationName, item: unknown, viewer: Viewer, options: CallOptions) {
-  if (name !== 'listConflicts' && name !== 'lostObjects') return item;
+export async function visibleReply(name: OperationName, reply: unknown, viewer: Viewer, options: CallOptions) {
   const ignoreRemovedBucket = (error: unknown) => (isCopysetError(error, 'not_found') ? false : Promise.reject(error));
-  if (await mayList(viewer, item as ObjectPath, options).catch(ignoreRemovedBucket)) return item;
-  return name === 'lostObjects' ? { ...(item as ObjectPath), key: '(hidden)', versionId: undefined } : undefined;
+  const isVisible = (path: ObjectPath) => mayList(viewer, path, options).catch(ignoreRemovedBucket);
+  const hide = async (lost: LostObject) =>
+    (await isVisible(lost)) ? lost : { ...lost, key: '(hidden)', versionId: undefined };
+  if (name === 'listConflicts') return (await isVisible(reply as ObjectPath)) ? reply : undefined;
+  if (name === 'lostObjects') return hide(reply as LostObject);
+  const { lost } = name === 'status' ? (reply as StoreStatus) : {};
+  if (lost === undefined) return reply;
+  return { ...(reply as StoreStatus), lost: { ...lost, examples: await Promise.all(lost.examples.map(hide)) } };
 }
 
 async function mayKnow(viewer: Viewer, path: ObjectPath, options: CallOptions): Promise<boolean> {

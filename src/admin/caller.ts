@@ -19,8 +19,8 @@ export type Authenticated = {
   /** The key whose limit of running calls applies. It is the topmost parent, because a key can create child keys. */
   readonly owner: string;
   readonly authorize: Authorize;
-  /** Returns what the caller may see of an item in a streamed reply, or undefined. By default it sees everything. */
-  readonly show?: (name: OperationName, item: unknown, options: CallOptions) => Promise<unknown>;
+  /** Returns what the caller may see of a reply or a streamed item, or undefined. By default it sees everything. */
+  readonly show?: (name: OperationName, reply: unknown, options: CallOptions) => Promise<unknown>;
 };
 
 /** `bodySha256` is the hash of the input as it was sent, in hex. */

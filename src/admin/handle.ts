@@ -68,8 +68,8 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
     audit.input = parseInput(name, body);
     const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });
     audit.input = input;
+    const visible = async (item: unknown) => (show === undefined ? item : show(name, item, { signal }));
     if (operations[name].reply === 'stream') {
-      const visible = async (item: unknown) => (show === undefined ? item : show(name, item, { signal }));
       const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit, visible });
       server.count?.(name, isWhole ? 'ok' : 'failed');
       return RESPONSE_ALREADY_SENT;
@@ -77,7 +77,7 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
     const reply = await service[name as 'status'](input, { signal });
     audit.succeeded(reply);
     server.count?.(name, 'ok');
-    return json(200, reply);
+    return json(200, await visible(reply));
   } catch (error) {
     audit.failed(error);
     const isDenied = isCopysetError(error, 'access.denied');

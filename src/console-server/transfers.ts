@@ -14,7 +14,7 @@ import { LoadLimiter } from '../s3/http/load-limiter.ts';
 import { PortableTransport } from '../s3/http/portable-transport.ts';
 import type { ReplyHead } from '../s3/http/transport.ts';
 import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
-import type { RequestHead } from '../s3/request.ts';
+import { parseQuery, type RequestHead } from '../s3/request.ts';
 import { S3Api } from '../s3/s3-api.ts';
 import type { Client } from '../s3/trusted-proxies.ts';
 import { percentDecode, splitTarget, uriEncode } from '../sigv4/canonical.ts';
@@ -93,7 +93,8 @@ function targetOf({ url, request: { method, headers } }: User): string {
   if (!destinations.includes(String(headers['sec-fetch-dest'] ?? 'empty')))
     throw new CopysetError('access.denied', 'An object cannot be used as a script, a style or a frame');
   // The root path also serves STS, which would hand the page credentials that it could keep.
-  if (splitTarget(target).path === '/' && (method !== 'GET' || /[?&]Action=/.test(target)))
+  const { path, query } = splitTarget(target);
+  if (path === '/' && (method !== 'GET' || parseQuery(query).has('Action')))
     throw new CopysetError('request.invalid', 'The path / can only list the buckets');
   return target;
 }

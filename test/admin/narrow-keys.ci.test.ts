@@ -1,0 +1,65 @@
+/** A narrow key learns no names of other objects from the admin API, and cannot create keys without end. */
+import { randomBytes } from 'node:crypto';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { type AdminClient, connectAdmin } from '../../src/admin/client.ts';
+import '../../src/server/start.ts';
+import { startJoinedSites } from '../support/joined-sites.ts';
+import { runCommand } from '../support/run-command.ts';
+import { copiesOn, flipByte } from '../support/segment-frames.ts';
+import { policy } from './remote-store.ts';
+
+const keys = ['other/b', 'team/a'];
+const narrow = policy(
+  { Action: ['admin:ReadOnly', 'admin:createKey'] },
+  { Action: 's3:ListBucket', Condition: { StringLike: { 's3:prefix': 'team/*' } } },
+);
+let sites: Awaited<ReturnType<typeof startJoinedSites<'a' | 'b'>>>;
+
+beforeAll(async () => {
+  sites = await startJoinedSites(['a', 'b']);
+});
+afterAll(() => sites[Symbol.asyncDispose]());
+
+async function connect(parent?: string): Promise<AdminClient & { readonly id: string }> {
+  const credentials = await sites.a.admin.createKey({ name: 'ann', policy: narrow, ...(parent && { parent }) });
+  const url = (await sites.a.admin.status()).admin as string;
+  return { ...connectAdmin({ url, credentials }), id: credentials.accessKeyId };
+}
+
+const keysOf = (items: readonly { readonly key: string }[] = []) => items.map(({ key }) => key);
+
+test('conflicts that the key may not list are left out', async () => {
+  const { a, b } = sites;
+  await a.admin.createBucket({ bucket: 'shared' });
+  await runCommand(['bucket', 'replicate', 'shared', '--sites', 'b', '--multi-primary', '--dir', a.directory]);
+  await a.stop();
+  for (const Key of keys) await b.client().putObject({ Bucket: 'shared', Key, Body: 'b' });
+  await b.stop();
+  await a.start();
+  for (const Key of keys) await a.client().putObject({ Bucket: 'shared', Key, Body: 'a' });
+  await b.start();
+  await expect.poll(async () => keysOf(await Array.fromAsync(a.admin.listConflicts()))).toEqual(keys);
+  expect(keysOf(await Array.fromAsync((await connect()).listConflicts()))).toEqual(['team/a']);
+});
+
+test('lost objects that the key may not list are reported without their names', async () => {
+  const { admin } = sites.a;
+  await admin.createBucket({ bucket: 'lost' });
+  for (const Key of keys) await sites.a.client().putObject({ Bucket: 'lost', Key, Body: randomBytes(100_000) });
+  for (const { path } of (await admin.status()).volumes)
+    for (const copy of (await copiesOn(path)).values()) if (copy.payloadBytes === 100_000) await flipByte(copy, 7);
+  await Array.fromAsync(admin.scrub()).catch(() => undefined);
+  await expect.poll(async () => keysOf((await admin.status()).lost?.examples)).toEqual(keys);
+  const ann = await connect();
+  expect(keysOf(await Array.fromAsync(ann.lostObjects()))).toEqual(['(hidden)', 'team/a']);
+  expect(keysOf((await ann.status()).lost?.examples)).toEqual(['(hidden)', 'team/a']);
+});
+
+test('a key and the keys under it can create 100 keys', async () => {
+  const ann = await connect();
+  const child = await connect(ann.id);
+  const input = { name: 'job', policy: narrow };
+  for (let count = 1; count < 99; count++) await sites.a.admin.createKey({ ...input, parent: ann.id });
+  await child.createKey(input);
+  for (const each of [ann, child]) await expect(each.createKey(input)).rejects.toThrow('100 keys under it');
+});
