@@ -1,4 +1,5 @@
 /** The npm scripts: each installs missing dependencies, then runs a program with a suitable Node. */
+import { buildConsole } from './build-console.mjs';
 import { checkPort } from './check-port.mjs';
 import { installMissing } from './install.mjs';
 import { checkMachine, fail, runScript } from './runtime.mjs';
@@ -34,4 +35,5 @@ if (programs[task] === undefined) fail(`unknown task "${task}"; known tasks: ${O
 const [script, ...first] = programs[task];
 if (task === 'start') await checkPort(args, process.env);
 installMissing();
+if (task === 'start') buildConsole();
 runScript(script, [...first, ...args]);

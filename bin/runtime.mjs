@@ -71,7 +71,7 @@ export function checkMachine() {
 }
 
 /** The Node that was installed as a package, or the current one if it is new enough. */
-function findNode() {
+export function findNode() {
   if (existsSync(packagedNode)) return packagedNode;
   if (isAtLeast(firstNode)) return process.execPath;
   return fail(`Copyset needs a newer Node than ${process.versions.node}. \`npm ci\` in ${root} installs one.`);

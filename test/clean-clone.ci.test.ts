@@ -54,7 +54,7 @@ async function npmStart(): Promise<{ ready: Ready; err: string; code: unknown }>
 test('npm start works in a fresh clone and installs only once', { timeout: installTimeoutMs }, async () => {
   const first = await npmStart();
   expect(first.code).toBe(0);
-  expect(first.err).toContain('installing dependencies');
+  expect(first.err).toMatch(/installing dependencies.*building the web console \.\.\.\n$/s);
   const second = await npmStart();
   expect([second.code, second.err]).toEqual([0, '']);
   expect(second.ready.accessKeyId).toBe(first.ready.accessKeyId);

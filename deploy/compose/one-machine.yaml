@@ -1,13 +1,17 @@
 # One server with three disks. Their directories must belong to user 1000, as which the server runs.
 #   docker compose -f one-machine.yaml up -d
+#   docker compose -f one-machine.yaml exec copyset copyset console    # prints a link to the web console
 services:
   copyset:
     image: copyset
     restart: unless-stopped
     ports:
       - "9000:9000"
+      - "127.0.0.1:9003:9003"
       - "127.0.0.1:9101:9101"
     environment:
+      COPYSET_ADMIN_LISTEN: 0.0.0.0:9003
+      COPYSET_CONSOLE_URL: http://localhost:9003
       COPYSET_VOLUMES: /volumes/disk1,/volumes/disk2,/volumes/disk3
     volumes:
       - data:/data

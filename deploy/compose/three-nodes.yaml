@@ -5,10 +5,13 @@
 # Put POSTGRES_PASSWORD and COPYSET_ROOT_SECRET_KEY into the file .env, then:
 #   docker compose -f three-nodes.yaml up -d
 #   docker compose -f three-nodes.yaml exec copyset1 copyset status
+#   docker compose -f three-nodes.yaml exec copyset1 copyset console    # prints a link to the web console
 x-copyset: &copyset
   image: copyset
   restart: unless-stopped
   environment:
+    COPYSET_ADMIN_LISTEN: 0.0.0.0:9003
+    COPYSET_CONSOLE_URL: http://localhost:9003
     COPYSET_CATALOG: postgres://copyset:${POSTGRES_PASSWORD:?}@postgres/copyset
     COPYSET_ROOT_ACCESS_KEY_ID: ADMIN
     COPYSET_ROOT_SECRET_KEY: ${COPYSET_ROOT_SECRET_KEY:?}
@@ -56,6 +59,7 @@ services:
     restart: unless-stopped
     ports:
       - "9000:9000"
+      - "127.0.0.1:9003:9003"
     volumes:
       - ./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
 volumes:

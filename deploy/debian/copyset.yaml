@@ -21,7 +21,8 @@ metrics-listen: 127.0.0.1:9101
 # See /usr/share/doc/copyset/docs/operating/sites.md.
 # site-listen: 0.0.0.0:9002
 
-# The admin API for commands on other machines. See /usr/share/doc/copyset/docs/operating/remote-administration.md.
-# admin-listen: 0.0.0.0:9003
+# The web console and the admin API. For other machines, use 0.0.0.0:9003 and add a certificate.
+# See console.md and remote-administration.md in /usr/share/doc/copyset/docs/operating.
+admin-listen: 127.0.0.1:9003
 # admin-tls-cert: /etc/copyset/tls/fullchain.pem
 # admin-tls-key: /etc/copyset/tls/privkey.pem

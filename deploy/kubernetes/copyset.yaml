@@ -48,6 +48,7 @@ data:
       - /volumes/v2/copyset
       - /volumes/v3/copyset
       - /volumes/v4/copyset
+    admin-listen: 127.0.0.1:9003
 
 ---
 # Source: copyset/templates/services.yaml
@@ -119,7 +120,7 @@ spec:
         app.kubernetes.io/version: 0.2.0
         helm.sh/chart: copyset-0.2.0
       annotations:
-        checksum/config: 572f98672dfc118bb636be937477906c06da43512347509a8459d4fa591ea58a
+        checksum/config: aa2426cdce8a1d9f9315c0b28e9cd761ca1b22cd3060f15d785996d34fc78757
     spec:
       serviceAccountName: copyset
       automountServiceAccountToken: false

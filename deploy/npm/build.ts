@@ -21,6 +21,7 @@ const copied = [
   'src/base/md5/md5-worker.js',
   'src/kv/etcd/generated',
   'planner/model/vectors.json',
+  'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',
   'deploy/{proxy,monitoring}',
 ];
@@ -46,7 +47,7 @@ type LockedPackages = Readonly<
 /** Writes the content of the package, with the dependencies of this machine, into a folder that must not exist. */
 export async function buildPackage(folder: string): Promise<void> {
   await mkdir(folder, { recursive: true });
-  await compile(folder);
+  await Promise.all([compile(folder), execute(process.execPath, [join(root, 'console/build.ts')])]);
   for await (const path of glob(copied, { cwd: root })) {
     await cp(join(root, path), join(folder, path), { recursive: true });
   }

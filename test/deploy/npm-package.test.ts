@@ -64,7 +64,7 @@ afterAll(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-test('npx finds the command, and copyset dev stores an object with a worker thread', async () => {
+test('npx finds the command, and copyset dev serves the console and uses a worker thread', async () => {
   const args = ['dev', '--json', '--listen', '127.0.0.1:0', '--threads', '1', '--dir', join(folder, 'store')];
   const { stdout } = await execute('npx', ['--no', '--', 'copyset', '--help'], { cwd: folder, env });
   expect(stdout).toContain('dev');
@@ -73,6 +73,10 @@ test('npx finds the command, and copyset dev stores an object with a worker thre
   await client.createBucket('bucket');
   await client.put('bucket', 'key', Buffer.from('abc'));
   expect((await client.get('bucket', 'key'))?.body.toString()).toBe('abc');
+  const page = await (await fetch(dev.ready.admin)).text();
+  const [, script = ''] = /src="(\/assets\/.*?)"/.exec(page) ?? [];
+  expect((await fetch(dev.ready.admin + script)).headers.get('content-type')).toContain('javascript');
+  expect(await (await fetch(`${dev.ready.admin}/licenses.md`)).text()).toContain('## react ');
   expect(await dev.end()).toBe(0);
 });
 

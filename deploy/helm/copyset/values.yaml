@@ -65,8 +65,9 @@ siteService:
   nodePort: null
   annotations: {}
 
-# The admin API for commands outside the pods, as the Service NAME-admin. It needs TLS and an access key.
-# See docs/operating/remote-administration.md.
+# The web console, and the admin API for commands outside the pods, as the Service NAME-admin. It needs TLS. Set
+# `config.console-url` to the address at which browsers reach it; the options for single sign-on go into `config` too.
+# Without it, `kubectl port-forward` reaches the console. See docs/operating/console.md and remote-administration.md.
 adminService:
   enabled: false
   # A Secret of the type kubernetes.io/tls. By default `tls.existingSecret`.

@@ -18,6 +18,12 @@ data:
     tls-cert: /etc/copyset/tls/tls.crt
     tls-key: /etc/copyset/tls/tls.key
     {{- end }}
+    {{- if not (or (.Values.adminService).enabled (hasKey .Values.config "admin-listen")) }}
+    admin-listen: 127.0.0.1:9003
+    {{- end }}
+    {{- if and .Values.ingress.enabled (not (hasKey .Values.config "s3-url")) }}
+    s3-url: {{ if .Values.ingress.tls }}https{{ else }}http{{ end }}://{{ first .Values.ingress.hosts }}
+    {{- end }}
     {{- with .Values.config }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -44,7 +44,7 @@ spec:
 {{- end }}
 {{- if (.Values.adminService).enabled }}
 ---
-# The admin API of any pod. The pods end the TLS connections themselves.
+# The admin API and the web console of any pod. The pods end the TLS connections themselves.
 apiVersion: v1
 kind: Service
 metadata:
