@@ -20,6 +20,8 @@ test('prints one line when it is ready, and nothing else', async () => {
   expect(Object.keys(dev.ready)).toEqual([
     'endpoint',
     'admin',
+    'console',
+    'consoleLink',
     'metrics',
     'accessKeyId',
     'secretAccessKey',

@@ -82,7 +82,8 @@ describe('a configured store', () => {
       if (round === 0) await client.createBucket('models');
       await client.put('models', `key-${round}`, bytesOf({ seed: round, bytes: 100_000 }));
       expect((await client.get('models', 'key-0'))?.body.equals(bytesOf({ seed: 0, bytes: 100_000 }))).toBe(true);
-      expect(Object.keys(served.ready)).toEqual(['directory', 'endpoint', 'admin', 'metrics', 'pid', 'volumes']);
+      const fields = ['directory', 'endpoint', 'admin', 'console', 'metrics', 'pid', 'volumes'];
+      expect(Object.keys(served.ready)).toEqual(fields);
       printed.push((await page(served, '/metrics')).text, JSON.stringify(await served.status()));
       expect(await served.end()).toBe(0);
       printed.push(served.out, served.err);
