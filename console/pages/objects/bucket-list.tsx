@@ -1,0 +1,206 @@
+/** The buckets. A user who may not list them sees the places that the policies name, and can type a name. */
+import { Anchor, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
+import { Database, Folder, Plus } from 'lucide-react';
+import { type ReactNode, useState } from 'react';
+import { Link, useLocation } from 'wouter';
+import type { BucketStatus } from '../../../src/admin/contract.ts';
+import { printBytes, printCount, printLine } from '../../../src/command/print.ts';
+import { callAdmin } from '../../api/admin.ts';
+import { useBuckets } from '../../api/buckets.ts';
+import { s3, s3Xml, useS3 } from '../../api/s3.ts';
+import { useCan, useSession } from '../../api/session.ts';
+import { textOf } from '../../api/xml.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { sh } from '../../ui/command.tsx';
+import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Empty } from '../../ui/empty.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { Page, Section } from '../../ui/page.tsx';
+import { Badge } from '../../ui/state.tsx';
+import { hrefOf } from './address.ts';
+import { approximate } from './bucket-size.ts';
+
+export function BucketList() {
+  const [isCreating, setCreating] = useState(false);
+  const [seesStatus, seesNames] = [useCan('admin:listBuckets'), useCan('s3:ListAllMyBuckets')];
+  const mayCreate = [useCan('admin:createBucket', { bucket: '*' }), useCan('s3:CreateBucket', { bucket: '*' })];
+  const create = mayCreate.includes(true) && (
+    <Button leftSection={<Plus size={16} />} onClick={() => setCreating(true)}>
+      Create bucket
+    </Button>
+  );
+  return (
+    <Page title="Objects" description="Choose a bucket to see what it holds." actions={create}>
+      {seesStatus && <BucketStatuses />}
+      {seesStatus === false && seesNames && <BucketNames />}
+      {seesStatus === false && seesNames === false && <Places />}
+      {isCreating && <CreateBucket isAdmin={mayCreate[0] === true} onClose={() => setCreating(false)} />}
+    </Page>
+  );
+}
+
+type Named = Pick<BucketStatus, 'name' | 'createdAtMs'>;
+
+function BucketTable<Row extends Named>(props: {
+  readonly rows: readonly Row[];
+  readonly details: readonly Column<Row>[];
+}) {
+  const columns: readonly Column<Row>[] = [
+    {
+      head: 'Bucket',
+      cell: ({ name }) => <PlaceLink href={hrefOf(name)} icon={<Database size={16} aria-hidden />} text={name} />,
+    },
+    ...props.details,
+    { head: 'Created', cell: ({ createdAtMs }) => <Ago ms={createdAtMs} />, right: true },
+  ];
+  return (
+    <div className="card">
+      {props.rows.length > 0 ? (
+        <DataTable label="Buckets" columns={columns} rows={props.rows} keyOf={({ name }) => name} />
+      ) : (
+        <Empty icon={Database} title="There are no buckets yet" command="copyset mb s3://models">
+          A bucket holds objects, and decides how many copies they have. Create one for each project or data set.
+        </Empty>
+      )}
+    </div>
+  );
+}
+
+function PlaceLink({ href, icon, text }: { readonly href: string; readonly icon: ReactNode; readonly text: string }) {
+  return (
+    <Anchor component={Link} href={href} className="entry-link">
+      {icon}
+      <span>{text}</span>
+    </Anchor>
+  );
+}
+
+const statusColumns: readonly Column<BucketStatus>[] = [
+  { head: 'Objects', cell: (bucket) => approximate(bucket, printCount(bucket.objects ?? 0)), right: true },
+  {
+    head: 'Size',
+    cell: ({ usedBytes = 0, quotaBytes, sizeIs, countedAtMs }) => (
+      <span title={countedAtMs === undefined ? undefined : `Counted at ${new Date(countedAtMs).toLocaleString()}`}>
+        {approximate({ sizeIs }, printBytes(usedBytes))}
+        {quotaBytes !== undefined && <Text span c="dimmed">{` of ${printBytes(quotaBytes)}`}</Text>}
+      </span>
+    ),
+    right: true,
+  },
+  { head: 'Copies', cell: ({ copies }) => copies, right: true },
+  {
+    head: 'Sites',
+    cell: ({ sites }) => (
+      <Group gap={4}>
+        {sites?.map((site, at) => (
+          <Badge key={site} tone={at === 0 ? 'accent' : 'neutral'}>
+            {at === 0 ? `${site} (home)` : site}
+          </Badge>
+        )) ?? <Text c="dimmed">Only here</Text>}
+      </Group>
+    ),
+  },
+];
+
+function BucketStatuses() {
+  return (
+    <Loaded query={useBuckets()}>
+      {(buckets) => (
+        <>
+          <BucketTable rows={buckets} details={statusColumns} />
+          {buckets.length > 0 && (
+            <Text size="xs" c="dimmed">
+              Numbers and sizes include old versions, but not the copies.
+            </Text>
+          )}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function BucketNames() {
+  const names = useS3({ action: 's3:ListAllMyBuckets' }, 'names', async (signal) =>
+    [...(await s3Xml('GET', { signal })).getElementsByTagName('Bucket')].map((bucket) => ({
+      name: textOf(bucket, 'Name'),
+      createdAtMs: Date.parse(textOf(bucket, 'CreationDate')),
+    })),
+  );
+  return <Loaded query={names}>{(rows) => <BucketTable rows={rows} details={[]} />}</Loaded>;
+}
+
+function Places() {
+  const [, navigate] = useLocation();
+  const open = (form: FormData) => {
+    const [bucket = '', ...path] = String(form.get('place'))
+      .trim()
+      .replace(/^s3:\/\//, '')
+      .split('/');
+    navigate(hrefOf(bucket, { prefix: path.join('/') }));
+  };
+  return (
+    <Section
+      title="Your places"
+      description="You may not list all buckets, but you can open those that you have access to."
+    >
+      {useSession().places.map(({ bucket, prefix }) => (
+        <PlaceLink
+          key={`${bucket}/${prefix}`}
+          href={hrefOf(bucket, { prefix })}
+          icon={prefix === '' ? <Database size={16} aria-hidden /> : <Folder size={16} aria-hidden />}
+          text={printLine(prefix === '' ? bucket : `${bucket}/${prefix}`)}
+        />
+      ))}
+      <form action={open}>
+        <Group gap="xs" align="flex-end">
+          <TextInput
+            name="place"
+            label="Bucket or folder"
+            placeholder="bucket/folder/"
+            w="22rem"
+            required
+            withAsterisk={false}
+          />
+          <Button type="submit" variant="default">
+            Open
+          </Button>
+        </Group>
+      </form>
+    </Section>
+  );
+}
+
+/** Only the admin API can choose the number of copies. */
+function CreateBucket({ isAdmin, onClose }: { readonly isAdmin: boolean; readonly onClose: () => void }) {
+  const [, navigate] = useLocation();
+  const [bucket, setBucket] = useState('');
+  const [copies, setCopies] = useState('');
+  const run = async () => {
+    if (isAdmin) await callAdmin('createBucket', { bucket, ...(copies && { copies: Number(copies) }) });
+    else await s3('PUT', { bucket });
+    navigate(hrefOf(bucket));
+  };
+  const name = bucket || 'NAME';
+  const command = copies ? sh`copyset bucket create ${name} --copies ${copies}` : sh`copyset mb ${`s3://${name}`}`;
+  return (
+    <ActionDialog title="Create a bucket" label="Create" isDisabled={bucket === ''} {...{ command, run, onClose }}>
+      <TextInput
+        label="Name"
+        description="3 to 63 lowercase letters, digits, dots and hyphens"
+        value={bucket}
+        onChange={(event) => setBucket(event.currentTarget.value.trim())}
+        autoComplete="off"
+        data-autofocus
+      />
+      {isAdmin && (
+        <NativeSelect
+          label="Copies"
+          description="Each copy is in another failure domain. You can change this later."
+          data={[{ value: '', label: 'The default of the store' }, ...'12345']}
+          value={copies}
+          onChange={(event) => setCopies(event.currentTarget.value)}
+        />
+      )}
+    </ActionDialog>
+  );
+}

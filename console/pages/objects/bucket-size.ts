@@ -1,0 +1,6 @@
+import type { BucketStatus } from '../../../src/admin/contract.ts';
+
+/** Marks a number of a large bucket, which is not exact. */
+export function approximate({ sizeIs }: Pick<BucketStatus, 'sizeIs'>, text: string): string {
+  return { exact: '', earlier: 'about ', 'at least': 'over ' }[sizeIs] + text;
+}

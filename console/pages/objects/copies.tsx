@@ -1,0 +1,195 @@
+/** Where the copies of an object are: on which disks and nodes of this site, and in which other sites. */
+import { Button, Group, Stack, Text } from '@mantine/core';
+import { useMutation, useQuery } from '@tanstack/react-query';
+import { ShieldCheck } from 'lucide-react';
+import { useEffect, useRef, useState } from 'react';
+import type { BlockCopies, BlockCopy, CopyState } from '../../../src/admin/object-data.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printBytes } from '../../../src/command/print.ts';
+import { callAdmin, maxItems, streamAdmin, useStatus } from '../../api/admin.ts';
+import { useBucket } from '../../api/buckets.ts';
+import type { ObjectHead, ObjectRef } from '../../api/objects.ts';
+import { useCan } from '../../api/session.ts';
+import { Command, sh } from '../../ui/command.tsx';
+import { type Column, DataTable } from '../../ui/data.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { ErrorNotice, Notice } from '../../ui/notice.tsx';
+import { Section } from '../../ui/page.tsx';
+import { Badge, Meter, type Tone } from '../../ui/state.tsx';
+import { s3Url } from './address.ts';
+import { versionFlag } from './object-actions.tsx';
+
+/** The copies on one volume. `state` is the worst of them. */
+type Disk = BlockCopy & { readonly bytes: number };
+
+type Tally = {
+  readonly disks: ReadonlyMap<string, Disk>;
+  readonly bytes: number;
+  readonly copies: number;
+  readonly badCopies: number;
+  /** The blocks of which no copy could be found or read. */
+  readonly lostBlocks: number;
+};
+
+const nothing: Tally = { disks: new Map(), bytes: 0, copies: 0, badCopies: 0, lostBlocks: 0 };
+
+/** From the best state to the worst. */
+const states: Readonly<Record<CopyState, { readonly text: string; readonly tone: Tone }>> = {
+  good: { text: 'Verified', tone: 'good' },
+  present: { text: 'Present', tone: 'accent' },
+  unreachable: { text: 'Unreachable', tone: 'warn' },
+  missing: { text: 'Missing', tone: 'bad' },
+  damaged: { text: 'Damaged', tone: 'bad' },
+};
+
+function add(tally: Tally, { bytes, copies }: BlockCopies): Tally {
+  const rank = (state: CopyState) => Object.keys(states).indexOf(state);
+  const disks = new Map(tally.disks);
+  for (const copy of copies) {
+    const before = disks.get(copy.volume) ?? { ...copy, bytes: 0 };
+    disks.set(copy.volume, { ...(rank(copy.state) > rank(before.state) ? copy : before), bytes: before.bytes + bytes });
+  }
+  const bad = copies.filter(({ state }) => rank(state) > rank('present')).length;
+  return {
+    disks,
+    bytes: tally.bytes + bytes,
+    copies: tally.copies + copies.length,
+    badCopies: tally.badCopies + bad,
+    lostBlocks: tally.lostBlocks + Number(bad === copies.length),
+  };
+}
+
+export function Copies({ object, head }: { readonly object: ObjectRef; readonly head: ObjectHead }) {
+  const { bucket, key } = object;
+  const mayLocate = useCan('admin:objectLocations', { bucket, key }) === true && head.bytes > 0;
+  const mayVerify = useCan('admin:verifyObject', { bucket, key }) === true && head.bytes > 0;
+  const located = useQuery({
+    queryKey: ['copies', object, head.etag],
+    queryFn: ({ signal }) => callAdmin('objectLocations', object, signal),
+    enabled: mayLocate,
+    refetchOnWindowFocus: false,
+  });
+  const [verified, setVerified] = useState<Tally>();
+  const running = useRef<AbortController>(undefined);
+  useEffect(() => () => running.current?.abort(), []);
+  const verify = useMutation({
+    mutationFn: async () => {
+      running.current = new AbortController();
+      setVerified(nothing);
+      for await (const block of streamAdmin('verifyObject', object, running.current.signal))
+        setVerified((before = nothing) => add(before, block));
+    },
+  });
+  const isReplicated = head.headers['x-copyset-durable-in'] !== undefined;
+  if (!mayLocate && !mayVerify && !isReplicated) return null;
+  const result = verify.isSuccess ? verified : undefined;
+  const button = (
+    <Button
+      variant="default"
+      size="xs"
+      leftSection={<ShieldCheck size={15} />}
+      loading={verify.isPending}
+      onClick={() => verify.mutate()}
+    >
+      Verify
+    </Button>
+  );
+  return (
+    <Section title="Copies" description={describeBlocks(located.data)} actions={mayVerify && button} isFlush>
+      {result !== undefined && <Disks tally={result} />}
+      {result === undefined && mayLocate && (
+        <Loaded query={located}>{(blocks) => <Disks tally={blocks.reduce(add, nothing)} />}</Loaded>
+      )}
+      {(isReplicated || !verify.isIdle) && (
+        <Stack px="lg" pb="lg" pt="xs" gap="sm">
+          {isReplicated && <Sites bucket={bucket} head={head} />}
+          {verify.isPending && <Meter fraction={(verified?.bytes ?? 0) / head.bytes} label="Verified" />}
+          <ErrorNotice error={verify.error} />
+          {result !== undefined && <Verdict tally={result} />}
+          {!verify.isIdle && <Command>{`copyset object verify ${versionFlag(object)}${sh`${s3Url(object)}`}`}</Command>}
+        </Stack>
+      )}
+    </Section>
+  );
+}
+
+function describeBlocks(blocks: readonly BlockCopies[] | undefined): string | undefined {
+  const data = blocks?.filter(({ holds }) => holds === 'data') ?? [];
+  if (data[0] === undefined) return undefined;
+  const { copies, spread } = data[0].placement;
+  const count = `${blocks?.length === maxItems ? 'The first ' : ''}${counted(data.length, 'block')}`;
+  return copies === 1 ? `${count} with a single copy` : `${count} in ${copies} copies, each on its own ${spread}`;
+}
+
+function Disks({ tally }: { readonly tally: Tally }) {
+  const status = useStatus().data;
+  const disks = [...tally.disks.values()].map((disk) => {
+    const { name = '', node = disk.domain.split('/')[3] } = status?.volumes.find(({ id }) => id === disk.volume) ?? {};
+    return { ...disk, name, node };
+  });
+  const rows = disks.toSorted((a, b) =>
+    `${a.node} ${a.path}`.localeCompare(`${b.node} ${b.path}`, 'en', { numeric: true }),
+  );
+  const hasNodes = status?.nodes !== undefined || disks.some(({ node }) => node !== disks[0]?.node);
+  const nodeColumn: Column<(typeof rows)[number]> = {
+    head: 'Node',
+    cell: ({ node, domain }) => <span title={domain}>{node}</span>,
+  };
+  const columns: readonly (typeof nodeColumn)[] = [
+    ...(hasNodes ? [nodeColumn] : []),
+    {
+      head: 'Disk',
+      cell: ({ name, path }) => (
+        <Text truncate maw={hasNodes ? '14rem' : '21rem'} size="xs" c="dimmed" title={path}>
+          {name && (
+            <Text span fw={500} size="sm" c="var(--text)" mr="xs">
+              {name}
+            </Text>
+          )}
+          {path}
+        </Text>
+      ),
+    },
+    { head: 'Holds', cell: ({ bytes }) => printBytes(bytes), right: true },
+    { head: 'State', cell: ({ state }) => <Badge tone={states[state].tone}>{states[state].text}</Badge>, right: true },
+  ];
+  return <DataTable label="Disks" columns={columns} rows={rows} keyOf={({ volume }) => volume} />;
+}
+
+function Verdict({ tally: { copies, badCopies, lostBlocks } }: { readonly tally: Tally }) {
+  const repair = 'Damaged and missing copies are repaired from the good ones.';
+  const [tone, text]: [Tone, string] =
+    lostBlocks > 0
+      ? ['bad', `No good copy was found of ${counted(lostBlocks, 'block')}. \`copyset status\` says what to do.`]
+      : badCopies > 0
+        ? ['warn', `The object can be read, but ${badCopies} of ${copies} copies failed the check. ${repair}`]
+        : ['good', 'Every copy in this site was read and matches its hash.'];
+  return (
+    <div role="status">
+      <Notice tone={tone}>{text}</Notice>
+    </div>
+  );
+}
+
+/** Only the home knows about all sites, so a site that is not confirmed may have the version too. */
+function Sites({ bucket, head: { headers } }: { readonly bucket: string; readonly head: ObjectHead }) {
+  const confirmed = headers['x-copyset-durable-in']?.split(',') ?? [];
+  const others = useBucket(bucket)?.sites?.filter((site) => !confirmed.includes(site)) ?? [];
+  const isPending = headers['x-amz-replication-status'] === 'PENDING';
+  return (
+    <Group gap="xs">
+      <Text c="dimmed">{`Durable in ${confirmed.length} of ${headers['x-copyset-site-count']} sites`}</Text>
+      {confirmed.map((site) => (
+        <Badge key={site} tone="good">
+          {site}
+        </Badge>
+      ))}
+      {others.map((site) => (
+        <Badge
+          key={site}
+          tone={isPending ? 'warn' : 'neutral'}
+        >{`${site}: ${isPending ? 'not yet' : 'not known here'}`}</Badge>
+      ))}
+    </Group>
+  );
+}

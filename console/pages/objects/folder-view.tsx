@@ -1,0 +1,196 @@
+/** The content of a bucket or of one of its folders, with the actions on it. */
+import { Button, FileButton, Group, Switch, Text, TextInput } from '@mantine/core';
+import { useDebouncedValue } from '@mantine/hooks';
+import { FolderOpen, FolderPlus, Search, SearchX, Settings, Trash2, Upload } from 'lucide-react';
+import { useEffect, useRef, useState } from 'react';
+import { Link, useLocation } from 'wouter';
+import type { BucketStatus } from '../../../src/admin/contract.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printBytes, printLine } from '../../../src/command/print.ts';
+import { useBucket, useDocument } from '../../api/buckets.ts';
+import { deletePrefix } from '../../api/objects.ts';
+import { useCan, useSession } from '../../api/session.ts';
+import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
+import { sh } from '../../ui/command.tsx';
+import { Empty } from '../../ui/empty.tsx';
+import { Page } from '../../ui/page.tsx';
+import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
+import { Breadcrumbs } from './breadcrumbs.tsx';
+import { approximate } from './bucket-size.ts';
+import { DeleteEffect } from './object-actions.tsx';
+import { ObjectList } from './object-list.tsx';
+import { DropZone } from './upload/drop-zone.tsx';
+import { addUpload } from './upload/queue.ts';
+import { Uploads } from './upload/uploads.tsx';
+
+type Folder = { readonly bucket: string; readonly folder: string };
+type Props = Folder & { readonly search: string; readonly withDeleted: boolean };
+
+export function FolderView({ bucket, folder, search, withDeleted }: Props) {
+  const [, navigate] = useLocation();
+  const [dialog, setDialog] = useState<'new' | 'delete'>();
+  const [searched] = useDebouncedValue(search, 200);
+  const resetChooser = useRef<() => void>(null);
+  const { name: user } = useSession();
+  const status = useBucket(bucket);
+  const versioning = useDocument(bucket, 'versioning');
+  const mayUpload = useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` });
+  const mayDelete = useCan('s3:DeleteObject', { bucket, key: `${folder}*` });
+  const mayListVersions = useCan('s3:ListBucketVersions', { bucket, prefix: folder });
+  const hasVersions = mayListVersions && (versioning.isError || versioning.data?.Status !== undefined);
+  const show = (view: Pick<Props, 'search' | 'withDeleted'>) =>
+    navigate(hrefOf(bucket, { prefix: folder, search: view.search, deleted: view.withDeleted ? 'yes' : '' }), {
+      replace: true,
+    });
+  const upload = (path: string, file: File) => addUpload({ user, bucket, key: folder + path }, file);
+  const uploadChosen = (files: readonly File[]) => {
+    for (const file of files) upload(file.name, file);
+    resetChooser.current?.();
+  };
+  const title = folder === '' ? bucket : nameOf(folder);
+  return (
+    <Page
+      title={title}
+      above={<Breadcrumbs bucket={bucket} folder={folder === '' ? undefined : folderOf(folder.slice(0, -1))} />}
+      description={folder === '' && status !== undefined && describeBucket(status)}
+      actions={
+        <>
+          {folder === '' && (status !== undefined || versioning.isSuccess) && (
+            <Button
+              component={Link}
+              href={`/buckets/${bucket}/settings`}
+              variant="default"
+              leftSection={<Settings size={16} />}
+            >
+              Settings
+            </Button>
+          )}
+          {folder !== '' && mayDelete && (
+            <Button variant="default" leftSection={<Trash2 size={16} />} onClick={() => setDialog('delete')}>
+              Delete folder
+            </Button>
+          )}
+          {mayUpload && (
+            <>
+              <Button variant="default" leftSection={<FolderPlus size={16} />} onClick={() => setDialog('new')}>
+                New folder
+              </Button>
+              <FileButton multiple resetRef={resetChooser} onChange={uploadChosen}>
+                {(props) => (
+                  <Button leftSection={<Upload size={16} />} {...props}>
+                    Upload
+                  </Button>
+                )}
+              </FileButton>
+            </>
+          )}
+        </>
+      }
+    >
+      {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFile={upload} />}
+      <Uploads bucket={bucket} />
+      <div className="card object-card">
+        <Group justify="space-between" p="md" px="lg">
+          <TextInput
+            type="search"
+            aria-label="Search by prefix"
+            placeholder="Search by the start of a name"
+            leftSection={<Search size={15} />}
+            w="22rem"
+            value={search}
+            onChange={(event) => show({ search: event.currentTarget.value, withDeleted })}
+          />
+          {(hasVersions || withDeleted) && (
+            <Switch
+              label="Show deleted objects"
+              checked={withDeleted}
+              onChange={() => show({ search, withDeleted: !withDeleted })}
+            />
+          )}
+        </Group>
+        <ObjectList key={`${withDeleted}/${searched}`} {...{ bucket, folder, withDeleted }} prefix={folder + searched}>
+          {searched === '' ? (
+            <Empty
+              icon={FolderOpen}
+              title={`This ${folder === '' ? 'bucket' : 'folder'} is empty`}
+              command={mayUpload ? sh`copyset cp -r ./data ${s3Url({ bucket, key: folder })}` : undefined}
+            >
+              {mayUpload
+                ? 'Drop files or folders on this page, or copy a directory from the command line.'
+                : 'Objects appear here when somebody uploads them.'}
+            </Empty>
+          ) : (
+            <Empty icon={SearchX} title={`No name begins with “${printLine(searched)}”`}>
+              The search is case-sensitive. Type a slash to search inside a folder.
+            </Empty>
+          )}
+        </ObjectList>
+      </div>
+      {dialog === 'new' && <NewFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
+      {dialog === 'delete' && <DeleteFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
+    </Page>
+  );
+}
+
+function describeBucket(bucket: BucketStatus): string {
+  const { objects = 0, usedBytes = 0, copies, sites } = bucket;
+  const facts = [
+    approximate(bucket, counted(objects, 'object')),
+    approximate(bucket, printBytes(usedBytes)),
+    counted(copies, 'copy', 'copies'),
+  ];
+  return [...facts, ...(sites === undefined ? [] : [`in the sites ${sites.join(', ')}`])].join(' · ');
+}
+
+/** A folder is only a prefix of keys, so this opens it without storing anything. */
+function NewFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () => void }) {
+  const [, navigate] = useLocation();
+  const open = (form: FormData) =>
+    navigate(hrefOf(bucket, { prefix: `${folder}${String(form.get('name')).replace(/\/$/, '')}/` }));
+  return (
+    <Dialog title="New folder" onClose={onClose}>
+      <form action={open}>
+        <TextInput
+          name="name"
+          label="Name"
+          description="The folder exists once you upload something into it."
+          required
+          withAsterisk={false}
+          autoComplete="off"
+          data-autofocus
+        />
+        <Group justify="flex-end" mt="md">
+          <Button type="submit">Open</Button>
+        </Group>
+      </form>
+    </Dialog>
+  );
+}
+
+/** Closing the dialog stops the deletion. */
+function DeleteFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () => void }) {
+  const [, navigate] = useLocation();
+  const [deleted, setDeleted] = useState(0);
+  const running = useRef<AbortController>(undefined);
+  useEffect(() => () => running.current?.abort(), []);
+  const run = async () => {
+    running.current = new AbortController();
+    const onDeleted = (count: number) => setDeleted((before) => before + count);
+    await deletePrefix({ bucket, prefix: folder }, { signal: running.current.signal, onDeleted });
+    navigate(hrefOf(bucket, { prefix: folderOf(folder.slice(0, -1)) }));
+  };
+  return (
+    <ActionDialog
+      title={`Delete the folder ${nameOf(folder)}`}
+      label="Delete"
+      confirmName={nameToConfirm(bucket, folder)}
+      command={sh`copyset rm -r --yes ${s3Url({ bucket, key: folder })}`}
+      {...{ run, onClose }}
+    >
+      <Text>
+        This deletes every object in the folder and in its subfolders. <DeleteEffect bucket={bucket} />
+      </Text>
+      {deleted > 0 && <Text role="status">{counted(deleted, 'object')} deleted so far.</Text>}
+    </ActionDialog>
+  );
+}

@@ -1,0 +1,150 @@
+/** The folders and objects under a prefix. Only the visible rows exist, and scrolling loads the next page. */
+import { Anchor, Table, Text } from '@mantine/core';
+import { useInfiniteQuery } from '@tanstack/react-query';
+import { useVirtualizer } from '@tanstack/react-virtual';
+import { File, Folder } from 'lucide-react';
+import { type KeyboardEvent, type ReactNode, useEffect, useMemo, useRef } from 'react';
+import { Link } from 'wouter';
+import { counted } from '../../../src/base/counted.ts';
+import { printBytes, printLine } from '../../../src/command/print.ts';
+import { type Cursor, type ListedObject, type Listing, listObjects } from '../../api/objects.ts';
+import { requirePermission } from '../../api/s3.ts';
+import { Ago } from '../../ui/data.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { Badge } from '../../ui/state.tsx';
+import { hrefOf } from './address.ts';
+
+type Props = {
+  readonly bucket: string;
+  /** Names are shown without this part of the prefix. */
+  readonly folder: string;
+  readonly prefix: string;
+  readonly withDeleted: boolean;
+  /** What to show if there are no entries. */
+  readonly children: ReactNode;
+};
+
+type Entry = { readonly key: string; readonly object?: ListedObject };
+
+const rowHeight = 42;
+/** The next page is loaded when this few rows are left below the visible ones. */
+const rowsAhead = 50;
+
+/** The row that was opened last. When the user returns to its list, the row is in view and has the focus. */
+let lastOpened: { readonly list: string; readonly index: number } | undefined;
+
+export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Props) {
+  const isShort = (pages: readonly Listing[] | undefined) => pages?.length === 1 && pages[0]?.next === undefined;
+  const query = useInfiniteQuery({
+    queryKey: ['objects', bucket, prefix, withDeleted],
+    queryFn: async ({ pageParam: after, signal }) => {
+      await requirePermission({ action: withDeleted ? 's3:ListBucketVersions' : 's3:ListBucket', bucket, prefix });
+      return listObjects({ bucket, prefix, delimiter: '/', withVersions: withDeleted, after }, signal);
+    },
+    initialPageParam: {} as Cursor,
+    getNextPageParam: ({ next }) => next,
+    // An update loads all pages again, so only a short list is kept up to date.
+    refetchInterval: ({ state }) => isShort(state.data?.pages) && 5000,
+    refetchOnWindowFocus: false,
+    staleTime: ({ state }) => (isShort(state.data?.pages) ? 0 : 60_000),
+  });
+  const { data, hasNextPage, isFetching, isError, fetchNextPage } = query;
+  const entries = useMemo(() => data?.pages.flatMap((page) => entriesOf(page, folder)) ?? [], [data, folder]);
+  const scroller = useRef<HTMLDivElement>(null);
+  const list = hrefOf(bucket, { prefix, deleted: String(withDeleted) });
+  const returnsTo = useRef(lastOpened?.list === list ? lastOpened.index : undefined);
+  const virtualizer = useVirtualizer({
+    count: entries.length,
+    getScrollElement: () => scroller.current,
+    estimateSize: () => rowHeight,
+    initialOffset: Math.max(0, (returnsTo.current ?? 0) - 5) * rowHeight,
+    overscan: 10,
+  });
+  const rows = virtualizer.getVirtualItems();
+  const [first, last] = [rows[0]?.index ?? 0, rows.at(-1)?.index ?? -1];
+  const needsMore = hasNextPage && !isFetching && !isError && last + rowsAhead >= entries.length;
+  useEffect(() => {
+    if (needsMore && data !== undefined) void fetchNextPage();
+  }, [needsMore, data, fetchNextPage]);
+  const focusOnReturn = (index: number) => (link: HTMLAnchorElement | null) => {
+    if (link === null || returnsTo.current !== index) return;
+    [returnsTo.current, lastOpened] = [undefined, undefined];
+    link.focus();
+  };
+  const table = (
+    <>
+      <div ref={scroller} className="object-list">
+        <Table
+          aria-label="Objects"
+          aria-rowcount={hasNextPage ? -1 : entries.length + 1}
+          layout="fixed"
+          verticalSpacing={0}
+          highlightOnHover
+          stickyHeader
+        >
+          <Table.Thead>
+            <Table.Tr h={36} aria-rowindex={1}>
+              <Table.Th>Name</Table.Th>
+              <Table.Th ta="right" w="8rem">
+                Size
+              </Table.Th>
+              <Table.Th ta="right" w="11rem">
+                Modified
+              </Table.Th>
+            </Table.Tr>
+          </Table.Thead>
+          <Table.Tbody onKeyDown={moveFocus}>
+            <tr aria-hidden style={{ height: first * rowHeight }} />
+            {entries.slice(first, last + 1).map(({ key, object }, at) => (
+              <Table.Tr key={`${object === undefined}/${key}`} h={rowHeight} aria-rowindex={first + at + 2}>
+                <Table.Td>
+                  <Anchor
+                    component={Link}
+                    href={hrefOf(bucket, object ? { key } : { prefix: key, deleted: withDeleted ? 'yes' : '' })}
+                    className="entry-link"
+                    ref={focusOnReturn(first + at)}
+                    onClick={() => {
+                      lastOpened = { list, index: first + at };
+                    }}
+                  >
+                    {object ? <File size={16} aria-hidden /> : <Folder size={16} aria-hidden />}
+                    <span>{printLine(key.slice(folder.length) || '/')}</span>
+                  </Anchor>
+                </Table.Td>
+                <Table.Td ta="right">
+                  {object?.isDeleteMarker ? <Badge>Deleted</Badge> : object && printBytes(object.bytes)}
+                </Table.Td>
+                <Table.Td ta="right" c="dimmed">
+                  {object && <Ago ms={object.modifiedAtMs} />}
+                </Table.Td>
+              </Table.Tr>
+            ))}
+            <tr aria-hidden style={{ height: (entries.length - last - 1) * rowHeight }} />
+          </Table.Tbody>
+        </Table>
+      </div>
+      <Text size="xs" c="dimmed" px="lg" py="xs">
+        {counted(entries.length, 'entry', 'entries')}
+        {hasNextPage && ' so far. Scroll for more, or search.'}
+      </Text>
+    </>
+  );
+  return <Loaded query={query}>{() => (entries.length === 0 && !hasNextPage ? children : table)}</Loaded>;
+}
+
+/** Some clients store an empty object with the name of a folder, which is not shown inside that folder. */
+function entriesOf({ folders, objects }: Listing, folder: string): Entry[] {
+  const shown = objects.filter(({ key, bytes, isLatest }) => isLatest && (key !== folder || bytes > 0));
+  return [...folders.map((key) => ({ key })), ...shown.map((object) => ({ key: object.key, object }))];
+}
+
+function moveFocus(event: KeyboardEvent): void {
+  const row = (event.target as Element).closest('tr');
+  const next = { ArrowDown: row?.nextElementSibling, ArrowUp: row?.previousElementSibling }[event.key]?.querySelector(
+    'a',
+  );
+  if (!next) return;
+  event.preventDefault();
+  next.focus({ preventScroll: true });
+  next.scrollIntoView({ block: 'nearest' });
+}

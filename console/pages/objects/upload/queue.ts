@@ -1,0 +1,156 @@
+/**
+ * The uploads of this tab. They continue while the user is on other pages. A reload ends them, because the page loses
+ * access to the files, so the ids of multipart uploads are kept in the browser's storage. An id is not a secret.
+ */
+import { useSyncExternalStore } from 'react';
+import { headObject } from '../../../api/objects.ts';
+import { refresh } from '../../../api/query-client.ts';
+import { isDenied } from '../../../api/request.ts';
+import { isMissing, requirePermission, s3 } from '../../../api/s3.ts';
+import { maxParallel, uploadFile } from '../../../api/upload.ts';
+
+type Destination = { readonly user: string; readonly bucket: string; readonly key: string };
+
+export type Upload = Destination & {
+  readonly bytes: number;
+  /** `exists` waits for the user to allow replacing an object. `interrupted` waits for the file. */
+  state: 'waiting' | 'sending' | 'done' | 'failed' | 'exists' | 'interrupted';
+  sentBytes: number;
+  readonly file?: File;
+  uploadId?: string | undefined;
+  mayReplace?: boolean;
+  error?: unknown;
+  stop?: AbortController;
+};
+
+const storagePrefix = 'copyset-upload:';
+const idOf = ({ user, bucket, key }: Destination) => storagePrefix + JSON.stringify([user, bucket, key]);
+
+const uploads = new Map<string, Upload>(
+  Object.entries(localStorage)
+    .filter(([id]) => id.startsWith(storagePrefix))
+    .map(([id, text]) => [id, { ...JSON.parse(text), state: 'interrupted', sentBytes: 0 }]),
+);
+const queue: Upload[] = [];
+let sendingCount = 0;
+
+const listeners = new Set<() => void>();
+let snapshot = [...uploads.values()];
+
+/** Returns a function that runs `work` a little later, once for all calls until then. */
+function batched(delayMs: number, work: () => void): () => void {
+  let isPlanned = false;
+  return () => {
+    if (isPlanned) return;
+    isPlanned = true;
+    setTimeout(() => {
+      isPlanned = false;
+      work();
+    }, delayMs);
+  };
+}
+
+const refreshSoon = batched(500, () => void refresh());
+const changed = batched(100, () => {
+  snapshot = [...uploads.values()];
+  for (const listener of listeners) listener();
+});
+
+function subscribe(listener: () => void): () => void {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}
+
+export function useUploads(user: string): readonly Upload[] {
+  return useSyncExternalStore(subscribe, () => snapshot).filter((upload) => upload.user === user);
+}
+
+window.addEventListener('beforeunload', (event) => {
+  if (sendingCount > 0) event.preventDefault();
+});
+
+/** Continues an earlier upload to the same key, if there is one. */
+export function addUpload(destination: Destination, file: File): void {
+  const { user, bucket, key } = destination;
+  const earlier = uploads.get(idOf(destination));
+  earlier?.stop?.abort();
+  const uploadId = earlier?.uploadId;
+  const upload: Upload = { user, bucket, key, file, bytes: file.size, sentBytes: 0, state: 'waiting', uploadId };
+  uploads.set(idOf(upload), upload);
+  startUpload(upload);
+}
+
+/** Also repeats a failed upload, or replaces the object that exists. */
+export function startUpload(upload: Upload): void {
+  upload.mayReplace ||= upload.state === 'exists';
+  Object.assign(upload, { state: 'waiting', sentBytes: 0, error: undefined, stop: new AbortController() });
+  queue.push(upload);
+  startQueued();
+}
+
+function startQueued(): void {
+  for (const upload of queue.splice(0, maxParallel - sendingCount)) {
+    sendingCount += 1;
+    upload.state = 'sending';
+    void send(upload)
+      .catch((error: unknown) => Object.assign(upload, { state: 'failed', error }))
+      .finally(() => {
+        sendingCount -= 1;
+        startQueued();
+      });
+  }
+  changed();
+}
+
+async function send(upload: Upload): Promise<void> {
+  const { user, bucket, key, bytes, file, uploadId, stop } = upload;
+  if (file === undefined || stop === undefined || stop.signal.aborted) return;
+  if (!upload.mayReplace && (await exists(upload, stop.signal))) {
+    upload.state = 'exists';
+    return;
+  }
+  await uploadFile({
+    ...{ bucket, key, file, uploadId, signal: stop.signal },
+    onCreated: (created) => {
+      upload.uploadId = created;
+      localStorage.setItem(idOf(upload), JSON.stringify({ user, bucket, key, bytes, uploadId: created }));
+    },
+    onProgress: (more) => {
+      upload.sentBytes += more;
+      changed();
+    },
+  });
+  localStorage.removeItem(idOf(upload));
+  Object.assign(upload, { state: 'done', uploadId: undefined });
+  refreshSoon();
+  // The earlier multipart upload is still open if this file was too small to use it.
+  await abortParts({ bucket, key, uploadId });
+}
+
+/** A user who may only write cannot know whether the object exists. */
+async function exists({ bucket, key }: Destination, signal: AbortSignal): Promise<boolean> {
+  try {
+    await headObject({ bucket, key }, signal);
+    return true;
+  } catch (error) {
+    if (isMissing(error) || isDenied(error)) return false;
+    throw error;
+  }
+}
+
+/** Stops the upload, deletes its parts, and removes it from the list. */
+export function dismissUpload(upload: Upload): void {
+  upload.stop?.abort();
+  uploads.delete(idOf(upload));
+  localStorage.removeItem(idOf(upload));
+  void abortParts(upload);
+  changed();
+}
+
+/** If this fails, the parts stay until a lifecycle rule or an operator aborts the upload. */
+async function abortParts({ bucket, key, uploadId }: Pick<Upload, 'bucket' | 'key' | 'uploadId'>): Promise<void> {
+  if (uploadId === undefined) return;
+  await requirePermission({ action: 's3:AbortMultipartUpload', bucket, key })
+    .then(() => s3('DELETE', { bucket, key, query: { uploadId } }))
+    .catch(() => undefined);
+}

@@ -1,0 +1,101 @@
+import { Box, Button, CloseButton, FileButton, Group, Stack, Text } from '@mantine/core';
+import { counted } from '../../../../src/base/counted.ts';
+import { printBytes, printCount, printLine } from '../../../../src/command/print.ts';
+import { useSession } from '../../../api/session.ts';
+import { Command, sh } from '../../../ui/command.tsx';
+import { Section } from '../../../ui/page.tsx';
+import { sentence } from '../../../ui/prose.tsx';
+import { Badge, Meter } from '../../../ui/state.tsx';
+import { nameOf, s3Url } from '../address.ts';
+import { addUpload, dismissUpload, startUpload, type Upload, useUploads } from './queue.ts';
+
+const maxShown = 5;
+/** The uploads that need the user come first. */
+const order = ['failed', 'exists', 'interrupted', 'sending', 'waiting', 'done'] as const;
+
+/** Shows the uploads to a bucket, if there are any. */
+export function Uploads({ bucket }: { readonly bucket: string }) {
+  const uploads = useUploads(useSession().name).filter((upload) => upload.bucket === bucket);
+  const byState = Object.groupBy(uploads, ({ state }) => state);
+  const sorted = order.flatMap((state) => byState[state] ?? []);
+  const [first] = sorted;
+  if (first === undefined) return null;
+  const { done = [], failed = [], exists = [] } = byState;
+  const forAll = (label: string, some: readonly Upload[], action: (upload: Upload) => void) => (
+    <Button variant="default" size="xs" onClick={() => some.forEach(action)}>
+      {label}
+    </Button>
+  );
+  return (
+    <Section
+      title="Uploads"
+      description={
+        <span role="status">{`${printCount(done.length)} of ${counted(uploads.length, 'file')} uploaded`}</span>
+      }
+      actions={
+        <>
+          {failed.length > 1 && forAll('Retry all', failed, startUpload)}
+          {exists.length > 1 && forAll(`Replace all ${printCount(exists.length)}`, exists, startUpload)}
+          {done.length === uploads.length
+            ? forAll('Clear', done, dismissUpload)
+            : uploads.length > 1 && forAll('Cancel the rest', uploads, dismissUpload)}
+        </>
+      }
+    >
+      {sorted.slice(0, maxShown).map((upload) => (
+        <UploadRow key={upload.key} upload={upload} />
+      ))}
+      {sorted.length > maxShown && <Text c="dimmed">And {printCount(sorted.length - maxShown)} more.</Text>}
+      <Command>{sh`copyset cp ${`./${nameOf(first.key)}`} ${s3Url(first)}`}</Command>
+    </Section>
+  );
+}
+
+function UploadRow({ upload }: { readonly upload: Upload }) {
+  const { state, bytes, sentBytes, error } = upload;
+  const name = printLine(upload.key);
+  const text = {
+    waiting: `${printBytes(bytes)}, waiting`,
+    sending: `${printBytes(sentBytes)} of ${printBytes(bytes)}`,
+    done: printBytes(bytes),
+    failed: error instanceof Error ? sentence(error.message) : '',
+    exists: 'An object with this name exists.',
+    interrupted: `This upload of ${printBytes(bytes)} was interrupted. Select the file again to continue.`,
+  }[state];
+  return (
+    <Group wrap="nowrap" gap="sm">
+      <Stack gap={0} flex={1} miw={0}>
+        <Text fw={500} truncate>
+          {name}
+        </Text>
+        <Text size="xs" c={state === 'failed' ? 'var(--bad)' : 'dimmed'}>
+          {text}
+        </Text>
+      </Stack>
+      {state === 'sending' && (
+        <Box w="35%">
+          <Meter fraction={sentBytes / bytes} label={`Upload of ${name}`} />
+        </Box>
+      )}
+      {state === 'done' && <Badge tone="good">Uploaded</Badge>}
+      {(state === 'failed' || state === 'exists') && (
+        <Button variant="default" size="xs" onClick={() => startUpload(upload)}>
+          {state === 'failed' ? 'Retry' : 'Replace'}
+        </Button>
+      )}
+      {state === 'interrupted' && (
+        <FileButton onChange={(file) => file && addUpload(upload, file)}>
+          {(props) => (
+            <Button variant="default" size="xs" {...props}>
+              Select the file
+            </Button>
+          )}
+        </FileButton>
+      )}
+      <CloseButton
+        aria-label={`${state === 'done' ? 'Hide' : 'Cancel'} ${name}`}
+        onClick={() => dismissUpload(upload)}
+      />
+    </Group>
+  );
+}

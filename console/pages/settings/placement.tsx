@@ -1,0 +1,141 @@
+/** How many copies a bucket has, where they are, and how much it may hold. */
+import { Box, Group, NativeSelect, Text, TextInput } from '@mantine/core';
+import { useState } from 'react';
+import type { BucketStatus, JobProgress } from '../../../src/admin/contract.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printBytes } from '../../../src/command/print.ts';
+import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
+import { useCan } from '../../api/session.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { sh } from '../../ui/command.tsx';
+import { JobBar } from '../../ui/job-bar.tsx';
+import { Notice } from '../../ui/notice.tsx';
+import { Meter } from '../../ui/state.tsx';
+import { approximate } from '../objects/bucket-size.ts';
+import { type Editor, Setting } from './setting.tsx';
+
+export function Placement({ status }: { readonly status: BucketStatus }) {
+  const { name: bucket, copies, writeQuorum, placement } = status;
+  const job = useJob();
+  const running = useStatus().data?.jobs.find((each) => each.kind === 'move' && each.bucket === bucket);
+  const mayChange = useCan('admin:placeBucket', { bucket });
+  return (
+    <Setting
+      title="Copies"
+      description="Each copy is in another failure domain, such as a disk, a node or a rack."
+      edit={mayChange && ((onClose) => <EditPlacement current={status} {...{ bucket, job, onClose }} />)}
+    >
+      <div>
+        <Text>{`${counted(copies, 'copy', 'copies')} ${placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}`}</Text>
+        <Text c="dimmed">A write is acknowledged when {counted(writeQuorum, 'copy is', 'copies are')} durable.</Text>
+      </div>
+      <JobBar progress={job.progress ?? running} error={job.error} />
+    </Setting>
+  );
+}
+
+function EditPlacement({
+  bucket,
+  current,
+  job,
+  onClose,
+}: Editor<BucketStatus> & { readonly job: FollowedJob<JobProgress> }) {
+  const [copies, setCopies] = useState(current.copies);
+  const [rule, setRule] = useState(current.placement);
+  const kinds = [...new Set(useStatus().data?.volumes.map(({ kind }) => kind))];
+  const placement = rule.trim() || 'any';
+  const isFewer = copies < current.copies;
+  return (
+    <ActionDialog
+      title="Change the copies"
+      label="Apply"
+      confirmName={isFewer ? bucket : undefined}
+      command={sh`copyset bucket placement ${bucket} ${placement} --copies ${copies}`}
+      run={() => job.start((signal) => streamAdmin('placeBucket', { bucket, placement, copies }, signal))}
+      onClose={onClose}
+    >
+      <Text>New objects follow at once. Existing objects are moved while they stay in use.</Text>
+      <NativeSelect
+        label="Copies"
+        data={[...'12345']}
+        value={copies}
+        onChange={(event) => setCopies(Number(event.currentTarget.value))}
+        data-autofocus
+      />
+      <TextInput
+        label="Placement rule"
+        description={`“any”, or copies by kind of volume, such as “nvme=2,s3=1”.${kinds.length > 0 ? ` This store has: ${kinds.join(', ')}.` : ''}`}
+        value={rule}
+        onChange={(event) => setRule(event.currentTarget.value)}
+      />
+      {isFewer && (
+        <Notice tone="warn">
+          {copies === 1
+            ? 'With one copy, the loss of any disk loses data.'
+            : 'With fewer copies, the bucket survives fewer failures.'}
+        </Notice>
+      )}
+    </ActionDialog>
+  );
+}
+
+export function Quota({ status }: { readonly status: BucketStatus }) {
+  const { name: bucket, usedBytes = 0, quotaBytes } = status;
+  const mayChange = useCan('admin:setQuota', { bucket });
+  const used = approximate(status, printBytes(usedBytes));
+  const fraction = usedBytes / (quotaBytes || 1);
+  return (
+    <Setting
+      title="Quota"
+      description="Limits the size of all versions and unfinished uploads together."
+      edit={mayChange && ((onClose) => <EditQuota current={quotaBytes} {...{ bucket, onClose }} />)}
+    >
+      <Text>
+        {quotaBytes === undefined ? `No limit. The bucket holds ${used}.` : `${used} of ${printBytes(quotaBytes)} used`}
+      </Text>
+      {quotaBytes !== undefined && (
+        <Box maw="20rem">
+          <Meter fraction={fraction} label="Used quota" tone={fraction < 0.9 ? 'accent' : 'warn'} />
+        </Box>
+      )}
+    </Setting>
+  );
+}
+
+const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
+
+function EditQuota({ bucket, current, onClose }: Editor<number | undefined>) {
+  const [power, setPower] = useState(current ? units.findLastIndex((_, at) => current % 1024 ** at === 0) : 3);
+  const [amount, setAmount] = useState(current === undefined ? '' : String(current / 1024 ** power));
+  const isValid = /^\d*$/.test(amount);
+  return (
+    <ActionDialog
+      title="Change the quota"
+      label="Save"
+      isDisabled={!isValid}
+      command={sh`copyset bucket quota ${bucket} ${amount === '' ? 'none' : amount + units[power]}`}
+      run={() => callAdmin('setQuota', { bucket, ...(amount && { bytes: Number(amount) * 1024 ** power }) })}
+      onClose={onClose}
+    >
+      <Text>Writes that would exceed the quota are refused. Nothing is deleted.</Text>
+      <Group align="flex-start" gap="xs">
+        <TextInput
+          label="Limit"
+          placeholder="No limit"
+          inputMode="numeric"
+          flex={1}
+          value={amount}
+          error={!isValid && 'Enter a whole number'}
+          onChange={(event) => setAmount(event.currentTarget.value.trim())}
+          data-autofocus
+        />
+        <NativeSelect
+          label="Unit"
+          data={units}
+          value={units[power]}
+          onChange={(event) => setPower(event.currentTarget.selectedIndex)}
+        />
+      </Group>
+    </ActionDialog>
+  );
+}

@@ -1,0 +1,41 @@
+/** Opens a bucket whose objects are all in one folder, scrolls it, and searches it. */
+import { expect } from 'vitest';
+import { mapBounded } from '../../../src/base/async/promises.ts';
+import { S3Client } from '../../support/client.ts';
+import type { TestSite } from '../../support/joined-sites.ts';
+import type { Visit } from '../browser.ts';
+import { linkTo, recordRequests } from './support.ts';
+
+const keyAt = (number: number) => `sample-${String(number).padStart(6, '0')}`;
+
+/** `count` must exceed 1,000, which is one page. */
+export async function browseLargeBucket(visit: Visit, { server }: TestSite, count: number): Promise<void> {
+  const { page } = visit;
+  using client = new S3Client({ endpoint: server.endpoint, ...server.credentials });
+  await client.createBucket('large');
+  const keys = Array.from({ length: count }, (_, number) => keyAt(number));
+  await mapBounded(keys, 64, (key) => client.put('large', key, new Uint8Array()));
+  const requests = recordRequests(visit);
+  const listings = () => requests.filter((request) => /list-type=|versions=/.test(request));
+
+  await page.goto('/objects/large');
+  await linkTo(visit, keyAt(0)).waitFor();
+  expect(listings()).toHaveLength(1);
+  expect(await page.getByRole('row').count()).toBeLessThan(40);
+
+  await linkTo(visit, keyAt(0)).focus();
+  for (let row = 0; row < 15; row++) await page.keyboard.press('ArrowDown');
+  await page.keyboard.press('Enter');
+  await page.getByRole('heading', { name: keyAt(15) }).waitFor();
+  await page.goBack();
+  await linkTo(visit, keyAt(15)).and(page.locator(':focus')).waitFor();
+
+  await page.locator('.object-list').evaluate((list) => list.scrollTo(0, 995 * 42));
+  await linkTo(visit, keyAt(1000)).waitFor();
+  expect(listings()).toHaveLength(2);
+
+  await page.getByRole('searchbox').fill(keyAt(count - 1));
+  await page.getByText('1 entry', { exact: true }).waitFor();
+  await linkTo(visit, keyAt(count - 1)).waitFor();
+  expect(listings()[2]).toContain(`prefix=${keyAt(count - 1)}`);
+}
