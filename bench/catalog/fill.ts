@@ -31,6 +31,8 @@ export type Filling = {
   readonly copies: number;
   /** Many versions share a commit. That is much faster, but says nothing about the speed of writes. */
   readonly isBatched?: boolean;
+  /** Names the keys of a batched filling. By default they are in folders of a hundred. */
+  readonly keyOf?: (number: number) => string;
   readonly print: (line: string) => void;
   readonly signal: AbortSignal;
 };
@@ -60,7 +62,7 @@ export async function fillCatalog(directory: string, filling: Filling): Promise<
 }
 
 async function putAll(kv: Kv, filling: Filling): Promise<number> {
-  const { from, to, copies, print, signal } = filling;
+  const { from, to, copies, print, signal, keyOf = keyAt } = filling;
   const bucket = await findBucket(kv, bucketName, { signal });
   const epoch = await kv.get(epochKey(copies), { signal });
   if (epoch === undefined) throw new Error('the store has no layout yet: put an object into it first');
@@ -80,7 +82,8 @@ async function putAll(kv: Kv, filling: Filling): Promise<number> {
   const writeBatches = async () => {
     while (next < to) {
       const put = Array.from({ length: Math.min(to - next, kv.limits.maxOpsPerCommit) }, () => {
-        const version = { ...versionAt(next++, copies), ...stamps.next(), site: 0, isNull: true };
+        const number = next++;
+        const version = { ...versionAt(number, copies), key: keyOf(number), ...stamps.next(), site: 0, isNull: true };
         progress.count();
         return { key: versionKey(bucket.record.id, version), value: versionCodec.encode(version) };
       });

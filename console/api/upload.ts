@@ -112,25 +112,29 @@ async function sendParts(upload: FileUpload, uploadId: string, stored: ReadonlyM
   return parts;
 }
 
-let usedSlots = 0;
-const waiting: (() => void)[] = [];
-
-/** All uploads of the page share `maxParallel` slots. */
-async function inSlot<Result>(work: () => Promise<Result>): Promise<Result> {
-  if (usedSlots < maxParallel) usedSlots += 1;
-  else await new Promise<void>((resolve) => waiting.push(resolve));
-  try {
-    return await work();
-  } finally {
-    const next = waiting.shift();
-    if (next === undefined) usedSlots -= 1;
-    else next();
-  }
+/** Returns a function that runs at most `count` pieces of work at once. */
+function createSlots(count: number) {
+  let used = 0;
+  const waiting: (() => void)[] = [];
+  return async <Result>(work: () => Promise<Result>): Promise<Result> => {
+    if (used < count) used += 1;
+    else await new Promise<void>((resolve) => waiting.push(resolve));
+    try {
+      return await work();
+    } finally {
+      const next = waiting.shift();
+      if (next === undefined) used -= 1;
+      else next();
+    }
+  };
 }
+
+/** All uploads of the page share these slots. */
+const inSlot = createSlots(maxParallel);
 
 async function sha256(blob: Blob): Promise<string> {
   const bytes = await blob.arrayBuffer().catch(() => {
-    throw new Error('The file cannot be read. It may have changed; select it again');
+    throw new ApiError(400, 'unreadable', 'The file cannot be read', 'it may have changed; select it again');
   });
   return btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest('SHA-256', bytes))));
 }

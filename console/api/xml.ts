@@ -54,9 +54,9 @@ function valueIn(element: Element): unknown {
 
 /** An array becomes one element for each item, and an undefined value is left out. */
 export function toXml(name: string, value: unknown): string {
-  if (value === undefined) return '';
+  if (value === undefined || value === null) return '';
   if (Array.isArray(value)) return value.map((item) => toXml(name, item)).join('');
-  if (typeof value !== 'object' || value === null)
+  if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean')
     return `<${name}>${String(value).replace(/[<>&\r\n\t]/g, (each) => `&#${each.charCodeAt(0)};`)}</${name}>`;
   const repeated = Object.entries(arrayNames).filter(([path]) => path.startsWith(`${name}/`));
   const elementName = (field: string) => repeated.find(([, array]) => array === field)?.[0].split('/')[1] ?? field;

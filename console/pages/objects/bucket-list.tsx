@@ -132,7 +132,7 @@ function BucketNames() {
 function Places() {
   const [, navigate] = useLocation();
   const open = (form: FormData) => {
-    const [bucket = '', ...path] = String(form.get('place'))
+    const [bucket = '', ...path] = (form.get('place') as string)
       .trim()
       .replace(/^s3:\/\//, '')
       .split('/');
@@ -196,7 +196,7 @@ function CreateBucket({ isAdmin, onClose }: { readonly isAdmin: boolean; readonl
         <NativeSelect
           label="Copies"
           description="Each copy is in another failure domain. You can change this later."
-          data={[{ value: '', label: 'The default of the store' }, ...'12345']}
+          data={[{ value: '', label: 'The default of the store' }, '1', '2', '3', '4', '5']}
           value={copies}
           onChange={(event) => setCopies(event.currentTarget.value)}
         />

@@ -101,12 +101,13 @@ function EditTags({ object, tags, onClose }: ObjectDialog & { readonly tags: rea
   const newRow = (tag: Tag = { Key: '', Value: '' }) => ({ ...tag, id: crypto.randomUUID() });
   const [rows, setRows] = useState(() => (tags.length === 0 ? [newRow()] : tags.map((tag) => newRow(tag))));
   const TagSet = rows.filter(({ Key, Value }) => Key + Value !== '').map(({ Key, Value }) => ({ Key, Value }));
+  const tagging = sh`--tagging ${JSON.stringify({ TagSet })} --endpoint-url ${endpoint}`;
   const target = sh`--bucket ${object.bucket} --key=${object.key} ` + versionFlag(object);
   return (
     <ActionDialog
       title="Edit tags"
       label="Save"
-      command={`aws s3api put-object-tagging ${target}${sh`--tagging ${JSON.stringify({ TagSet })} --endpoint-url ${endpoint}`}`}
+      command={`aws s3api put-object-tagging ${target}${tagging}`}
       run={() => putTags(object, TagSet)}
       onClose={onClose}
     >

@@ -27,21 +27,18 @@ type Folder = { readonly bucket: string; readonly folder: string };
 type Props = Folder & { readonly search: string; readonly withDeleted: boolean };
 
 export function FolderView({ bucket, folder, search, withDeleted }: Props) {
-  const [, navigate] = useLocation();
   const [dialog, setDialog] = useState<'new' | 'delete'>();
   const [searched] = useDebouncedValue(search, 200);
   const resetChooser = useRef<() => void>(null);
   const { name: user } = useSession();
   const status = useBucket(bucket);
   const versioning = useDocument(bucket, 'versioning');
-  const mayUpload = useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` });
+  // A policy may allow only the names with a certain start, which then is the text of the search.
+  const mayUpload = [
+    useCan('s3:PutObject', { bucket, key: `${folder}*` }),
+    useCan('s3:PutObject', { bucket, key: `${folder}${searched}*` }),
+  ].includes(true);
   const mayDelete = useCan('s3:DeleteObject', { bucket, key: `${folder}*` });
-  const mayListVersions = useCan('s3:ListBucketVersions', { bucket, prefix: folder });
-  const hasVersions = mayListVersions && (versioning.isError || versioning.data?.Status !== undefined);
-  const show = (view: Pick<Props, 'search' | 'withDeleted'>) =>
-    navigate(hrefOf(bucket, { prefix: folder, search: view.search, deleted: view.withDeleted ? 'yes' : '' }), {
-      replace: true,
-    });
   const upload = (path: string, file: File) => addUpload({ user, bucket, key: folder + path }, file);
   const uploadChosen = (files: readonly File[]) => {
     for (const file of files) upload(file.name, file);
@@ -89,46 +86,63 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     >
       {mayUpload && <DropZone label={`Drop to upload to ${title}`} onFile={upload} />}
       <Uploads bucket={bucket} />
-      <div className="card object-card">
-        <Group justify="space-between" p="md" px="lg">
-          <TextInput
-            type="search"
-            aria-label="Search by prefix"
-            placeholder="Search by the start of a name"
-            leftSection={<Search size={15} />}
-            w="22rem"
-            value={search}
-            onChange={(event) => show({ search: event.currentTarget.value, withDeleted })}
-          />
-          {(hasVersions || withDeleted) && (
-            <Switch
-              label="Show deleted objects"
-              checked={withDeleted}
-              onChange={() => show({ search, withDeleted: !withDeleted })}
-            />
-          )}
-        </Group>
-        <ObjectList key={`${withDeleted}/${searched}`} {...{ bucket, folder, withDeleted }} prefix={folder + searched}>
-          {searched === '' ? (
-            <Empty
-              icon={FolderOpen}
-              title={`This ${folder === '' ? 'bucket' : 'folder'} is empty`}
-              command={mayUpload ? sh`copyset cp -r ./data ${s3Url({ bucket, key: folder })}` : undefined}
-            >
-              {mayUpload
-                ? 'Drop files or folders on this page, or copy a directory from the command line.'
-                : 'Objects appear here when somebody uploads them.'}
-            </Empty>
-          ) : (
-            <Empty icon={SearchX} title={`No name begins with “${printLine(searched)}”`}>
-              The search is case-sensitive. Type a slash to search inside a folder.
-            </Empty>
-          )}
-        </ObjectList>
-      </div>
+      <Content {...{ bucket, folder, search, searched, withDeleted, mayUpload }} />
       {dialog === 'new' && <NewFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
       {dialog === 'delete' && <DeleteFolder {...{ bucket, folder }} onClose={() => setDialog(undefined)} />}
     </Page>
+  );
+}
+
+/** `searched` follows `search` when the user pauses. */
+type ContentProps = Props & { readonly searched: string; readonly mayUpload: boolean };
+
+function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: ContentProps) {
+  const [, navigate] = useLocation();
+  const versioning = useDocument(bucket, 'versioning');
+  const mayListVersions = useCan('s3:ListBucketVersions', { bucket, prefix: folder });
+  const hasVersions = mayListVersions && (versioning.isError || versioning.data?.Status !== undefined);
+  const show = (view: Pick<Props, 'search' | 'withDeleted'>) =>
+    navigate(hrefOf(bucket, { prefix: folder, search: view.search, deleted: view.withDeleted ? 'yes' : '' }), {
+      replace: true,
+    });
+  return (
+    <div className="card object-card">
+      <Group justify="space-between" p="md" px="lg">
+        <TextInput
+          type="search"
+          aria-label="Search by prefix"
+          placeholder="Search by the start of a name"
+          leftSection={<Search size={15} />}
+          w="22rem"
+          value={search}
+          onChange={(event) => show({ search: event.currentTarget.value, withDeleted })}
+        />
+        {(hasVersions || withDeleted) && (
+          <Switch
+            label="Show deleted objects"
+            checked={withDeleted}
+            onChange={() => show({ search, withDeleted: !withDeleted })}
+          />
+        )}
+      </Group>
+      <ObjectList key={`${withDeleted}/${searched}`} {...{ bucket, folder, withDeleted }} prefix={folder + searched}>
+        {searched === '' ? (
+          <Empty
+            icon={FolderOpen}
+            title={`This ${folder === '' ? 'bucket' : 'folder'} is empty`}
+            command={mayUpload ? sh`copyset cp -r ./data ${s3Url({ bucket, key: folder })}` : undefined}
+          >
+            {mayUpload
+              ? 'Drop files or folders on this page, or copy a directory from the command line.'
+              : 'Objects appear here when somebody uploads them.'}
+          </Empty>
+        ) : (
+          <Empty icon={SearchX} title={`No name begins with “${printLine(searched)}”`}>
+            The search is case-sensitive. Type a slash to search inside a folder.
+          </Empty>
+        )}
+      </ObjectList>
+    </div>
   );
 }
 
@@ -146,7 +160,7 @@ function describeBucket(bucket: BucketStatus): string {
 function NewFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () => void }) {
   const [, navigate] = useLocation();
   const open = (form: FormData) =>
-    navigate(hrefOf(bucket, { prefix: `${folder}${String(form.get('name')).replace(/\/$/, '')}/` }));
+    navigate(hrefOf(bucket, { prefix: `${folder}${(form.get('name') as string).replace(/\/$/, '')}/` }));
   return (
     <Dialog title="New folder" onClose={onClose}>
       <form action={open}>

@@ -3,7 +3,7 @@ import { Anchor, Table, Text } from '@mantine/core';
 import { useInfiniteQuery } from '@tanstack/react-query';
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { File, Folder } from 'lucide-react';
-import { type KeyboardEvent, type ReactNode, useEffect, useMemo, useRef } from 'react';
+import { type KeyboardEvent, type ReactNode, type Ref, useEffect, useMemo, useRef } from 'react';
 import { Link } from 'wouter';
 import { counted } from '../../../src/base/counted.ts';
 import { printBytes, printLine } from '../../../src/command/print.ts';
@@ -30,12 +30,12 @@ const rowHeight = 42;
 /** The next page is loaded when this few rows are left below the visible ones. */
 const rowsAhead = 50;
 
-/** The row that was opened last. When the user returns to its list, the row is in view and has the focus. */
-let lastOpened: { readonly list: string; readonly index: number } | undefined;
+/** The row that was opened in a list. When the user returns to that list, the row is in view and has the focus. */
+const openedRows = new Map<string, number>();
 
-export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Props) {
+function useListing({ bucket, prefix, withDeleted }: Pick<Props, 'bucket' | 'prefix' | 'withDeleted'>) {
   const isShort = (pages: readonly Listing[] | undefined) => pages?.length === 1 && pages[0]?.next === undefined;
-  const query = useInfiniteQuery({
+  return useInfiniteQuery({
     queryKey: ['objects', bucket, prefix, withDeleted],
     queryFn: async ({ pageParam: after, signal }) => {
       await requirePermission({ action: withDeleted ? 's3:ListBucketVersions' : 's3:ListBucket', bucket, prefix });
@@ -48,11 +48,15 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Pr
     refetchOnWindowFocus: false,
     staleTime: ({ state }) => (isShort(state.data?.pages) ? 0 : 60_000),
   });
+}
+
+export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Props) {
+  const query = useListing({ bucket, prefix, withDeleted });
   const { data, hasNextPage, isFetching, isError, fetchNextPage } = query;
   const entries = useMemo(() => data?.pages.flatMap((page) => entriesOf(page, folder)) ?? [], [data, folder]);
   const scroller = useRef<HTMLDivElement>(null);
   const list = hrefOf(bucket, { prefix, deleted: String(withDeleted) });
-  const returnsTo = useRef(lastOpened?.list === list ? lastOpened.index : undefined);
+  const returnsTo = useRef(openedRows.get(list));
   const virtualizer = useVirtualizer({
     count: entries.length,
     getScrollElement: () => scroller.current,
@@ -68,7 +72,8 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Pr
   }, [needsMore, data, fetchNextPage]);
   const focusOnReturn = (index: number) => (link: HTMLAnchorElement | null) => {
     if (link === null || returnsTo.current !== index) return;
-    [returnsTo.current, lastOpened] = [undefined, undefined];
+    returnsTo.current = undefined;
+    openedRows.delete(list);
     link.focus();
   };
   const table = (
@@ -82,54 +87,81 @@ export function ObjectList({ bucket, folder, prefix, withDeleted, children }: Pr
           highlightOnHover
           stickyHeader
         >
-          <Table.Thead>
-            <Table.Tr h={36} aria-rowindex={1}>
-              <Table.Th>Name</Table.Th>
-              <Table.Th ta="right" w="8rem">
-                Size
-              </Table.Th>
-              <Table.Th ta="right" w="11rem">
-                Modified
-              </Table.Th>
-            </Table.Tr>
-          </Table.Thead>
+          <Head />
           <Table.Tbody onKeyDown={moveFocus}>
             <tr aria-hidden style={{ height: first * rowHeight }} />
             {entries.slice(first, last + 1).map(({ key, object }, at) => (
               <Table.Tr key={`${object === undefined}/${key}`} h={rowHeight} aria-rowindex={first + at + 2}>
-                <Table.Td>
-                  <Anchor
-                    component={Link}
-                    href={hrefOf(bucket, object ? { key } : { prefix: key, deleted: withDeleted ? 'yes' : '' })}
-                    className="entry-link"
-                    ref={focusOnReturn(first + at)}
-                    onClick={() => {
-                      lastOpened = { list, index: first + at };
-                    }}
-                  >
-                    {object ? <File size={16} aria-hidden /> : <Folder size={16} aria-hidden />}
-                    <span>{printLine(key.slice(folder.length) || '/')}</span>
-                  </Anchor>
-                </Table.Td>
-                <Table.Td ta="right">
-                  {object?.isDeleteMarker ? <Badge>Deleted</Badge> : object && printBytes(object.bytes)}
-                </Table.Td>
-                <Table.Td ta="right" c="dimmed">
-                  {object && <Ago ms={object.modifiedAtMs} />}
-                </Table.Td>
+                <Cells
+                  name={key.slice(folder.length)}
+                  object={object}
+                  href={hrefOf(bucket, object ? { key } : { prefix: key, deleted: withDeleted ? 'yes' : '' })}
+                  linkRef={focusOnReturn(first + at)}
+                  onOpen={() => openedRows.set(list, first + at)}
+                />
               </Table.Tr>
             ))}
             <tr aria-hidden style={{ height: (entries.length - last - 1) * rowHeight }} />
           </Table.Tbody>
         </Table>
       </div>
-      <Text size="xs" c="dimmed" px="lg" py="xs">
-        {counted(entries.length, 'entry', 'entries')}
-        {hasNextPage && ' so far. Scroll for more, or search.'}
-      </Text>
+      <Count entries={entries.length} hasMore={hasNextPage} />
     </>
   );
   return <Loaded query={query}>{() => (entries.length === 0 && !hasNextPage ? children : table)}</Loaded>;
+}
+
+function Head() {
+  return (
+    <Table.Thead>
+      <Table.Tr h={36} aria-rowindex={1}>
+        <Table.Th>Name</Table.Th>
+        <Table.Th ta="right" w="8rem">
+          Size
+        </Table.Th>
+        <Table.Th ta="right" w="11rem">
+          Modified
+        </Table.Th>
+      </Table.Tr>
+    </Table.Thead>
+  );
+}
+
+function Count({ entries, hasMore }: { readonly entries: number; readonly hasMore: boolean }) {
+  return (
+    <Text size="xs" c="dimmed" px="lg" py="xs">
+      {counted(entries, 'entry', 'entries')}
+      {hasMore && ' so far. Scroll for more, or search.'}
+    </Text>
+  );
+}
+
+type CellsProps = {
+  readonly name: string;
+  /** Undefined for a folder. */
+  readonly object: ListedObject | undefined;
+  readonly href: string;
+  readonly linkRef: Ref<HTMLAnchorElement>;
+  readonly onOpen: () => void;
+};
+
+function Cells({ name, object, href, linkRef, onOpen }: CellsProps) {
+  return (
+    <>
+      <Table.Td>
+        <Anchor component={Link} href={href} className="entry-link" ref={linkRef} onClick={onOpen}>
+          {object ? <File size={16} aria-hidden /> : <Folder size={16} aria-hidden />}
+          <span>{printLine(name || '/')}</span>
+        </Anchor>
+      </Table.Td>
+      <Table.Td ta="right">
+        {object?.isDeleteMarker ? <Badge>Deleted</Badge> : object && printBytes(object.bytes)}
+      </Table.Td>
+      <Table.Td ta="right" c="dimmed">
+        {object && <Ago ms={object.modifiedAtMs} />}
+      </Table.Td>
+    </>
+  );
 }
 
 /** Some clients store an empty object with the name of a folder, which is not shown inside that folder. */

@@ -62,14 +62,7 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
       <Loaded query={query}>
         {(head) =>
           head === null ? (
-            <>
-              <div className="card">
-                <Empty icon={FileX} title={`This ${versionId === undefined ? 'object' : 'version'} does not exist`}>
-                  It may have been deleted. If the bucket has kept older versions, you can restore one below.
-                </Empty>
-              </div>
-              <Versions object={object} />
-            </>
+            <Missing object={object} />
           ) : (
             <div className="object-view">
               <Stack gap="lg">
@@ -88,5 +81,18 @@ export function ObjectView({ object }: { readonly object: ObjectRef }) {
       {dialog === 'share' && <ShareObject object={object} onClose={onClose} />}
       {dialog === 'delete' && <DeleteObject object={object} onClose={onClose} />}
     </Page>
+  );
+}
+
+function Missing({ object }: { readonly object: ObjectRef }) {
+  return (
+    <>
+      <div className="card">
+        <Empty icon={FileX} title={`This ${object.versionId === undefined ? 'object' : 'version'} does not exist`}>
+          It may have been deleted. If the bucket has kept older versions, you can restore one below.
+        </Empty>
+      </div>
+      <Versions object={object} />
+    </>
   );
 }

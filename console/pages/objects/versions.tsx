@@ -18,11 +18,10 @@ import { Badge } from '../../ui/state.tsx';
 import { hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 import { DeleteObject, type ObjectDialog } from './object-actions.tsx';
 
+type Action = { readonly kind: 'restore' | 'delete'; readonly versionId: string };
+
 export function Versions({ object: { bucket, key } }: { readonly object: ObjectRef }) {
-  const [dialog, setDialog] = useState<{ readonly kind: 'restore' | 'delete'; readonly versionId: string }>();
-  const mayRead = useCan('s3:GetObjectVersion', { bucket, key });
-  const mayWrite = useCan('s3:PutObject', { bucket, key });
-  const mayDelete = useCan('s3:DeleteObjectVersion', { bucket, key });
+  const [dialog, setDialog] = useState<Action>();
   const mayList = useCan('s3:ListBucketVersions', { bucket, prefix: key }) === true;
   // The key sorts before all longer keys that begin with it, so its versions end at the first other key.
   const query = useInfiniteQuery({
@@ -35,8 +34,39 @@ export function Versions({ object: { bucket, key } }: { readonly object: ObjectR
   });
   const versions = query.data?.pages.flatMap(({ objects }) => objects.filter((each) => each.key === key)) ?? [];
   const hasHistory = versions.some(({ versionId, isDeleteMarker }) => versionId !== 'null' || isDeleteMarker);
+  const columns = useColumns({ bucket, key }, setDialog);
   if (!mayList || (!hasHistory && !query.isError)) return null;
-  const columns: readonly Column<ListedObject>[] = [
+  const stored = versions.filter(({ isDeleteMarker }) => !isDeleteMarker);
+  const storedBytes = stored.reduce((sum, { bytes }) => sum + bytes, 0);
+  const total = `${counted(stored.length, 'version')} with ${printBytes(storedBytes)}`;
+  const Shown = dialog?.kind === 'restore' ? Restore : DeleteObject;
+  return (
+    <Section title="Versions" description={query.hasNextPage ? `At least ${total}` : total} isFlush>
+      <Loaded query={query}>
+        {() => <DataTable label="Versions" columns={columns} rows={versions} keyOf={({ versionId }) => versionId} />}
+      </Loaded>
+      {query.hasNextPage && (
+        <Button
+          variant="default"
+          size="xs"
+          m="lg"
+          mt="xs"
+          loading={query.isFetchingNextPage}
+          onClick={() => void query.fetchNextPage()}
+        >
+          Show older versions
+        </Button>
+      )}
+      {dialog && <Shown object={{ bucket, key, versionId: dialog.versionId }} onClose={() => setDialog(undefined)} />}
+    </Section>
+  );
+}
+
+function useColumns({ bucket, key }: ObjectRef, start: (action: Action) => void): readonly Column<ListedObject>[] {
+  const mayRead = useCan('s3:GetObjectVersion', { bucket, key });
+  const mayWrite = useCan('s3:PutObject', { bucket, key });
+  const mayDelete = useCan('s3:DeleteObjectVersion', { bucket, key });
+  return [
     {
       head: 'Version',
       cell: ({ versionId, isDeleteMarker, isLatest }) => (
@@ -61,7 +91,7 @@ export function Versions({ object: { bucket, key } }: { readonly object: ObjectR
       cell: ({ versionId, isLatest, isDeleteMarker }) => (
         <Group gap="xs" justify="flex-end" wrap="nowrap">
           {mayRead && mayWrite && !isLatest && !isDeleteMarker && (
-            <Button variant="default" size="compact-sm" onClick={() => setDialog({ kind: 'restore', versionId })}>
+            <Button variant="default" size="compact-sm" onClick={() => start({ kind: 'restore', versionId })}>
               Restore
             </Button>
           )}
@@ -71,7 +101,7 @@ export function Versions({ object: { bucket, key } }: { readonly object: ObjectR
               color="gray"
               c="dimmed"
               aria-label={`Delete the version ${versionId}`}
-              onClick={() => setDialog({ kind: 'delete', versionId })}
+              onClick={() => start({ kind: 'delete', versionId })}
             >
               <Trash2 size={15} />
             </ActionIcon>
@@ -82,29 +112,6 @@ export function Versions({ object: { bucket, key } }: { readonly object: ObjectR
       isHeadHidden: true,
     },
   ];
-  const stored = versions.filter(({ isDeleteMarker }) => !isDeleteMarker);
-  const total = `${counted(stored.length, 'version')} with ${printBytes(stored.reduce((sum, { bytes }) => sum + bytes, 0))}`;
-  const Shown = dialog?.kind === 'restore' ? Restore : DeleteObject;
-  return (
-    <Section title="Versions" description={query.hasNextPage ? `At least ${total}` : total} isFlush>
-      <Loaded query={query}>
-        {() => <DataTable label="Versions" columns={columns} rows={versions} keyOf={({ versionId }) => versionId} />}
-      </Loaded>
-      {query.hasNextPage && (
-        <Button
-          variant="default"
-          size="xs"
-          m="lg"
-          mt="xs"
-          loading={query.isFetchingNextPage}
-          onClick={() => query.fetchNextPage()}
-        >
-          Show older versions
-        </Button>
-      )}
-      {dialog && <Shown object={{ bucket, key, versionId: dialog.versionId }} onClose={() => setDialog(undefined)} />}
-    </Section>
-  );
 }
 
 function Restore({ object, onClose }: ObjectDialog) {

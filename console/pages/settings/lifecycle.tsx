@@ -133,7 +133,7 @@ function DryRun({ bucket, rule }: BucketProps & { readonly rule: LifecycleRule }
   return (
     <>
       <Group gap="sm" wrap="nowrap">
-        <Button variant="default" size="xs" flex="none" loading={isFetching} onClick={() => refetch()}>
+        <Button variant="default" size="xs" flex="none" loading={isFetching} onClick={() => void refetch()}>
           Dry run
         </Button>
         <Text role="status" c={data === undefined ? 'dimmed' : 'var(--text)'}>

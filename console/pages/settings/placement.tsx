@@ -26,7 +26,10 @@ export function Placement({ status }: { readonly status: BucketStatus }) {
       edit={mayChange && ((onClose) => <EditPlacement current={status} {...{ bucket, job, onClose }} />)}
     >
       <div>
-        <Text>{`${counted(copies, 'copy', 'copies')} ${placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}`}</Text>
+        <Text>
+          {counted(copies, 'copy', 'copies')}{' '}
+          {placement === 'any' ? 'on any kind of volume' : `with the rule ${placement}`}
+        </Text>
         <Text c="dimmed">A write is acknowledged when {counted(writeQuorum, 'copy is', 'copies are')} durable.</Text>
       </div>
       <JobBar progress={job.progress ?? running} error={job.error} />
@@ -43,6 +46,7 @@ function EditPlacement({
   const [copies, setCopies] = useState(current.copies);
   const [rule, setRule] = useState(current.placement);
   const kinds = [...new Set(useStatus().data?.volumes.map(({ kind }) => kind))];
+  const available = kinds.length > 0 ? ` This store has: ${kinds.join(', ')}.` : '';
   const placement = rule.trim() || 'any';
   const isFewer = copies < current.copies;
   return (
@@ -57,14 +61,14 @@ function EditPlacement({
       <Text>New objects follow at once. Existing objects are moved while they stay in use.</Text>
       <NativeSelect
         label="Copies"
-        data={[...'12345']}
+        data={['1', '2', '3', '4', '5']}
         value={copies}
         onChange={(event) => setCopies(Number(event.currentTarget.value))}
         data-autofocus
       />
       <TextInput
         label="Placement rule"
-        description={`“any”, or copies by kind of volume, such as “nvme=2,s3=1”.${kinds.length > 0 ? ` This store has: ${kinds.join(', ')}.` : ''}`}
+        description={`“any”, or copies by kind of volume, such as “nvme=2,s3=1”.${available}`}
         value={rule}
         onChange={(event) => setRule(event.currentTarget.value)}
       />

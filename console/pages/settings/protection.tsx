@@ -89,7 +89,8 @@ export function ObjectLock({ bucket }: BucketProps) {
 function describeRetention(retention: DefaultRetention | undefined): string {
   if (retention === undefined) return 'Clients choose the retention of each version.';
   const { Mode, Days = 0, Years } = retention;
-  return `New versions are kept for ${Years ? counted(Years, 'year') : counted(Days, 'day')} in ${Mode.toLowerCase()} mode.`;
+  const period = Years ? counted(Years, 'year') : counted(Days, 'day');
+  return `New versions are kept for ${period} in ${Mode.toLowerCase()} mode.`;
 }
 
 function EditObjectLock({ bucket, current, onClose }: Editor<DefaultRetention | undefined>) {

@@ -91,7 +91,9 @@ function EditSites({ bucket, current, group, onClose }: Editor<readonly string[]
         </Stack>
       </Checkbox.Group>
       {dropped.length > 0 && (
-        <Notice tone="warn">{`The copy in ${dropped.join(' and ')} stays as an independent bucket, and receives no more changes.`}</Notice>
+        <Notice tone="warn">
+          The copy in {dropped.join(' and ')} stays as an independent bucket, and receives no more changes.
+        </Notice>
       )}
     </ActionDialog>
   );

@@ -57,12 +57,15 @@ export async function changeObjects(visit: Visit, site: TestSite, complete: Comp
   expect((await s3.listObjectsV2({ Bucket })).Contents).toMatchObject([{ Key: 'run 10' }]);
 }
 
-/** The site must be in a group with `other`. */
-export async function changeSettings(
-  visit: Visit,
-  [site, other]: readonly [TestSite, TestSite],
-  complete: Complete,
-): Promise<void> {
+/** Two sites of one group. The page is that of the first. */
+type Sites = readonly [TestSite, TestSite];
+
+export async function changeSettings(visit: Visit, sites: Sites, complete: Complete): Promise<void> {
+  await changeStorage(visit, sites[0], complete);
+  await changeProtection(visit, sites, complete);
+}
+
+function settingsOf(visit: Visit, site: TestSite) {
   const { page } = visit;
   const [s3, Bucket] = [site.client(), 'settings'];
   const open = (setting: string, name = 'Change') =>
@@ -72,6 +75,12 @@ export async function changeSettings(
       .click();
   const field = (label: string) => page.getByRole('dialog').getByLabel(label);
   const status = async () => (await site.admin.listBuckets({})).find(({ name }) => name === Bucket);
+  return { s3, Bucket, open, field, status };
+}
+
+async function changeStorage(visit: Visit, site: TestSite, complete: Complete): Promise<void> {
+  const { page } = visit;
+  const { s3, Bucket, open, field, status } = settingsOf(visit, site);
   await s3.createBucket({ Bucket });
   const kept = {
     ID: 'kept',
@@ -102,7 +111,11 @@ export async function changeSettings(
   await complete('Add rule', Bucket);
   const added = { ID: expect.any(String), Status: 'Enabled', Filter: { Prefix: 'tmp/' }, Expiration: { Days: 7 } };
   expect((await s3.getBucketLifecycleConfiguration({ Bucket })).Rules).toEqual([kept, added]);
+}
 
+async function changeProtection(visit: Visit, [site, other]: Sites, complete: Complete): Promise<void> {
+  const { page } = visit;
+  const { s3, Bucket, open, field, status } = settingsOf(visit, site);
   await open('CORS', 'Add rule');
   await field('Origins').fill('https://app.example.com');
   await complete('Add rule');

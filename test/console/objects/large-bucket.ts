@@ -1,24 +1,17 @@
 /** Opens a bucket whose objects are all in one folder, scrolls it, and searches it. */
 import { expect } from 'vitest';
-import { mapBounded } from '../../../src/base/async/promises.ts';
-import { S3Client } from '../../support/client.ts';
-import type { TestSite } from '../../support/joined-sites.ts';
 import type { Visit } from '../browser.ts';
 import { linkTo, recordRequests } from './support.ts';
 
-const keyAt = (number: number) => `sample-${String(number).padStart(6, '0')}`;
+export const keyAt = (number: number) => `sample-${String(number).padStart(6, '0')}`;
 
-/** `count` must exceed 1,000, which is one page. */
-export async function browseLargeBucket(visit: Visit, { server }: TestSite, count: number): Promise<void> {
+/** The bucket has the keys of the numbers below `count`. That must exceed 1,000, which is one page. */
+export async function browseLargeBucket(visit: Visit, bucket: string, count: number): Promise<void> {
   const { page } = visit;
-  using client = new S3Client({ endpoint: server.endpoint, ...server.credentials });
-  await client.createBucket('large');
-  const keys = Array.from({ length: count }, (_, number) => keyAt(number));
-  await mapBounded(keys, 64, (key) => client.put('large', key, new Uint8Array()));
   const requests = recordRequests(visit);
   const listings = () => requests.filter((request) => /list-type=|versions=/.test(request));
 
-  await page.goto('/objects/large');
+  await page.goto(`/objects/${bucket}`);
   await linkTo(visit, keyAt(0)).waitFor();
   expect(listings()).toHaveLength(1);
   expect(await page.getByRole('row').count()).toBeLessThan(40);

@@ -4,6 +4,8 @@ import { mkdtempDisposable, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { fillCatalog } from '../../../bench/catalog/fill.ts';
+import { bucket } from '../../../bench/load/endpoint.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { isFullRun } from '../../../tools/long-share.ts';
 import { awsEnvironment, type PythonTool, pythonTool } from '../../clients/python-tool.ts';
@@ -12,7 +14,7 @@ import { output } from '../../clients/support/presence.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { needsBrowser, noBrowser, useBrowser } from '../browser.ts';
 import { changeObjects, changeSettings, deleteBucket } from './actions.ts';
-import { browseLargeBucket } from './large-bucket.ts';
+import { browseLargeBucket, keyAt } from './large-bucket.ts';
 import { continueUpload } from './resume.ts';
 import { type Complete, click, pathOf } from './support.ts';
 
@@ -79,8 +81,15 @@ describe.skipIf(noBrowser || !isFullRun)(`objects and bucket settings${needsBrow
 
   test('a bucket with 100,000 objects opens with one listing', async () => {
     await using site = await TestSite.start('alone');
+    await site.client().createBucket({ Bucket: bucket });
+    await site.client().putObject({ Bucket: bucket, Key: 'first', Body: 'This creates the layout.' });
+    await site.client().deleteObject({ Bucket: bucket, Key: 'first' });
+    await site.stop();
+    const filling = { from: 0, to: 100_000, copies: 1, isBatched: true, keyOf: keyAt };
+    await fillCatalog(site.directory, { ...filling, print: () => undefined, signal: AbortSignal.timeout(timeout) });
+    await site.start();
     await using visit = await open('/objects', site);
-    await browseLargeBucket(visit, site, 100_000);
+    await browseLargeBucket(visit, bucket, 100_000);
     await visit.page.getByText('about 100,000 objects').waitFor({ timeout });
   });
 
@@ -90,7 +99,8 @@ describe.skipIf(noBrowser || !isFullRun)(`objects and bucket settings${needsBrow
     const program = `import os, sys, pyarrow as pa, pyarrow.parquet as pq
 rows = range(100_000)
 chat = [[{'role': 'user', 'content': f'question {n} ' + os.urandom(200).hex()}] for n in rows]
-pq.write_table(pa.table({'id': rows, 'text': [f'row {n} ' + os.urandom(200).hex() for n in rows], 'chat': chat}), sys.argv[1])`;
+text = [f'row {n} ' + os.urandom(200).hex() for n in rows]
+pq.write_table(pa.table({'id': rows, 'text': text, 'chat': chat}), sys.argv[1])`;
     await output(((await dataLibraries()) as PythonTool).python, ['-c', program, path], process.env);
     const [s3, Bucket, { size }] = [sites.paris.client(), 'parquet', await stat(path)];
     expect(size).toBeGreaterThan(64 * MiB);

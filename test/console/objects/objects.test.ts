@@ -4,13 +4,15 @@ import { text } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
 import type { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { mapBounded } from '../../../src/base/async/promises.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { policy } from '../../admin/remote-store.ts';
+import { S3Client } from '../../support/client.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
 import { copiesOn, flipByte } from '../../support/segment-frames.ts';
 import { needsBrowser, noBrowser, useBrowser, type Visit } from '../browser.ts';
 import { changeObjects, changeSettings, deleteBucket } from './actions.ts';
-import { browseLargeBucket } from './large-bucket.ts';
+import { browseLargeBucket, keyAt } from './large-bucket.ts';
 import { continueUpload } from './resume.ts';
 import { choose, click, contentOf, linkTo, pathOf, recordRequests, safetensors, script, targetOf } from './support.ts';
 
@@ -99,7 +101,12 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
 
   test('opens a large bucket with one listing, and loads more on scrolling', async () => {
     await using visit = await open('/objects');
-    await browseLargeBucket(visit, sites.paris, 1010);
+    const { endpoint, credentials } = sites.paris.server;
+    using client = new S3Client({ endpoint, ...credentials });
+    await client.createBucket('large');
+    const keys = Array.from({ length: 1010 }, (_, number) => keyAt(number));
+    await mapBounded(keys, 32, (key) => client.put('large', key, new Uint8Array()));
+    await browseLargeBucket(visit, 'large', keys.length);
   });
 
   test('shows the tensors, metadata, copies and sites of an object, and shares it', async () => {
@@ -126,7 +133,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
 
     await click(visit, 'Share');
     await visit.confirm('Create link');
-    const shared = await fetch(await page.getByRole('dialog').locator('code').innerText());
+    const shared = await fetch((await page.getByRole('dialog').locator('code').textContent()) ?? '');
     expect((await shared.arrayBuffer()).byteLength).toBeGreaterThan(3 * MiB);
   });
 

@@ -19,7 +19,7 @@ export function linkTo({ page }: Visit, name: string) {
 }
 
 export function pathOf(bucket: string, view: Readonly<Record<string, string>>): string {
-  return `/objects/${bucket}?${new URLSearchParams(view)}`;
+  return `/objects/${bucket}?${new URLSearchParams(view).toString()}`;
 }
 
 /** Returns undefined if the object does not exist. */

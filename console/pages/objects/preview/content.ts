@@ -43,7 +43,7 @@ async function readImage(source: Source, type: string): Promise<Content> {
     reader.onloadend = resolve;
     reader.readAsDataURL(blob);
   });
-  return { kind: 'image', url: String(reader.result) };
+  return { kind: 'image', url: reader.result as string };
 }
 
 async function readText(source: Source): Promise<Content> {

@@ -12,7 +12,7 @@ import {
 } from 'hyparquet';
 import { deserializeTCompactProtocol } from 'hyparquet/src/thrift.js';
 import { KiB, MiB } from '../../../../src/base/units.ts';
-import { cellText, type Source } from './source.ts';
+import { cellText, type Source, unreadable } from './source.ts';
 
 export type ParquetColumn = {
   readonly name: string;
@@ -34,7 +34,7 @@ const maxPages = 8;
 export async function readParquet(source: Source): Promise<ParquetPreview> {
   let leftBytes = maxReadBytes;
   const slice = async (from: number, to = source.bytes) => {
-    if (!(from >= 0 && to - from <= leftBytes)) throw new Error('The metadata of this file is too large to show');
+    if (!(from >= 0 && to - from <= leftBytes)) throw unreadable('The metadata of this file is too large to show');
     leftBytes -= Math.max(0, to - from);
     return source.read(from, Math.min(to, source.bytes));
   };

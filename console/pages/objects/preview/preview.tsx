@@ -177,7 +177,10 @@ function Rows({ columns: all }: ParquetPreview) {
         </Table>
       </Scroller>
       {unread > 0 && (
-        <Notice>{`The values of ${counted(unread, 'column')} are not shown. The preview reads up to 30 columns and 32 MiB, uncompressed or in Snappy.`}</Notice>
+        <Notice>
+          The values of {counted(unread, 'column')} are not shown. The preview reads up to 30 columns and 32 MiB,
+          uncompressed or in Snappy.
+        </Notice>
       )}
     </>
   );

@@ -1,6 +1,6 @@
 /** Reads the header of a safetensors file: its length in 8 bytes, then JSON (github.com/huggingface/safetensors). */
 import { MiB } from '../../../../src/base/units.ts';
-import { cellText, type Source } from './source.ts';
+import { cellText, type Source, unreadable } from './source.ts';
 
 export type Tensor = {
   readonly name: string;
@@ -18,11 +18,11 @@ const maxHeaderBytes = 16 * MiB;
 const maxMetadataEntries = 50;
 
 export async function readSafetensors({ bytes, read }: Source): Promise<SafetensorsPreview> {
-  const invalid = new Error('This is not a valid safetensors file');
+  const invalid = unreadable('This is not a valid safetensors file');
   if (bytes < 10) throw invalid;
   const headerBytes = Number(new DataView(await read(0, 8)).getBigUint64(0, true));
   if (headerBytes > bytes - 8) throw invalid;
-  if (headerBytes > maxHeaderBytes) throw new Error('The header of this file is too large to show');
+  if (headerBytes > maxHeaderBytes) throw unreadable('The header of this file is too large to show');
   const text = new TextDecoder().decode(await read(8, 8 + headerBytes));
   try {
     const { __metadata__: metadata, ...tensors } = JSON.parse(text) as Record<string, Record<string, unknown>>;

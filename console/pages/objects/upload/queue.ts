@@ -32,10 +32,11 @@ const uploads = new Map<string, Upload>(
     .map(([id, text]) => [id, { ...JSON.parse(text), state: 'interrupted', sentBytes: 0 }]),
 );
 const queue: Upload[] = [];
-let sendingCount = 0;
+const sending = new Set<Promise<unknown>>();
 
 const listeners = new Set<() => void>();
-let snapshot = [...uploads.values()];
+/** React renders again when this array is replaced. */
+const shown = { uploads: [...uploads.values()] };
 
 /** Returns a function that runs `work` a little later, once for all calls until then. */
 function batched(delayMs: number, work: () => void): () => void {
@@ -52,7 +53,7 @@ function batched(delayMs: number, work: () => void): () => void {
 
 const refreshSoon = batched(500, () => void refresh());
 const changed = batched(100, () => {
-  snapshot = [...uploads.values()];
+  shown.uploads = [...uploads.values()];
   for (const listener of listeners) listener();
 });
 
@@ -62,11 +63,11 @@ function subscribe(listener: () => void): () => void {
 }
 
 export function useUploads(user: string): readonly Upload[] {
-  return useSyncExternalStore(subscribe, () => snapshot).filter((upload) => upload.user === user);
+  return useSyncExternalStore(subscribe, () => shown.uploads).filter((upload) => upload.user === user);
 }
 
 window.addEventListener('beforeunload', (event) => {
-  if (sendingCount > 0) event.preventDefault();
+  if (sending.size > 0) event.preventDefault();
 });
 
 /** Continues an earlier upload to the same key, if there is one. */
@@ -89,15 +90,15 @@ export function startUpload(upload: Upload): void {
 }
 
 function startQueued(): void {
-  for (const upload of queue.splice(0, maxParallel - sendingCount)) {
-    sendingCount += 1;
+  for (const upload of queue.splice(0, maxParallel - sending.size)) {
     upload.state = 'sending';
-    void send(upload)
+    const sent: Promise<unknown> = send(upload)
       .catch((error: unknown) => Object.assign(upload, { state: 'failed', error }))
       .finally(() => {
-        sendingCount -= 1;
+        sending.delete(sent);
         startQueued();
       });
+    sending.add(sent);
   }
   changed();
 }
