@@ -279,6 +279,20 @@ tests:
           - { labels: '{alertname="CopysetArbiterUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetUnreplicatedWrites"}', value: 1 }
 
+  - name: sites that differ or are not verified
+    interval: 1m
+    input_series:
+      - { series: 'copyset_verification_differences{job="copyset-a", bucket="m", replica="b"}', values: "0x20 3x40" }
+      - { series: 'copyset_verification_differences{job="copyset-b", bucket="m", replica="b"}', values: "0x20 3x40" }
+      - { series: 'copyset_verification_overdue{job="copyset-a", bucket="m", replica="c"}', values: "0x20 1x40" }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 55m
+        exp_samples:
+          - { labels: '{alertname="CopysetSitesDiffer"}', value: 1 }
+          - { labels: '{alertname="CopysetVerificationOverdue"}', value: 1 }
+
   - name: a slow link and a wrong clock
     interval: 1m
     input_series:

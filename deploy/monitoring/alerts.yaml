@@ -130,6 +130,22 @@ groups:
           summary: "Edge {{ $labels.edge }} lacks {{ $value | humanize1024 }}B of its pinned objects"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetedgepinsincomplete
 
+      - alert: CopysetSitesDiffer
+        expr: max by (bucket, replica) (copyset_verification_differences) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Bucket {{ $labels.bucket }} in site {{ $labels.replica }} differs from its home"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetsitesdiffer
+
+      - alert: CopysetVerificationOverdue
+        expr: count by (replica) (max by (bucket, replica) (copyset_verification_overdue) == 1)
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Buckets in site {{ $labels.replica }} have not been verified for two periods"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetverificationoverdue
+
       - alert: CopysetManyPendingChanges
         expr: sum by (from, to) (max by (bucket, from, to) (copyset_link_pending_changes)) > 500000
         for: 10m

@@ -1,4 +1,5 @@
 /** The part of `status` about this site's group and its replicated buckets. */
+
 import type { StoreStatus } from '../admin/contract.ts';
 import type { EdgeStatus } from '../admin/edge-service.ts';
 import type { GroupStatus } from '../admin/group-service.ts';
@@ -12,6 +13,7 @@ import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
 import { describeUnreplicated, judgeRoles } from './role-problems.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { judgeVerifications } from './verification-problems.ts';
 
 type GroupHealth = {
   readonly fields: Pick<
@@ -41,15 +43,16 @@ export async function groupHealth(
   const kept = await parts.sites.replication.kept(options);
   const roles = judgeRoles(replication, { self: group?.self, arbiter });
   const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
+  const verified = judgeVerifications(replication);
   return {
     fields: { group, edges, replication, arbiter, unreplicated, receivedBytes, kept },
-    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems, ...kept.flatMap(describeMassDeletion)],
+    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems, ...verified.problems, ...kept.flatMap(describeMassDeletion)],
     warnings: [
       ...unreplicated.map(describeUnreplicated),
-      ...kept.flatMap(describeGivenUp),
+      ...kept.flatMap(describeGivenUp), ...verified.warnings,
       ...edges.flatMap(warnAboutEdge),
     ],
-    degradation: roles.degradation ?? links.degradation,
+    degradation: roles.degradation ?? links.degradation ?? verified.degradation,
   };
 }
 

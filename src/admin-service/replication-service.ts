@@ -37,6 +37,9 @@ export function replicationService(parts: ServiceParts): ReplicationService {
       await replication.stopReplicating(bucket, { ...options, force });
       return before;
     },
+    verifySites: async function* (request, options) {
+      yield* (await replicationOf(parts)).verify(request, options);
+    },
     rejoinBucket: async function* ({ bucket }, options) {
       const replication = await replicationOf(parts);
       const status = await statusOf(replication, bucket, options);

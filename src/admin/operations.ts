@@ -179,6 +179,13 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     input: { bucket, prefix: text, dryRun: flag },
   },
   acceptDeletion: { ...change, summary: 'End the report of a mass deletion', input: { bucket } },
+  verifySites: {
+    ...job,
+    summary: 'Compare replicas with their homes, and repair the differences on request',
+    input: { site: maybeText, bucket: v.optional(bucket), repair: flag },
+    // The result names objects of any bucket.
+    needsAdministrator: true,
+  },
 
   createBackup: {
     ...job,

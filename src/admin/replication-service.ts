@@ -1,8 +1,10 @@
 /** The part of the admin API that replicates buckets between sites. The guarantees of contract.ts apply. */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { BucketReplicationStatus, TakeOver } from './replication-status.ts';
 import type { UndoService } from './undo-service.ts';
+import type { Verification } from './verification.ts';
 
 type Nothing = Readonly<Record<never, never>>;
 
@@ -51,4 +53,16 @@ export type ReplicationService = UndoService & {
   ): Promise<BucketReplicationStatus>;
   /** Makes this site's replica equal to the home's bucket. The job's findings say what was set aside or restored. */
   rejoinBucket(input: { readonly bucket: string }, options?: CallOptions): AsyncIterable<JobProgress>;
+  /**
+   * Compares this site with `site`, or all sites, in one bucket or in all. Each replica is compared with its home. The
+   * call yields the progress of each comparison and then its result, and the work ends if the caller goes away.
+   */
+  verifySites(
+    input: {
+      readonly site?: string | undefined;
+      readonly bucket?: string | undefined;
+      readonly repair?: boolean | undefined;
+    },
+    options?: CallOptions,
+  ): AsyncIterable<Verification>;
 };

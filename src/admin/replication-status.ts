@@ -1,5 +1,7 @@
 /** The state of replication between sites, as the admin API reports it. */
+
 import { counted } from '../base/counted.ts';
+import type { LastVerification } from './verification.ts';
 
 /**
  * - `in-sync`: the replica has everything.
@@ -37,6 +39,8 @@ export type BucketReplicationStatus = {
   readonly sites: readonly string[];
   /** The links that end or start in the reporting site. */
   readonly links: readonly LinkStatus[];
+  /** The home reports all replicas, and a replica only itself. The field is missing while there is nothing to say. */
+  readonly verifications?: readonly LastVerification[] | undefined;
   /** The epoch increases with every forced failover. */
   readonly epoch: number;
   /** The sites that accept writes. This field is set only in a multi-primary bucket. */

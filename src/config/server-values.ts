@@ -18,6 +18,7 @@ export const serverOptionNames = [
   'keepTombstonesMs',
   'undoWindowMs',
   'massDeletePercent',
+  'siteVerifyPeriodMs',
   'cache',
   'listen',
   's3Front',

@@ -1,7 +1,9 @@
 /** The part of the table of options (options.ts) for the commands that connect sites and replicate buckets. */
+
+import { dayMs } from '../base/units.ts';
 import { option, optional } from './option.ts';
 import { undoOptions } from './undo-options.ts';
-import { list, nodeName, oneOf, switchValue } from './value.ts';
+import { anyText, duration, list, nodeName, oneOf, switchValue } from './value.ts';
 
 export const siteOptions = {
   ...undoOptions,
@@ -38,4 +40,11 @@ export const siteOptions = {
     flag: 'force',
   },
   stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
+  verifiedBucket: { ...optional(anyText('BUCKET'), 'verify only this bucket'), flag: 'bucket' },
+  repair: option(switchValue, false, 'fix the differences; what only a replica has moves to BUCKET.unreplicated'),
+  siteVerifyPeriodMs: option(
+    duration(0, 365 * dayMs),
+    7 * dayMs,
+    'how often each replica in this site is compared with its home; 0 turns that off',
+  ),
 } as const;

@@ -6,8 +6,10 @@
  * least as many volumes, on as many nodes, are unavailable as some bucket has copies, when repair has found a block
  * that it cannot read, or when the catalog is an old copy.
  */
+
 import type { LostData, LostObject } from '../admin/object-data.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import type { BlockAddress } from '../base/block-address.ts';
 import { deadline } from '../base/clock.ts';
 import { throwIfBug } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -45,15 +47,22 @@ export async function* findLostObjects(
 }
 
 async function lostBlocksOf(storage: Storage, content: Content, options: CallOptions): Promise<string[]> {
-  const { own, elsewhere } = storage.unreadable;
   const lost: string[] = [];
-  for await (const address of blocksIn(storage, content, options)) {
-    const block = `${address.classId} ${address.name}`;
-    const layout = await storage.layouts.current(address.classId, options);
-    if (own.has(block) || elsewhere.has(block) || !(await isAnywhere(storage, layout, address, options)))
-      lost.push(block);
-  }
+  for await (const address of blocksIn(storage, content, options))
+    if (!(await seemsIntact(storage, address, options))) lost.push(`${address.classId} ${address.name}`);
   return lost;
+}
+
+/** Whether an available volume has the block, and repair has not found it unreadable. The block is not read. */
+export async function seemsIntact(
+  storage: Storage,
+  { name, classId }: Pick<BlockAddress, 'name' | 'classId'>,
+  options: CallOptions,
+): Promise<boolean> {
+  const { own, elsewhere } = storage.unreadable;
+  const block = `${classId} ${name}`;
+  if (own.has(block) || elsewhere.has(block)) return false;
+  return isAnywhere(storage, await storage.layouts.current(classId, options), { name, classId, fragment: 0 }, options);
 }
 
 function countUnreadable({ unreadable }: Storage): number {

@@ -1,4 +1,5 @@
 /** Gives the `site` module what it needs from this server: its addresses, its nodes and its root key. */
+
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
@@ -9,6 +10,7 @@ import type { Address } from '../config/value.ts';
 import { openOsDisk } from '../disk/os/os-disk.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { Duties } from '../maintenance/duties.ts';
+import { seemsIntact } from '../maintenance/loss-search.ts';
 import type { Log } from '../observe/log.ts';
 import type { RunningAccount, SiteAddresses } from '../site/group/parts.ts';
 import { type Sites, startSites } from '../site/start-sites.ts';
@@ -78,6 +80,8 @@ export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
   return startSites(
     {
       ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter: parts.arbiter },
+      verifyPeriodMs: options.siteVerifyPeriodMs,
+      seemsIntact: (block, each) => seemsIntact(storage, block, each),
       node: site?.name,
       nodes: () => site?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),

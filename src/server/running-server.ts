@@ -37,6 +37,8 @@ type OwnOptions = {
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;
   readonly massDeletePercent?: number | undefined;
+  /** How often each replica is compared with its home. With 0, that happens only on request. */
+  readonly siteVerifyPeriodMs?: number | undefined;
   /** URLs of cache tiers on other servers, in the order in which they are asked. */
   readonly cache: readonly string[];
   /** The address of the S3 API. Port 0 selects a free port. */

@@ -22,6 +22,7 @@ const recordUsers: readonly (readonly [RecordKind, (bucket: BucketRecord) => boo
   ['bucketLog', hasLog],
   ['linkReport', isReplicated],
   ['tombstone', isReplicated],
+  ['verification', isReplicated],
 ];
 
 export function hasLog(bucket: BucketRecord): bucket is ReplicatedBucket {

@@ -1,4 +1,5 @@
 /** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
+
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketId } from '../base/ids.ts';
@@ -20,6 +21,7 @@ import { pendingOf } from './link/record-progress.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
+import { readResults } from './verify/results.ts';
 
 export async function readStatus(
   parts: SiteParts,
@@ -32,9 +34,11 @@ export async function readStatus(
     const { home, self, epoch, hold, standby } = sites;
     const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
+    const verifications = await readResults(parts, bucket, options);
     statuses.push({
       ...{ bucket: bucket.name, home, sites: sitesOf(sites), links, epoch, writers, hold },
       standby: standby && { site: standby.site, state: standby.state },
+      ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
       problem: [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(Boolean).join(' ') || undefined,

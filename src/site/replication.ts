@@ -13,13 +13,16 @@
  * - A watermark never claims more than the replica has committed.
  * - A link that cannot continue stops and says why. It never skips a change.
  */
+
 import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../admin/replication-status.ts';
 import type { KeptVersions, UndoService } from '../admin/undo-service.ts';
+import type { Verification } from '../admin/verification.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { ObjectStore } from '../object/store.ts';
 import type { Log } from '../observe/log.ts';
+import type { BlockLocation } from '../replica/block-store.ts';
 import type { GroupView, PeerMethod, Peers } from './peers.ts';
 
 export type ReplicationLimits = {
@@ -48,6 +51,17 @@ export type ReplicationOptions = {
   /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
   readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
   readonly limits?: Partial<ReplicationLimits> | undefined;
+  /** How often each replica verifies itself against its home. With 0 or undefined, it does so only on request. */
+  readonly verifyPeriodMs?: number | undefined;
+  /** Whether a volume has the block, and it is not known to be unreadable. Verification reads all other blocks. */
+  readonly seemsIntact?: ((block: BlockLocation, options: CallOptions) => Promise<boolean>) | undefined;
+};
+
+/** A field that is missing selects all sites or all buckets. */
+export type VerifyRequest = {
+  readonly site?: string | undefined;
+  readonly bucket?: string | undefined;
+  readonly repair?: boolean | undefined;
 };
 
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
@@ -96,6 +110,12 @@ export type Replication = {
    * work continues. Rejects with `precondition_failed` if the bucket is no replica or if the link stops.
    */
   rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
+  /**
+   * Compares replicas with their homes, one after the other, and yields the progress and then the result of each. A
+   * write that is on its way is no difference. A site that is unreachable or whose link has stopped gives the result
+   * `failed`. Rejects with `precondition_failed` if the request selects nothing.
+   */
+  verify(request: VerifyRequest, options?: CallOptions): AsyncIterable<Verification>;
   /** Resolves when this site has every change that the bucket's home committed before the call. */
   catchUp(bucket: string, options?: PartnerOptions): Promise<void>;
   /** In a writer, resolves when the home has every change that this site committed before the call. */

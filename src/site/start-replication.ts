@@ -45,6 +45,7 @@ import { rejoin } from './run-rejoin.ts';
 import { Restorer } from './undo/restore-versions.ts';
 import { KeptVersionsTender, readKept } from './undo/tend-kept.ts';
 import { undoService } from './undo/undo-deletes.ts';
+import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
 
 const defaultLimits: ReplicationLimits = {
   maxLogChanges: 10_000_000,
@@ -56,6 +57,7 @@ const defaultLimits: ReplicationLimits = {
 const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
+const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** Dropping tombstones reads all of them, so it runs a few times in their lifetime. */
 const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
 
@@ -105,6 +107,9 @@ export function startReplication(options: ReplicationOptions): Replication {
     previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
     takeOver: (name, call = {}) => takeOver(parts, name, call),
     rejoin: (name, call = {}) => rejoin(parts, name, call),
+    verify: async function* (request, call = {}) {
+      yield* (await loadVerification()).verifySites(parts, request, call);
+    },
     catchUp: withPartner((bucket, site, call) =>
       bucket.sites.isIncomplete === true ? undefined : parts.catchUp.withSite(bucket, site, call),
     ),
@@ -132,7 +137,13 @@ function methodsOf(parts: Parts): PeerMethod[] {
     return {};
   });
   const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, serveLevels];
-  return [...serveLinks(parts), serveBlocks(parts.context.blocks), accept, ...roles.map((serve) => serve(parts))];
+  return [
+    ...serveLinks(parts),
+    serveBlocks(parts.context.blocks),
+    accept,
+    ...roles.map((serve) => serve(parts)),
+    ...verificationMethods(parts),
+  ];
 }
 
 async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promise<GroupView> {
@@ -145,7 +156,7 @@ async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promis
 }
 
 function startJobs(parts: Parts) {
-  const { context, log, writer, limits } = parts;
+  const { context, log, writer, limits, verifyPeriodMs = 0 } = parts;
   const { kv, clock } = context;
   const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
     new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
@@ -185,6 +196,13 @@ function startJobs(parts: Parts) {
     kept: start('deleted versions', trimPauseMs, async (call) => {
       if (!parts.isCoordinator() || !(state.mayHaveRecords || state.mayHaveKept)) return;
       state.mayHaveKept = await tender.round(call);
+    }),
+    ...(verifyPeriodMs > 0 && {
+      verifier: start(
+        'verification between sites',
+        Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4)),
+        whenInUse((call) => verifyWhatIsDue(parts, call)),
+      ),
     }),
     tombstones: start(
       'tombstones',

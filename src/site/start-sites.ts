@@ -12,7 +12,9 @@ import type { Replication, ReplicationOptions } from './replication.ts';
 import { startReplication } from './start-replication.ts';
 
 export type SitesOptions = Omit<GroupParts, 'kv' | 'random'> &
-  Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits' | 'arbiter'> & { readonly context: ObjectContext };
+  Pick<ReplicationOptions, 'isSpaceNeeded' | 'limits' | 'arbiter' | 'verifyPeriodMs' | 'seemsIntact'> & {
+    readonly context: ObjectContext;
+  };
 
 type ForwardedApis = { readonly forSites: Forward; readonly forEdges: Forward };
 

@@ -50,6 +50,8 @@ const siteMetrics = [
   'copyset_standby_ready',
   'copyset_arbiter_up',
   'copyset_unreplicated_versions',
+  'copyset_verification_differences',
+  'copyset_verification_overdue',
   'copyset_site_received_bytes',
   'copyset_site_clock_skew_seconds',
 ];

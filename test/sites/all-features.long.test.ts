@@ -81,6 +81,9 @@ test.skipIf(!isFullRun).each([false, true])(title, async (isProtected) => {
     const [first, ...others] = await Promise.all(clients.map((client) => client.listVersions(bucket)));
     expect(first).toHaveLength(uploads);
     for (const other of others) expect(other).toEqual(first);
+    if (clients === inB) return;
+    const last = (await Array.fromAsync(admin.verifySites({}))).at(-1);
+    expect(last).toMatchObject({ state: 'equal', versions: uploads });
   }
   const status = async () => (await admin.listReplication({}))[0];
 

@@ -2,17 +2,11 @@
  * Changes the version at the beginning of a catalog record and commits it with the product's own code, while no server
  * uses the store.
  */
-import { join } from 'node:path';
+
 import { expect } from 'vitest';
-import { systemClock } from '../../src/base/clock.ts';
-import { systemRandom } from '../../src/base/random.ts';
 import { keyPrefixes, type RecordKind, rangeOf } from '../../src/catalog/codec/keys.ts';
-import { openOsDisk } from '../../src/disk/os/os-disk.ts';
-import { Jobs } from '../../src/jobs/jobs.ts';
 import type { Kv } from '../../src/kv/kv.ts';
-import { silentLog } from '../../src/observe/log.ts';
-import { openCatalog } from '../../src/storage/catalog/open-catalog.ts';
-import { readStoreDirectory } from '../../src/storage/directory/open-directory.ts';
+import { withCatalog } from '../support/stopped-catalog.ts';
 
 const newer = 99;
 
@@ -30,21 +24,4 @@ export async function raiseRecord(store: string, kind: RecordKind): Promise<() =
   return async () => {
     expect(await withCatalog(store, read)).toMatchObject(raised);
   };
-}
-
-async function withCatalog<T>(store: string, work: (kv: Kv) => Promise<T>): Promise<T> {
-  const room = { clock: systemClock, random: systemRandom, log: silentLog };
-  const directory = await readStoreDirectory({ home: openOsDisk(store), path: store, ...room });
-  const catalog = await openCatalog({
-    directory,
-    folder: join(store, 'catalog'),
-    jobs: new Jobs(systemClock),
-    waitsForJournals: false,
-    ...room,
-  });
-  try {
-    return await work(catalog.kv);
-  } finally {
-    await catalog.close();
-  }
 }

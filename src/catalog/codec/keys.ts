@@ -45,6 +45,7 @@ export const keyPrefixes = {
   linkReport: 'k',
   repository: 'r',
   undo: 'u',
+  verification: 'v',
   appLock: 'x',
   lockLedger: 'y',
 } as const;

@@ -1,4 +1,5 @@
 /** The `copyset site` commands, which connect sites to a group and change that group. */
+
 import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../admin/group-service.ts';
 import { systemClock } from '../../base/clock.ts';
 import { KiB } from '../../base/units.ts';
@@ -6,6 +7,7 @@ import { type Command, defineCommand, exitCodes } from '../../command/command.ts
 import { printSkew } from '../../command/describe-links.ts';
 import { printBytes, printDuration, printTable } from '../../command/print.ts';
 import { bytes, readValue } from '../../config/value.ts';
+import { siteVerify } from './verify-sites.ts';
 
 const siteArgument = { name: 'name', text: 'name of the site' };
 
@@ -158,4 +160,4 @@ function printGroup({ home, sites, invitations, problems }: GroupStatus): string
   return table + notes.map((note) => `\n${note}\n`).join('');
 }
 
-export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, takeOver, limit];
+export const siteCommands: readonly Command[] = [invite, join, list, remove, leave, takeOver, limit, siteVerify];

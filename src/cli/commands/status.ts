@@ -16,6 +16,7 @@ import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
 import { describeKept } from './undo.ts';
+import { describeVerifications } from './verify-sites.ts';
 import { printWebhooks } from './webhook-lines.ts';
 
 export const status = defineCommand({
@@ -118,6 +119,7 @@ function describeReplication({ replication = [], group, arbiter }: StoreStatus, 
   return [
     ...describeBuckets(replication, showsDetails),
     ...describeLinks(replication, { showsDetails, nowMs: systemClock.wallMs(), self: group?.self }),
+    ...describeVerifications(replication, systemClock.wallMs()),
     ...(arbiter === undefined
       ? []
       : [`Arbiter ${arbiter.url}: ${arbiter.failure === undefined ? 'ok' : 'unreachable'}`]),

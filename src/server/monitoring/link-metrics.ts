@@ -1,5 +1,7 @@
 /** The metrics of the replication between sites. Both ends of a link report it, with the same labels. */
+
 import { type BucketLink, lagMsOf, linksOf } from '../../admin/replication-status.ts';
+import type { LastVerification } from '../../admin/verification.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { StatusGauge } from './status-gauge.ts';
 
@@ -30,6 +32,22 @@ export function defineLinks(gauge: StatusGauge, clock: Clock): void {
     'Bytes of blocks that this process has received from the site since it started.',
     ({ receivedBytes = {} }) => Object.entries(receivedBytes).map(([peer, value]) => ({ value, labels: { peer } })),
   );
+}
+
+/** A replica and its home report the same verification. */
+export function defineVerifications(gauge: StatusGauge): void {
+  const each = (name: string, help: string, read: (last: LastVerification) => number | undefined) =>
+    gauge(`copyset_verification_${name}`, help, ({ replication = [] }) =>
+      replication.flatMap(({ bucket, verifications = [] }) =>
+        verifications.flatMap((last) => {
+          const value = read(last);
+          return value === undefined ? [] : [{ value, labels: { bucket, replica: last.replica } }];
+        }),
+      ),
+    );
+  each('timestamp_seconds', 'When the replica was last compared with its home.', (last) => inSeconds(last.endedAtMs));
+  each('differences', 'The differences that the last verification has left.', ({ differences }) => differences);
+  each('overdue', '1 if no verification has ended for two periods.', ({ isOverdue }) => (isOverdue ? 1 : 0));
 }
 
 /** Every site of a bucket reports the roles as it knows them. */

@@ -13,7 +13,7 @@ import { defineConflicts } from './conflict-metrics.ts';
 import { defineEdges } from './edge-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
-import { defineLinks, defineRoles } from './link-metrics.ts';
+import { defineLinks, defineRoles, defineVerifications } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
 import { defineUndo } from './undo-metrics.ts';
@@ -49,6 +49,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineRecovery(gauge);
   defineEncryption(gauge);
   defineLinks(gauge, clock);
+  defineVerifications(gauge);
   defineRoles(gauge);
   defineEdges(gauge);
   return {

@@ -51,6 +51,7 @@ export class LinkRun {
   readonly call: CallOptions;
   #bucket: Stored<ReplicatedBucket>;
   #link: Stored<LinkRecord> | undefined;
+  #isBeside = false;
   /** Commits take turns, because each expects the record that the one before it wrote. */
   readonly #turn = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
 
@@ -63,6 +64,13 @@ export class LinkRun {
   static async begin(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
     const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
     run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id, parts.source), call);
+    return run;
+  }
+
+  /** Begins a run that neither reads nor writes the link's record, so the link keeps running. Repairs use it. */
+  static async beside(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
+    run.#isBeside = true;
     return run;
   }
 
@@ -104,13 +112,14 @@ export class LinkRun {
     const record = { ...this.link, ...link, token: newId<string>(random) };
     const next = { key, value: linkCodec.encode(record), record };
     const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
-    const expect = [asRead(key, this.#link), unchanged(this.#bucket), ...(change.expect ?? [])];
-    const put = [{ key, value: next.value }, ...bucketPuts, ...(change.put ?? [])];
+    const fences = this.#isBeside ? [] : [asRead(key, this.#link)];
+    const expect = [...fences, unchanged(this.#bucket), ...(change.expect ?? [])];
+    const put = [...(this.#isBeside ? [] : [{ key, value: next.value }]), ...bucketPuts, ...(change.put ?? [])];
     const result = await kv.commit({ ...change, expect, put }, this.call);
     if (!result.committed) {
-      if (result.failed === 0) throw overtaken();
-      if (result.failed === 1) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
-      return result.failed - 2;
+      if (result.failed < fences.length) throw overtaken();
+      if (result.failed === fences.length) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+      return result.failed - fences.length - 1;
     }
     this.#link = next;
     this.parts.signals.notify(this.bucket.id);

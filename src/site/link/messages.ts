@@ -20,7 +20,7 @@ import { versionCodec, versionNameCodec, versionNameFields } from '../../catalog
 
 type Fields = Parameters<typeof defineRecord>[2];
 
-function question<Q extends Fields, A extends Fields>(name: string, request: Q, answer: A) {
+export function question<Q extends Fields, A extends Fields>(name: string, request: Q, answer: A) {
   return {
     name,
     request: defineRecord(`${name} request`, 1, request),

@@ -51,15 +51,23 @@ export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedB
   return transact(kv, attempt, options);
 }
 
+export type SetAsideOptions = {
+  /** Nothing happens unless the version's record passes this test. */
+  readonly onlyIf?: (record: VersionRecord) => boolean;
+  /** Returns the record that takes the version's place. It must have the same blocks. */
+  readonly replace?: (record: VersionRecord) => VersionRecord;
+};
+
 /** Moves the version in one commit. It keeps its blocks, and its id unless that is taken. */
-export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
+export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replace }: SetAsideOptions = {}) {
   const { kv, stamps } = run.parts.context;
   await run.transact(async () => {
     await run.waitWhilePaused();
     const target = await openSetAsideBucket(run);
     const { stored } = await readLocal(run, name);
-    if (stored === undefined) return {};
-    const from = await planUsage(kv, run.bucket, { removed: [stored.record] }, run.call);
+    if (stored === undefined || onlyIf?.(stored.record) === false) return {};
+    const added = replace === undefined ? [] : [replace(stored.record)];
+    const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], isReceived: true }, run.call);
     const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
     const { moved, isFree } = await withFreeId(run, target.record, { ...stored.record, isNull: false });
     // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
@@ -71,11 +79,12 @@ export async function setAside(run: LinkRun, name: VersionName): Promise<void> {
       put: [
         { key: versionKey(target.record.id, moved), value: versionCodec.encode(moved) },
         ...(moved.lock === undefined ? [] : [lockedBucketPut(target)]),
+        ...added.map((record) => ({ key: stored.key, value: versionCodec.encode(record) })),
         ...from.put,
         ...to.put,
         ...reserved.put,
       ],
-      delete: [stored.key],
+      delete: added.length === 0 ? [stored.key] : [],
       link: counted(run, 'setAside'),
     };
   });

@@ -21,23 +21,30 @@ const maxRoleChanges = 8;
 
 /** Rejects with `conflict` if this site has newer roles now, and with `site.refused` if the two sites cannot agree. */
 export async function askAbout<Q, A>(
-  { parts, bucket, site }: Partner,
+  partner: Partner,
   question: Question<Q, A>,
   request: Omit<Q, keyof BucketRequest>,
   options: PeerCallOptions,
 ): Promise<A> {
+  const { parts, bucket, site } = partner;
+  const { name, id, sites: roles } = bucket;
+  try {
+    return await ask({ peers: parts.peers, site }, question, { ...request, name, id, roles } as Q, options);
+  } catch (error) {
+    throw await explainFailure(partner, error, options);
+  }
+}
+
+/** Resolves with the error to throw for a call that has failed. If the roles differ, it first takes over newer ones. */
+export async function explainFailure({ parts, bucket, site }: Partner, error: unknown, options: PeerCallOptions) {
+  if (!haveRolesChanged(error)) return error;
   const { name, id, sites: roles } = bucket;
   const to = { peers: parts.peers, site };
-  try {
-    return await ask(to, question, { ...request, name, id, roles } as Q, options);
-  } catch (error) {
-    if (!haveRolesChanged(error)) throw error;
-    const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
-    if (copies[0] === undefined) throw notShared(name, site);
-    const { sites } = await hearRoles(parts, bucket, copies[0].roles, options);
-    const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
-    throw canAgree ? error : notShared(name, site);
-  }
+  const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
+  if (copies[0] === undefined) return notShared(name, site);
+  const { sites } = await hearRoles(parts, bucket, copies[0].roles, options);
+  const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
+  return canAgree ? error : notShared(name, site);
 }
 
 /** Finds the bucket of a call from another site. Throws unless both sites have the same roles. */

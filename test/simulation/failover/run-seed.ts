@@ -16,7 +16,7 @@ import { Faults, maxClockErrorMs } from './faults.ts';
 import { Group, siteNames } from './group.ts';
 import { Operator } from './operator.ts';
 import { chooseSettings, type Settings } from './settings.ts';
-import { checkSettled, findLeftovers, findUnsettled, untilNone } from './settled.ts';
+import { checkSettled, findLeftovers, findUnsettled, findUnverified, untilNone } from './settled.ts';
 
 export const failovers: Simulation = {
   runSeed,
@@ -128,6 +128,7 @@ class Story {
     const keepsTombstones = this.#settings.limits.keepTombstonesMs > 0;
     await untilNone(group, async () => findLeftovers(group, { keepsTombstones }) ?? (await findUnsettled(group)));
     await checkSettled(group);
+    await untilNone(group, () => findUnverified(group));
   }
 
   /** Repeats the work with random pauses, until the returned function is called. Only bugs count as failures. */

@@ -1,7 +1,7 @@
 /** Checks of a group in which no client writes any more. */
 import { isDeepStrictEqual } from 'node:util';
 import { rolesCodec } from '../../../src/catalog/records/bucket-sites.ts';
-import { checkBlocks, countRecords } from '../sites/checks.ts';
+import { checkBlocks, countRecords, verifySites } from '../sites/checks.ts';
 import { type Group, siteNames } from './group.ts';
 
 /** Returns what keeps the sites from being equal and healthy, or undefined if they are. */
@@ -48,6 +48,14 @@ export async function checkSettled({ world, ledger }: Group): Promise<void> {
   world.trace('all sites are equal');
   ledger.onSettled('a', world.history.stateOf(world.site('a')).versions);
   for (const site of world.sites.values()) await checkBlocks(world, site);
+}
+
+/** Returns why the product's own verification has failed, or undefined. Throws if it finds a difference. */
+export async function findUnverified(group: Group): Promise<string | undefined> {
+  const results = await group.call('a', (node, call) => verifySites(node, {}, call), 600_000);
+  const differences = results.flatMap((result) => result.differences);
+  if (differences.length > 0) throw new Error(`verification finds ${JSON.stringify(differences)}`);
+  return results.find(({ state }) => state !== 'equal')?.error;
 }
 
 /** Returns the records that are left in a group that needs none, or undefined. */

@@ -1,12 +1,17 @@
 /** Checks of what the sites claim and store. history.ts has the checks that run with every commit. */
+
 import type { LinkStatus } from '../../../src/admin/replication-status.ts';
+import type { Verification } from '../../../src/admin/verification.ts';
 import { present } from '../../../src/base/assert.ts';
+import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
 import { versionIdOf } from '../../../src/catalog/stamps.ts';
 import { boundsOf } from '../../../src/kv/draft.ts';
 import { ascend } from '../../../src/kv/ordered-map.ts';
 import { walkContent } from '../../../src/object/content/manifest.ts';
 import { idOf } from '../../../src/site/core/merge.ts';
+import type { Replication, VerifyRequest } from '../../../src/site/replication.ts';
+import { loadVerification } from '../../../src/site/verify/start.ts';
 import type { SimSite } from './site.ts';
 import { bucket, type World } from './world.ts';
 
@@ -76,4 +81,15 @@ export function countRecords({ disks }: SimSite, kind: keyof typeof keyPrefixes)
 
 export function countBlocks({ disks }: SimSite): number {
   return Math.max(...[...disks.volumes.values()].map(({ blocks }) => blocks));
+}
+
+await loadVerification();
+
+/** Returns the results of a verification without its progress. */
+export async function verifySites(
+  node: Replication,
+  request: VerifyRequest,
+  call?: CallOptions,
+): Promise<Verification[]> {
+  return (await Array.fromAsync(node.verify(request, call))).filter(({ state }) => state !== 'running');
 }

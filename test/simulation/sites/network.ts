@@ -119,7 +119,8 @@ export class Network {
 
   #handlerOf({ nodes }: Running, { site, method }: Call): PeerMethod {
     const handler = pick(this.#random, nodes).methods.find(({ name }) => name === method);
-    if (handler === undefined) throw new CopysetError('site.refused', `site ${site} has no method ${method}`);
+    if (handler === undefined)
+      throw new CopysetError('site.refused', `Site ${site} does not know the call "${method}"`);
     return handler;
   }
 

@@ -1,0 +1,41 @@
+/** Connects verification to a site. Most of its code is loaded only when it first runs. */
+
+import { present } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
+import { isReplicated } from '../../catalog/replicated.ts';
+import type { SiteParts } from '../parts.ts';
+import type { PeerMethod } from '../peers.ts';
+import { keepSchedule } from './results.ts';
+
+const methodNames = ['', '-ranges', '-list', '-versions', '-resend', '-restore', '-result'].map(
+  (end) => `verify${end}`,
+);
+
+const importAll = async () => ({ ...(await import('./verify.ts')), ...(await import('./serve.ts')) });
+let loading: ReturnType<typeof importAll> | undefined;
+
+/** A simulation calls this first, because simulated time does not wait for the file system. */
+export function loadVerification(): ReturnType<typeof importAll> {
+  loading ??= importAll();
+  return loading;
+}
+
+export function verificationMethods(parts: SiteParts): PeerMethod[] {
+  return methodNames.map((name) => ({
+    name,
+    async *answer(peer, request, options) {
+      const method = (await loadVerification()).serveVerification(parts).find((each) => each.name === name);
+      yield* present(method, `the method ${name}`).answer(peer, request, options);
+    },
+  }));
+}
+
+/** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
+export async function verifyWhatIsDue(parts: SiteParts, options: CallOptions): Promise<void> {
+  const readBuckets = async () => (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+  for (const bucket of await readBuckets()) {
+    if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
+    await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false });
+  }
+}

@@ -1,0 +1,27 @@
+/** Opens the catalog of a store on one machine with the product's own code, while no server uses the store. */
+import { join } from 'node:path';
+import { systemClock } from '../../src/base/clock.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { openOsDisk } from '../../src/disk/os/os-disk.ts';
+import { Jobs } from '../../src/jobs/jobs.ts';
+import type { Kv } from '../../src/kv/kv.ts';
+import { silentLog } from '../../src/observe/log.ts';
+import { openCatalog } from '../../src/storage/catalog/open-catalog.ts';
+import { readStoreDirectory } from '../../src/storage/directory/open-directory.ts';
+
+export async function withCatalog<T>(store: string, work: (kv: Kv) => Promise<T>): Promise<T> {
+  const room = { clock: systemClock, random: systemRandom, log: silentLog };
+  const directory = await readStoreDirectory({ home: openOsDisk(store), path: store, ...room });
+  const catalog = await openCatalog({
+    directory,
+    folder: join(store, 'catalog'),
+    jobs: new Jobs(systemClock),
+    waitsForJournals: false,
+    ...room,
+  });
+  try {
+    return await work(catalog.kv);
+  } finally {
+    await catalog.close();
+  }
+}
