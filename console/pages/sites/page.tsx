@@ -18,6 +18,7 @@ import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
+import { Verifications } from './verification.tsx';
 
 /** An outage affects all buckets alike, and its messages must not push the failover off the screen. */
 const maxProblems = 3;
@@ -34,6 +35,7 @@ export function SitesPage() {
             {group === undefined ? <Alone /> : <Links store={store} group={group} />}
             <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
+            {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             <Conflicts counts={store.conflicts ?? []} />
             {group && <Members store={store} group={group} />}
             <Edges edges={store.edges ?? []} />
