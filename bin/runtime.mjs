@@ -101,10 +101,20 @@ function followChild(child) {
       if (signal !== 'SIGINT' || !process.stdin.isTTY) child.kill(signal);
     });
   }
+  const watchdog = startWatchdog(child);
   child.on('error', (error) => fail(`cannot start ${child.spawnfile}: ${error.message}`));
   child.on('exit', (code, signal) => {
+    watchdog.kill('SIGKILL');
     for (const each of signals) process.removeAllListeners(each);
     if (signal === null) process.exit(code);
     process.kill(process.pid, signal);
   });
+}
+
+/** SIGKILL cannot be forwarded. The watchdog's input ends when this process dies, and it then kills the child. */
+function startWatchdog(child) {
+  const script = `read line; kill -KILL ${child.pid}`;
+  const watchdog = spawn('/bin/sh', ['-c', script], { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
+  // The command also runs in a container without a shell.
+  return watchdog.on('error', () => undefined);
 }

@@ -80,6 +80,18 @@ test.each([
   expect(err).toMatch(/^copyset: no server is running for \/nowhere\n/);
 });
 
+test('SIGKILL of the launcher also ends its child', async () => {
+  const directory = await mkdtemp(join(tmpdir(), 'copyset-launcher-'));
+  const args = ['dev', '--json', '--dir', directory, '--listen', '127.0.0.1:0'];
+  const preload = '--import=data:text/javascript,delete%20process.execve';
+  const launcher = spawn(process.execPath, [preload, `${root}bin/copyset.mjs`, ...args], { stdio: 'pipe' });
+  await once(launcher.stdout, 'data');
+  launcher.kill('SIGKILL');
+  // The output is closed only when the child has ended, too.
+  await once(launcher, 'close');
+  await rm(directory, { recursive: true });
+});
+
 test('an older Node starts the one that is installed as a package', async () => {
   const preparation = `delete process.execve; ${pretend('versions', { node: '20.20.2' })}`;
   expect(await start('copyset.mjs', ['--help'], preparation)).toMatchObject({ code: 0, err: '' });

@@ -34,6 +34,7 @@ test('a site keeps its data when it is killed, stopped, given a new root key, an
   first.program.signal('SIGKILL');
   await first.program.ended;
   expect(existsSync(join(directory, 'catalog.sock'))).toBe(true);
+  await expect.poll(() => existsSync(join(directory, 'postgres/data/postmaster.pid')), { timeout: 30_000 }).toBe(false);
   expect(await first.command('status')).toMatchObject({ code: 3, err: expect.stringContaining('start it with') });
 
   await using second = await openDevSite(directory, []);

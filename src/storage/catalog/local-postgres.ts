@@ -139,6 +139,7 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
   const all = ['listen_addresses=127.0.0.1', 'unix_socket_directories=', ...settings];
   const [program, args, options] = asUser(postgres, ['-D', data, ...all.flatMap((setting) => ['-c', setting])]);
   const child = spawn(program, args, { ...options, stdio: ['ignore', 'ignore', 'pipe'] });
+  stopWithThisProcess(child);
   let log = '';
   const ready = new Promise<void>((accept, reject) => {
     const fail = (reason: string) =>
@@ -160,8 +161,17 @@ async function launch({ postgres }: Programs, data: string, settings: readonly s
   }
 }
 
+/** The watchdog's input ends when this process dies, even by SIGKILL, and it then stops PostgreSQL. */
+function stopWithThisProcess(postgres: ChildProcess): void {
+  if (postgres.pid === undefined) return;
+  const script = `read line; kill -INT ${postgres.pid}`;
+  const watchdog = spawn('/bin/sh', ['-c', script], { stdio: ['pipe', 'ignore', 'ignore'], detached: true });
+  watchdog.on('error', () => undefined);
+  postgres.once('exit', () => watchdog.kill('SIGKILL'));
+}
+
 /**
- * Stops a PostgreSQL server that is still running because Copyset was killed. The first line of its lock file is its
+ * Stops a PostgreSQL server that has survived Copyset and its watchdog. The first line of its lock file is its
  * process id. After a reboot, that id may belong to any other process.
  */
 async function stopLeftover(data: string): Promise<void> {
@@ -176,7 +186,7 @@ async function stopLeftover(data: string): Promise<void> {
     await writeFile(lockFile, lock.replace(/^\d+/, String(process.pid)));
     return;
   }
-  process.kill(pid, 'SIGINT');
+  signalIfRunning(pid, 'SIGINT');
   for (let attempt = 0; isRunning(pid) && attempt < 200; attempt++) await systemClock.sleep(50);
 }
 
@@ -194,8 +204,12 @@ async function describeProcess(pid: number): Promise<{ name: string; workingDire
 }
 
 function isRunning(pid: number): boolean {
+  return signalIfRunning(pid, 0);
+}
+
+function signalIfRunning(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
-    return process.kill(pid, 0);
+    return process.kill(pid, signal);
   } catch {
     return false;
   }
