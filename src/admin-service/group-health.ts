@@ -28,12 +28,15 @@ type GroupHealth = {
 
 /** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
 const maxCounted = 1_000;
+/** A site may have lived this much longer than its last answer to a greeting shows. */
+const greetingGapMs = 6_000;
 
 export async function groupHealth(
   parts: ServiceParts,
   buckets: readonly BucketRecord[],
   options: CallOptions,
 ): Promise<GroupHealth> {
+  await parts.sites.group.probe(options);
   const group = await parts.sites.group.status(options);
   const replication = withoutContact(await parts.sites.replication.status(options), group);
   const edges = await parts.sites.edges.status(options);
@@ -64,15 +67,17 @@ function warnAboutEdge({ name, state }: EdgeStatus): string[] {
 }
 
 /**
- * A link that has never had contact, such as the one to the old home after a failover, reports that it is scanning. If
- * the group cannot reach its other end either, it is unreachable.
+ * A link takes a while to notice silence, and one that has never had contact reports that it is scanning. If the group
+ * cannot reach its other end, it is unreachable, unless it has had contact since: only one direction may be blocked.
  */
 export function withoutContact(replication: readonly BucketReplicationStatus[], group: GroupStatus | undefined) {
-  const cutOff = new Set(group?.sites.filter(({ state }) => state === 'unreachable').map(({ name }) => name));
-  const correct = (link: LinkStatus): LinkStatus =>
-    link.lastContactMs === undefined && (cutOff.has(link.from) || cutOff.has(link.to))
-      ? { ...link, state: 'unreachable' }
-      : link;
+  const cutOff = group?.sites.filter(({ state }) => state === 'unreachable') ?? [];
+  const correct = (link: LinkStatus): LinkStatus => {
+    const site = cutOff.find(({ name }) => name === link.from || name === link.to);
+    if (site === undefined) return link;
+    const worksOneWay = (link.lastContactMs ?? 0) > (site.lastContactMs ?? 0) + greetingGapMs;
+    return worksOneWay ? link : { ...link, state: 'unreachable', problem: undefined };
+  };
   return replication.map((status) => ({ ...status, links: status.links.map(correct) }));
 }
 

@@ -32,6 +32,10 @@ export type Contact = {
   readonly failingSinceMs?: number | undefined;
   /** Whether the failures have lasted long enough to be reported. */
   readonly isFailing?: boolean;
+  /** How many greetings in a row the site has not answered. */
+  readonly misses?: number;
+  /** When the running greeting was sent, while it has no answer. */
+  readonly waitingSinceMs?: number | undefined;
 };
 
 export type GreetingParts = {
@@ -47,6 +51,8 @@ const answerWithinMs = 10_000;
 const mergeWaitMs = 2_000;
 /** Greetings fail for a moment while a site joins or restarts. */
 const graceMs = 5_000;
+/** A single greeting can fail although the site is up, for example because one of its nodes has just stopped. */
+const missesUntilDown = 2;
 
 export class Greetings {
   readonly #parts: GreetingParts;
@@ -62,6 +68,26 @@ export class Greetings {
 
   contactWith(site: SiteEntry): Contact {
     return this.#contacts.get(site.id) ?? {};
+  }
+
+  /** Works like `contactWith`, but does not wait for a timeout or the end of the grace to say that a site is down. */
+  judge(site: SiteEntry): Contact {
+    const contact = this.contactWith(site);
+    const { lastContactMs, misses = 0, waitingSinceMs } = contact;
+    const nowMs = this.#parts.records.parts.clock.monotonicMs();
+    if (nowMs - (waitingSinceMs ?? nowMs) >= graceMs) {
+      const silence = new CopysetError('site.unreachable', `There is no answer from site ${site.name}`);
+      return { ...contact, failure: contact.failure ?? silence, isFailing: true };
+    }
+    return lastContactMs !== undefined && misses >= missesUntilDown ? { ...contact, isFailing: true } : contact;
+  }
+
+  /** Resolves when `judge` knows whether the site answers now. */
+  async probe(site: SiteEntry): Promise<void> {
+    for (let tries = 0; tries < missesUntilDown; tries++) {
+      await this.greet(site);
+      if (this.contactWith(site).failure === undefined) return;
+    }
   }
 
   /**
@@ -139,19 +165,33 @@ export class Greetings {
     const note = (change: Contact) => this.#contacts.set(site.id, { ...this.contactWith(site), ...change });
     let hasAnswered = false;
     try {
+      note({ waitingSinceMs: clock.monotonicMs() });
       const { answer, clockSkewMs } = await this.#ask(site, {}, { signal });
       hasAnswered = true;
       const answers = (this.contactWith(site).answers ?? 0) + 1;
-      note({ lastContactMs: clock.wallMs(), answers, clockSkewMs, failure: undefined });
+      note({
+        lastContactMs: clock.wallMs(),
+        answers,
+        clockSkewMs,
+        failure: undefined,
+        misses: 0,
+        waitingSinceMs: undefined,
+      });
       if (mustCopy || isCoordinator()) await this.#follow(site, answer, { signal });
       if (this.contactWith(site).isFailing === true) log.info('Contact with site is restored.', { site: site.name });
       note({ copyFailure: undefined, failingSinceMs: undefined, isFailing: false });
     } catch (thrown) {
+      note({ waitingSinceMs: undefined });
       if (signal.aborted || isCopysetError(thrown, 'conflict')) return;
       const error = toCopysetError(thrown);
-      const { failingSinceMs = startedAtMs, isFailing: wasFailing } = this.contactWith(site);
+      const { failingSinceMs = startedAtMs, isFailing: wasFailing, misses = 0 } = this.contactWith(site);
       const isFailing = clock.wallMs() - failingSinceMs >= graceMs;
-      note({ [hasAnswered ? 'copyFailure' : 'failure']: error, failingSinceMs, isFailing });
+      note({
+        [hasAnswered ? 'copyFailure' : 'failure']: error,
+        failingSinceMs,
+        isFailing,
+        misses: hasAnswered ? 0 : misses + 1,
+      });
       const message = hasAnswered ? 'Access keys cannot be copied from site.' : 'Site does not answer.';
       if (isFailing && wasFailing !== true) log.warn(message, { site: site.name, error });
     }

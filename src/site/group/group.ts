@@ -34,6 +34,7 @@ const pauseMs = 1_000;
 const roundsPerIdleGreeting = 5;
 /** A start or a command waits this long for sites and nodes whose answer it does not need. */
 const courtesyMs = 3_000;
+const probeMs = 500;
 const pollMs = 50;
 
 export class Group {
@@ -137,7 +138,15 @@ export class Group {
   async status(options: CallOptions = {}): Promise<GroupStatus | undefined> {
     const group = (await this.#records.read(options))?.record;
     const facts = { nowMs: this.#records.parts.clock.wallMs(), ownFailure: this.#failure };
-    return group && describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.contactWith(site) });
+    return group && describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
+  }
+
+  /** Greets the other sites, so that `status` shows one that has just stopped. It does not wait for slow answers. */
+  async probe(options: CallOptions = {}): Promise<void> {
+    const group = (await this.#records.read(options))?.record;
+    if (group === undefined) return;
+    const probes = Promise.all(peersOf(group).map((site) => this.#greetings.probe(site)));
+    await settlesWithin(probes, probeMs, { ...options, clock: this.#records.parts.clock });
   }
 
   /** Makes this site the group's home. `GroupService.takeOverGroup` has the details. */
