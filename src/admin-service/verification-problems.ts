@@ -12,8 +12,8 @@ export function judgeVerifications(replication: readonly BucketReplicationStatus
     problems: different.map(([sites, affected]) => {
       const count = affected.reduce((sum, { differences }) => sum + differences, 0);
       return (
-        `The last verification found ${counted(count, 'difference')} between sites ${sites} in ${nameBuckets(affected)}. ` +
-        '`copyset site verify` lists them, and --repair fixes them.'
+        `The last verification found ${counted(count, 'difference')} between sites ${sites} in ` +
+        `${nameBuckets(affected)}. \`copyset site verify\` lists them, and --repair fixes them.`
       );
     }),
     warnings: bySites(results.filter(({ isOverdue }) => isOverdue)).map(([sites, affected]) => {

@@ -68,9 +68,8 @@ export class LocalCopy {
       isRemoved: false,
       hasLostBlocks: false,
     }));
-    const byContent = Map.groupBy(
-      versions,
-      ({ record: { classId, manifest, blocks } }) => `${classId} ${manifest?.name} ${blocks.map(({ name }) => name)}`,
+    const byContent = Map.groupBy(versions, ({ record: { classId, manifest, blocks } }) =>
+      [classId, manifest?.name, ...blocks.map(({ name }) => name)].join(),
     );
     await mapBounded([...byContent.values()], checksAtOnce, async (same) => {
       const hasLostBlocks = await this.#hasLostBlocks((same[0] as Listed).record);

@@ -59,7 +59,10 @@ async function repairMissing(comparison: Comparison, { name, own }: Pair): Promi
     return isReadable ? `It was copied from site ${home}.` : cannotSupply(home);
   }
   if (!acceptsWrites(bucket.sites) || removesOnlyAtHome(bucket))
-    return `A repair neither undoes a delete nor deletes the last copy. Delete the version in site ${home}, and first copy it if you need it.`;
+    return (
+      'A repair neither undoes a delete nor deletes the last copy. ' +
+      `Delete the version in site ${home}, and first copy it if you need it.`
+    );
   await logAgain(parts.context.kv, bucket, name, call);
   return `The delete was sent to site ${home} again.`;
 }

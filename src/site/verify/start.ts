@@ -12,13 +12,18 @@ const methodNames = ['', '-ranges', '-list', '-versions', '-resend', '-restore',
   (end) => `verify${end}`,
 );
 
-const importAll = async () => ({ ...(await import('./verify.ts')), ...(await import('./serve.ts')) });
-let loading: ReturnType<typeof importAll> | undefined;
+/** A simulation calls this first, because simulated time does not wait for an import. */
+export const loadVerification = once(async () => ({
+  ...(await import('./verify.ts')),
+  ...(await import('./serve.ts')),
+}));
 
-/** A simulation calls this first, because simulated time does not wait for the file system. */
-export function loadVerification(): ReturnType<typeof importAll> {
-  loading ??= importAll();
-  return loading;
+function once<T>(load: () => Promise<T>): () => Promise<T> {
+  let loading: Promise<T> | undefined;
+  return () => {
+    loading ??= load();
+    return loading;
+  };
 }
 
 export function verificationMethods(parts: SiteParts): PeerMethod[] {

@@ -85,7 +85,8 @@ function explain(error: unknown, { signal }: CallOptions): string {
   throwIfAborted(signal);
   throwIfBug(error);
   const { message } = toCopysetError(error);
-  return `${message.charAt(0).toUpperCase()}${message.slice(1)}.${isCopysetError(error, 'conflict') ? ' Try again.' : ''}`;
+  const advice = isCopysetError(error, 'conflict') ? ' Try again.' : '';
+  return `${message.charAt(0).toUpperCase()}${message.slice(1)}.${advice}`;
 }
 
 /** Starts a run that fetches blocks from the partner and changes the bucket while the link keeps running. */

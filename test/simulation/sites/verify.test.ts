@@ -64,7 +64,7 @@ test.each(modes)('writes on their way are no differences (%o)', (roles) =>
     const repeat = async (work: () => Promise<unknown>) => {
       while (isWriting) await work().then(() => clock.sleep(50 + random.integer(200)));
     };
-    const writers = [...(roles.isMultiPrimary ? 'abc' : 'a')].map((site) =>
+    const writers = (roles.isMultiPrimary ? ['a', 'b', 'c'] : ['a']).map((site) =>
       repeat(() => {
         const key = `${random.integer(30)}`;
         return random.float() < 0.3
