@@ -49,10 +49,17 @@ export async function groupHealth(
   const verified = judgeVerifications(replication);
   return {
     fields: { group, edges, replication, arbiter, unreplicated, receivedBytes, kept },
-    problems: [...roles.problems, ...(group?.problems ?? []), ...links.problems, ...verified.problems, ...verified.problems, ...kept.flatMap(describeMassDeletion)],
+    problems: [
+      ...roles.problems,
+      ...(group?.problems ?? []),
+      ...links.problems,
+      ...verified.problems,
+      ...kept.flatMap(describeMassDeletion),
+    ],
     warnings: [
       ...unreplicated.map(describeUnreplicated),
-      ...kept.flatMap(describeGivenUp), ...verified.warnings, ...verified.warnings,
+      ...kept.flatMap(describeGivenUp),
+      ...verified.warnings,
       ...edges.flatMap(warnAboutEdge),
     ],
     degradation: roles.degradation ?? links.degradation ?? verified.degradation,
