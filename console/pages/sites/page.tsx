@@ -18,6 +18,7 @@ import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
+import { Undo } from './undo.tsx';
 import { Verifications } from './verification.tsx';
 
 /** An outage affects all buckets alike, and its messages must not push the failover off the screen. */
@@ -36,6 +37,7 @@ export function SitesPage() {
             <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
+            <Undo kept={store.kept ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
             {group && <Members store={store} group={group} />}
             <Edges edges={store.edges ?? []} />

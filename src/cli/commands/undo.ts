@@ -4,6 +4,7 @@ import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { describeUndo } from '../../command/describe-undo.ts';
 import { printBytes, printCount, printDuration, printLine } from '../../command/print.ts';
 import { parseTime } from '../parse-time.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
@@ -54,7 +55,7 @@ async function show(reports: AsyncIterable<UndoProgress>, run: Run, { output }: 
     for (const version of versions)
       if (output.lines || run.dryRun || version.outcome !== 'restored')
         output.value(version, () => describeVersion(version, run));
-    if (isDone) output.value({ isDone, ...sums }, () => describeSums(report, run));
+    if (isDone) output.value({ isDone, ...sums }, () => `${describeUndo(report, run)}\n`);
     else output.progress(`undo: ${printCount(sums.restored)} of ${counted(sums.total, 'version')}`);
     for (const note of notes) output.note(note);
     last = report;
@@ -67,18 +68,6 @@ function describeVersion({ key, bytes, isCurrent, outcome, reason }: UndoneVersi
   const text =
     outcome === 'restored' ? `would restore ${what} (${printBytes(bytes)})` : `${outcome} ${what}: ${reason}`;
   return `${printLine(text)}\n`;
-}
-
-function describeSums({ restored, restoredBytes, restoredEarlier, skipped, failed }: UndoProgress, run: Run): string {
-  if (restored + restoredEarlier + skipped + failed === 0)
-    return 'There is nothing to undo under this prefix since that time.\n';
-  const sentences = [
-    `${run.dryRun ? 'Would restore' : 'Restored'} ${counted(restored, 'version')} (${printBytes(restoredBytes)}).`,
-    restoredEarlier > 0 && `An earlier undo has restored ${counted(restoredEarlier, 'object')}.`,
-    skipped > 0 && `Skipped ${counted(skipped, 'object')} with a newer version.`,
-    failed > 0 && `Could not restore ${counted(failed, 'version')}; you can run the command again.`,
-  ];
-  return `${sentences.filter(Boolean).join(' ')}\n`;
 }
 
 /** Returns the line of `status` about the kept versions, if there are any. */

@@ -1,0 +1,168 @@
+/** The deleted versions that this site keeps, and the undo of deletes. The section is hidden if there are none. */
+import { Button, Group, Text, TextInput } from '@mantine/core';
+import { useMutation } from '@tanstack/react-query';
+import { useEffect, useRef, useState } from 'react';
+import type { KeptVersions, UndoProgress } from '../../../src/admin/undo-service.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { describeUndo } from '../../../src/command/describe-undo.ts';
+import { printBytes, printCount, printDuration } from '../../../src/command/print.ts';
+import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { ActionButton } from '../../ui/actions.tsx';
+import { sh } from '../../ui/command.tsx';
+import { type Column, DataTable } from '../../ui/data.tsx';
+import { Named } from '../../ui/named.tsx';
+import { ErrorNotice, Notice } from '../../ui/notice.tsx';
+import { Section } from '../../ui/page.tsx';
+import { useShowResult } from '../../ui/result.tsx';
+import { Badge } from '../../ui/state.tsx';
+
+export function Undo({ kept }: { readonly kept: readonly KeptVersions[] }) {
+  const [first] = kept;
+  if (first === undefined) return null;
+  const time = printDuration(first.windowMs);
+  return (
+    <Section
+      title="Undo deletes"
+      description={`This site keeps the versions that other sites delete for ${time}, and can write them again.`}
+      isFlush
+    >
+      <DataTable label="Buckets with deletes" columns={columns} rows={kept} keyOf={({ bucket }) => bucket} />
+    </Section>
+  );
+}
+
+const columns: readonly Column<KeptVersions>[] = [
+  {
+    head: 'Bucket',
+    cell: ({ bucket, givenUpAtMs }) => (
+      <Named detail={givenUpAtMs && 'Some versions were given up for lack of space'}>{bucket}</Named>
+    ),
+  },
+  { head: 'Kept', cell: ({ versions, bytes }) => `${counted(versions, 'version')}, ${printBytes(bytes)}` },
+  {
+    head: 'Mass deletion',
+    cell: ({ massDeletion: found }) =>
+      found === undefined ? (
+        'None'
+      ) : (
+        <Badge tone="bad">
+          {printCount(found.objects)} of {counted(found.objectsBefore, 'object')}
+        </Badge>
+      ),
+  },
+  { head: 'Actions', isHeadHidden: true, right: true, cell: (row) => <Actions {...row} /> },
+];
+
+function Actions(kept: KeptVersions) {
+  const { bucket, massDeletion } = kept;
+  return (
+    <Group gap="xs" justify="flex-end" wrap="nowrap">
+      <ActionButton
+        id={`accept:${bucket}`}
+        label="Accept…"
+        look="small"
+        applies={massDeletion !== undefined}
+        needs={{ action: 'admin:acceptDeletion', bucket }}
+        dialog={(onClose) => (
+          <ActionDialog
+            title={`Accept the deletes in ${bucket}`}
+            label="Accept"
+            command={sh`copyset undo ${`s3://${bucket}`} --accept`}
+            run={() => callAdmin('acceptDeletion', { bucket })}
+            onClose={onClose}
+          >
+            <Text>This site stops reporting the mass deletion. The deletes can still be undone.</Text>
+          </ActionDialog>
+        )}
+      />
+      <ActionButton
+        id={`undo:${bucket}`}
+        label="Undo…"
+        look="small"
+        needs={{ action: 'admin:undoDeletes', bucket }}
+        dialog={(onClose) => <UndoDialog {...kept} onClose={onClose} />}
+      />
+    </Group>
+  );
+}
+
+/** Returns the time in the form of an `<input type="datetime-local">`. */
+function localTime(ms: number): string {
+  return new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+}
+
+function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly onClose: () => void }) {
+  const [prefix, setPrefix] = useState(massDeletion?.prefix ?? '');
+  const [since, setSince] = useState(() => localTime(massDeletion?.sinceMs ?? Date.now() - 3_600_000));
+  const [progress, setProgress] = useState<UndoProgress>();
+  const running = useRef<AbortController>(undefined);
+  useEffect(() => () => running.current?.abort(), []);
+  const showResult = useShowResult();
+  const sinceMs = new Date(since).getTime();
+  const undo = async (dryRun: boolean) => {
+    running.current?.abort();
+    running.current = new AbortController();
+    let text = '';
+    for await (const report of streamAdmin(
+      'undoDeletes',
+      { bucket, prefix, sinceMs, dryRun },
+      running.current.signal,
+    )) {
+      if (!dryRun) setProgress(report);
+      text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
+    }
+    return text;
+  };
+  const preview = useMutation({ mutationFn: () => undo(true) });
+  const change = (set: (text: string) => void, text: string) => {
+    set(text);
+    preview.reset();
+  };
+  const isValid = !Number.isNaN(sinceMs);
+  const time = isValid ? `${new Date(sinceMs).toISOString().slice(0, 19)}Z` : 'TIME';
+  const run = async () => {
+    preview.reset();
+    const text = await undo(false).finally(() => setProgress(undefined));
+    showResult({ title: `Undo in ${bucket}`, body: <Text>{text}</Text> });
+  };
+  return (
+    <ActionDialog
+      title={`Undo deletes in ${bucket}`}
+      label="Undo"
+      command={sh`copyset undo ${`s3://${bucket}/${prefix}`} --since ${time}`}
+      isDisabled={!isValid}
+      run={run}
+      onClose={onClose}
+    >
+      <Text>
+        Every object that was deleted under the prefix since that time is written again, unless it has a newer version.
+        Closing this dialog stops the undo, and another one continues it.
+      </Text>
+      <TextInput label="Prefix" value={prefix} onChange={(event) => change(setPrefix, event.currentTarget.value)} />
+      <Group align="flex-end" gap="xs">
+        <TextInput
+          label="Deleted since"
+          type="datetime-local"
+          step={1}
+          flex={1}
+          value={since}
+          onChange={(event) => change(setSince, event.currentTarget.value)}
+        />
+        <Button
+          variant="default"
+          disabled={!isValid || progress !== undefined}
+          loading={preview.isPending}
+          onClick={() => preview.mutate()}
+        >
+          Preview
+        </Button>
+      </Group>
+      <ErrorNotice error={preview.error} />
+      {preview.data && <Notice>{preview.data}</Notice>}
+      {progress && (
+        <Notice>{`Restored ${printCount(progress.restored)} of ${counted(progress.total, 'version')}.`}</Notice>
+      )}
+    </ActionDialog>
+  );
+}
