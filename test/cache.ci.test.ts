@@ -1,4 +1,5 @@
 /** The whole store with a Redis tier: it serves reads, and no request fails when it is killed, frozen or restarted. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,7 +10,9 @@ import { partBytes } from '../src/cache/cache-servers.ts';
 import type { RunningCacheServer } from '../tools/engines/cache-server.ts';
 import { startRedis, whyNoRedis } from '../tools/engines/redis.ts';
 import { S3Client } from './support/client.ts';
-import { copyset, type DevProcess, launchDev, whenReady } from './support/dev-process.ts';
+import { type DevProcess, launchDev, whenReady } from './support/dev-process.ts';
+import { variants } from './support/full-run.ts';
+import { runHere } from './support/run-command.ts';
 
 const missing = whyNoRedis();
 if (missing !== undefined) test.skip(`redis: skipped: ${missing}`);
@@ -83,7 +86,7 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
 
   /** The lines that a successful run prints. */
   async function warmup(...options: readonly string[]) {
-    const run = await copyset('warmup', 's3://bucket', '--dir', folder, '--json', ...options);
+    const run = await runHere('warmup', 's3://bucket', '--dir', folder, '--json', ...options);
     expect(run).toMatchObject({ code: 0, err: '' });
     return run.out
       .trimEnd()
@@ -97,8 +100,8 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     expect(lines.slice(-2)).toMatchObject([{ state: 'done', objects: objects.length, bytes: objectBytes }, tier]);
     expect(await countEntries()).toBe(allEntries);
     expect(await bytesFromRedis()).toBe(objectBytes);
-    expect(await copyset('warmup', 's3://bucket/missing', '--dir', folder)).toMatchObject({ code: 2 });
-    const one = await copyset('warmup', 's3://bucket/0', '--dir', folder, '--json', '--check');
+    expect(await runHere('warmup', 's3://bucket/missing', '--dir', folder)).toMatchObject({ code: 2 });
+    const one = await runHere('warmup', 's3://bucket/0', '--dir', folder, '--json', '--check');
     expect(one).toMatchObject({ code: 0, out: expect.stringContaining('"cachedBytes":1500000') as unknown });
   });
 
@@ -108,7 +111,7 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     dev = await whenReady(launchDev(folder, ['--cache', tiers]));
     await readAll(); // verified now, so the next reads come from the page cache
     await inRedis((client) => client.flushall());
-    const run = (...options: readonly string[]) => copyset('warmup', 's3://bucket', '--dir', folder, ...options);
+    const run = (...options: readonly string[]) => runHere('warmup', 's3://bucket', '--dir', folder, ...options);
     const failed = { code: 3, out: expect.stringContaining('redis://127.0.0.1:1: ') as unknown };
     expect(await run()).toMatchObject(failed);
     expect(await countEntries()).toBe(allEntries);
@@ -121,7 +124,7 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
 
   test('`warmup --pin` fails if Redis is full', async () => {
     await inRedis((client) => client.config('SET', 'maxmemory', '3mb'));
-    const run = await copyset('warmup', 's3://bucket', '--dir', folder, '--pin');
+    const run = await runHere('warmup', 's3://bucket', '--dir', folder, '--pin');
     expect(run).toMatchObject({ code: 3, out: expect.stringContaining('Redis is full') as unknown });
   });
 
@@ -143,18 +146,18 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     expect(await readRange()).toBe(0);
   });
 
-  test.each(['--evict', '--check'])('`warmup %s` fails if Redis does not answer', async (option) => {
+  test.each(variants(['--evict'], ['--check']))('`warmup %s` fails if Redis does not answer', async (option) => {
     await redis.kill();
-    const run = await copyset('warmup', 's3://bucket', '--dir', folder, '--json', option);
+    const run = await runHere('warmup', 's3://bucket', '--dir', folder, '--json', option);
     expect(run.code).toBe(3);
     expect(run.out).toContain('cache.unreachable');
   });
 
   test('`status` and `doctor` say why Redis is not used', async () => {
     const tier = `redis://127.0.0.1:${redis.port}`;
-    const showStatus = async () => JSON.parse((await copyset('status', '--dir', folder, '--json')).out).cacheTiers;
+    const showStatus = async () => JSON.parse((await runHere('status', '--dir', folder, '--json')).out).cacheTiers;
     const diagnose = async (...options: readonly string[]) => {
-      const { out } = await copyset('doctor', '--dir', folder, '--json', ...options);
+      const { out } = await runHere('doctor', '--dir', folder, '--json', ...options);
       const found = out.trimEnd().split('\n');
       return found.map((line) => JSON.parse(line)).filter(({ check }) => check === 'cache');
     };

@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { isFullRun } from '../tools/long-share.ts';
 import { pythonTool, type Ran, run } from './clients/python-tool.ts';
 import type { Ready } from './support/dev-process.ts';
 
@@ -75,7 +76,8 @@ test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
   expect(pasted).toMatchObject({ code: 0, out: expect.stringContaining(' README.md\n') as unknown });
 
   const flow = [boto3, join(root, 'test', 'clients', 'boto3_flow.py'), folder].join(' ');
-  expect(await shell([settings, `AWS_DEFAULT_REGION=$AWS_REGION ${flow}`])).toMatchObject({ code: 0 });
+  // clients/boto3.test.ts runs the same program.
+  if (isFullRun) expect(await shell([settings, `AWS_DEFAULT_REGION=$AWS_REGION ${flow}`])).toMatchObject({ code: 0 });
 
   const status = [settings, commands[0], 'copyset status'].join('\n');
   expect(JSON.parse((await shell([status])).out)).toMatchObject({ state: 'serving', underReplicatedBlocks: 0 });

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { S3Client } from './support/client.ts';
 import { CopysetProgram, copyset, launchDev, startDev, whenReady } from './support/dev-process.ts';
+import { variants } from './support/full-run.ts';
 
 let folder: string;
 
@@ -35,7 +36,7 @@ test('prints one line when it is ready, and nothing else', async () => {
   expect([dev.out.trimEnd().split('\n').length, dev.err]).toEqual([1, '']);
 });
 
-test.each(['SIGTERM', 'SIGINT'] as const)('stops cleanly after %s and can be started again', async (signal) => {
+test.each(variants(['SIGTERM'], ['SIGINT']))('stops cleanly after %s and can be started again', async (signal) => {
   await using dev = await startDev(folder);
   const { ready } = dev;
   expect(await dev.end(signal)).toBe(0);

@@ -13,6 +13,7 @@ import { openS3Client } from '../src/s3-client/open-s3-client.ts';
 import { freePort } from '../tools/engines/child.ts';
 import { S3Client } from './support/client.ts';
 import { CopysetProgram, copyset, type DevProcess, whenReady } from './support/dev-process.ts';
+import { fullRunTest } from './support/full-run.ts';
 import { bytesOf } from './support/load/content.ts';
 
 const secret = 'do-not-print-this-anywhere-0123456789';
@@ -196,7 +197,7 @@ describe('exits with code 2 and an error of one line for', () => {
     expect(err.trimEnd().split('\n')).toHaveLength(1);
   });
 
-  test('a second process for the same directory', async () => {
+  fullRunTest('a second process for the same directory', async () => {
     const config = await configure();
     await using served = await startServe(config);
     const { code, out, err } = await copyset('serve', '--config', config);
@@ -205,7 +206,7 @@ describe('exits with code 2 and an error of one line for', () => {
     expect(await served.status()).toMatchObject({ state: 'serving' });
   });
 
-  test('a directory of a newer version', async () => {
+  fullRunTest('a directory of a newer version', async () => {
     const config = await configure();
     {
       await using served = await startServe(config);

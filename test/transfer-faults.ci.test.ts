@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { MiB } from '../src/base/units.ts';
 import { CopysetProgram, type DevProcess, startDev } from './support/dev-process.ts';
+import { fullRunTest } from './support/full-run.ts';
 import { bytesOf } from './support/load/content.ts';
 import { copiesOn, flipByte } from './support/segment-frames.ts';
 import { UnrulyProxy } from './support/unruly-proxy.ts';
@@ -73,7 +74,7 @@ test('an upload whose last response was lost is complete and reported as such', 
   await expectCameBack();
 });
 
-test('interrupted downloads continue and are complete', async () => {
+fullRunTest('interrupted downloads continue and are complete', async () => {
   expect((await run(up())).code).toBe(0);
   let asked = 0;
   proxy.decide = ({ method }) => {

@@ -4,6 +4,7 @@
  *
  * Usage: `tools/test.ts quick|ci|long [vitest arguments]`. With arguments the static checks are left out. `ci` runs all
  * tests that this machine can run, and the share COPYSET_LONG_SHARE of the long ones (see long-share.ts).
+ * `long` runs the same without the static checks, because files of every kind leave variants to full runs.
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -26,8 +27,7 @@ type Report = {
 };
 
 function projectsOf(mode: string): readonly string[] {
-  if (mode === 'long') return ['long'];
-  return mode === 'ci' ? ['unit', 'process', 'ci', 'long'] : ['unit', 'process'];
+  return mode === 'quick' ? ['unit', 'process'] : ['unit', 'process', 'ci', 'long'];
 }
 
 /** Counts a file that could not be loaded as a failed test. */
@@ -66,6 +66,8 @@ async function runVitest(mode: string, args: readonly string[]): Promise<Counts>
 
 if (import.meta.main) {
   const [mode = 'quick', ...args] = process.argv.slice(2);
+  // The quick tests leave out the same variants as CI.
+  if (mode === 'quick') process.env.COPYSET_LONG_SHARE ??= '2%';
   const checks = mode !== 'long' && args.length === 0 ? await runChecks() : { passed: 0, failed: 0 };
   const tests = await runVitest(mode, args);
   const failed = checks.failed + tests.failed;

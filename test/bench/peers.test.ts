@@ -11,6 +11,7 @@ import { objectsBefore, objectsBeforeEach, requestsOf } from '../../bench/run/re
 import type { Workload } from '../../bench/run/workload.ts';
 import { nginxProgram } from '../../bench/targets/nginx.ts';
 import { installIfPossible } from '../../tools/engines/debian.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { run } from '../clients/python-tool.ts';
 
 const program = fileURLToPath(new URL('../../bench/peers/main.ts', import.meta.url));
@@ -116,8 +117,8 @@ type Printed = {
   readonly rows: PeerRow[];
 };
 
-test.skipIf(process.platform !== 'linux')(
-  'a quick run does all the work without a failure, and leaves nothing',
+test.skipIf(process.platform !== 'linux' || !isFullRun)(
+  'a quick run does all the work without a failure, and leaves nothing (only in a full run)',
   async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-test-'));
     const cache = await mkdtemp(join(tmpdir(), 'copyset-bench-cache-'));

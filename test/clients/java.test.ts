@@ -1,4 +1,5 @@
 /** Java clients with their default settings. Each program checks its own results. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, test } from 'vitest';
 import { S3Client } from '../support/client.ts';
 import { type DevProcess, startDev } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { awsEnvironment } from './python-tool.ts';
 import { hadoop, newestAwsSdk } from './support/java-libraries.ts';
 import { describeClient, output } from './support/presence.ts';
@@ -36,7 +38,7 @@ describeClient({ name: 'Hadoop', debianPackage: 'maven' }, await hadoop(), ({ cl
   test('S3A writes, renames, reads and deletes the output of a job', { timeout }, () =>
     runProgram(classpath, 'HadoopS3a'),
   );
-  test('the AWS SDK for Java 2.29 writes and reads objects', { timeout }, () => runProgram(classpath, 'AwsSdk'));
+  fullRunTest('the AWS SDK for Java 2.29 writes and reads objects', () => runProgram(classpath, 'AwsSdk'), timeout);
 });
 
 describeClient({ name: 'AWS SDK for Java', debianPackage: 'maven' }, await newestAwsSdk(), ({ classpath }) => {

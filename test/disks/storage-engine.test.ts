@@ -1,4 +1,5 @@
 /** Volumes at the S3 endpoint of another store, which fails and returns. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,6 +7,7 @@ import { expect, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { volumesIn } from '../support/remote-volumes.ts';
 import { StoredObjects } from './stored-objects.ts';
 import { withFolder } from './with-folder.ts';
@@ -86,7 +88,7 @@ test('a store says so if two of its copies are in one storage engine', () =>
     expect(problems).toContainEqual(expect.stringContaining('3 copies need 3 failure domains, but there are 2'));
   }));
 
-test('`lost-after` also applies to an engine that does not answer', () =>
+fullRunTest('`lost-after` also applies to an engine that does not answer', () =>
   withFolder(async (folder) => {
     await using engine = await startDev(join(folder, 'engine'), '--volumes', '1');
     const volumes = [join(folder, 'disk'), (await volumesIn(engine.ready, folder))('v1')].join();
@@ -99,4 +101,5 @@ test('`lost-after` also applies to an engine that does not answer', () =>
     } finally {
       process.kill(engine.ready.pid, 'SIGCONT');
     }
-  }));
+  }),
+);

@@ -1,9 +1,11 @@
 /** A short version of corrupt-copies.long.test.ts: 100 corrupt blocks per round; see corrupt-copies.ts. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { copyset } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { CorruptStore, expectFound } from './corrupt-copies.ts';
 import { bucket } from './known-objects.ts';
 
@@ -81,7 +83,7 @@ describe('corrupt copies', () => {
     await store.waitUntilIdle();
   });
 
-  test('are found and repaired if a segment was truncated', async () => {
+  fullRunTest('are found and repaired if a segment was truncated', async () => {
     await store.restart();
     await store.cutSegment();
     expect((await store.scrub()).size).toBeGreaterThan(blocks / 10);

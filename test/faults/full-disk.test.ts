@@ -2,11 +2,13 @@
  * When a disk is full, writes get a clear error while reads and deletes still work. When there is space again, writes
  * work without intervention. Tested for the disks of one volume, all volumes, the catalog, and the journals.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { startDev } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { SmallDisk, whyNoMounts } from '../support/mounts.ts';
 import { bucket, KnownObjects } from './known-objects.ts';
 
@@ -64,13 +66,22 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     await objects.verify();
   });
 
-  test('all volumes: deleted data makes space within two minutes, or as soon as a slow upload has ended', async () => {
+  fullRunTest(
+    'all volumes: deleted data makes space within two minutes',
+    async () => {
+      smallVolumes();
+      const objects = await start();
+      await objects.putUntilRefused(4_000_000);
+      await objects.delete(objects.keys.length);
+      await objects.putWithin(120_000, 10_000_000);
+      await objects.verify();
+    },
+    600_000,
+  );
+
+  test('all volumes: deleted data makes space as soon as a slow upload has ended', async () => {
     smallVolumes();
     const objects = await start();
-    await objects.putUntilRefused(4_000_000);
-    await objects.delete(objects.keys.length);
-    await objects.putWithin(120_000, 10_000_000);
-
     await objects.putUntilRefused(4_000_000);
     const lastByte = Promise.withResolvers<void>();
     const body = Buffer.alloc(100_000, 'slow');
@@ -85,7 +96,7 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     expect((await objects.client.get(bucket, 'slow'))?.body.equals(body)).toBe(true);
   }, 600_000);
 
-  test('the disk of the catalog', async () => {
+  fullRunTest('the disk of the catalog', async () => {
     const disk = smallDisk('catalog');
     const objects = await start();
     await objects.put(200, 100);

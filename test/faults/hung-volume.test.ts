@@ -1,8 +1,10 @@
 /** A short version of hung-volume.long.test.ts: the volume hangs for 10 s instead of 60 s; see hung-volume.ts. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { fullRunTest } from '../support/full-run.ts';
 import { whyNoHangs } from '../support/mounts.ts';
 import { expectFastRequests, HangingStore } from './hung-volume.ts';
 
@@ -41,7 +43,7 @@ describe.skipIf(whyNoHangs !== undefined)(`a volume that hangs (${whyNoHangs ?? 
     await store.objects.waitForRepairs();
   });
 
-  test('delays a start only for a limited time, and the start can be cancelled', async () => {
+  fullRunTest('delays a start only for a limited time, and the start can be cancelled', async () => {
     await store.objects.dev.end('SIGKILL');
     store.volume.hang();
     expect(await store.stopWhileStarting()).toBeLessThan(25_000);

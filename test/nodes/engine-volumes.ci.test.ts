@@ -1,4 +1,5 @@
 /** Nodes without disks share the volumes in a storage engine, and hand them to each other. */
+
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -6,6 +7,7 @@ import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../tools/engines/etcd
 import { FakeClock, findFakeTime } from '../clock/fake-clock.ts';
 import { S3Client } from '../support/client.ts';
 import { startDev } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { volumesIn } from '../support/remote-volumes.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -67,7 +69,7 @@ describe.skipIf(missing !== undefined)(`nodes without disks${missing ? `, skippe
     expect(await third.client.list('models')).toHaveLength(5 * 12);
   });
 
-  test('the next owner opens a volume only once', async () => {
+  fullRunTest('the next owner opens a volume only once', async () => {
     await using stack = new AsyncDisposableStack();
     const { site, engine, args } = await siteOnEngine(stack, 'once', ['v1']);
     const client = stack.use(new S3Client(engine.ready));

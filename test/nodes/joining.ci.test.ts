@@ -1,4 +1,5 @@
 /** Which processes may join a site, and how a store on one machine becomes a site. */
+
 import { randomBytes } from 'node:crypto';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,6 +8,7 @@ import { openCatalogAt } from '../../src/storage/catalog/catalog-url.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
+import { fullRunTest } from '../support/full-run.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
@@ -63,46 +65,49 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
     expect(empty.err).toContain('has a store, but the catalog');
   });
 
-  test('replaces its root key one node at a time, and takes back a node that has lost its data directory', async () => {
-    await using site = await ServedSite.create(catalog('keys'));
-    const disk = (name: string) => ({ args: ['--volumes', join(site.folder, `disk-${name}`)] });
-    const names = ['a', 'b', 'c'];
-    const nodes = await Promise.all(names.map((name) => site.start(name, disk(name))));
-    const [a, b, c] = nodes as [ServedNode, ServedNode, ServedNode];
-    await a.client.createBucket('models');
-    const secret = 'the-next-secret';
-    await writeFile(join(site.folder, 'next'), secret);
-    const replacing = [
-      'key',
-      'replace-root',
-      '--root-secret-key-file',
-      join(site.folder, 'next'),
-      '--dir',
-      a.directory,
-    ];
-    expect(await copyset(...replacing)).toMatchObject({ code: 0 });
+  fullRunTest(
+    'replaces its root key one node at a time, and takes back a node that has lost its data directory',
+    async () => {
+      await using site = await ServedSite.create(catalog('keys'));
+      const disk = (name: string) => ({ args: ['--volumes', join(site.folder, `disk-${name}`)] });
+      const names = ['a', 'b', 'c'];
+      const nodes = await Promise.all(names.map((name) => site.start(name, disk(name))));
+      const [a, b, c] = nodes as [ServedNode, ServedNode, ServedNode];
+      await a.client.createBucket('models');
+      const secret = 'the-next-secret';
+      await writeFile(join(site.folder, 'next'), secret);
+      const replacing = [
+        'key',
+        'replace-root',
+        '--root-secret-key-file',
+        join(site.folder, 'next'),
+        '--dir',
+        a.directory,
+      ];
+      expect(await copyset(...replacing)).toMatchObject({ code: 0 });
 
-    await a.stop();
-    const renewed = await site.start('a', { ...disk('a'), secret });
-    await b.stop();
-    await rm(b.directory, { recursive: true });
-    const unchanged = await site.start('b', disk('b'));
-    await c.stop();
-    await renewed.client.put('models', 'weights', randomBytes(100_000));
-    await site.start('c', { ...disk('c'), secret });
-    await unchanged.stop();
-    await site.start('b', { ...disk('b'), secret });
-    await untilSafe(renewed);
-    expect((await renewed.status()).volumes.map(({ name }) => name).toSorted()).toEqual([
-      'a/disk-a',
-      'b/disk-b',
-      'c/disk-c',
-    ]);
+      await a.stop();
+      const renewed = await site.start('a', { ...disk('a'), secret });
+      await b.stop();
+      await rm(b.directory, { recursive: true });
+      const unchanged = await site.start('b', disk('b'));
+      await c.stop();
+      await renewed.client.put('models', 'weights', randomBytes(100_000));
+      await site.start('c', { ...disk('c'), secret });
+      await unchanged.stop();
+      await site.start('b', { ...disk('b'), secret });
+      await untilSafe(renewed);
+      expect((await renewed.status()).volumes.map(({ name }) => name).toSorted()).toEqual([
+        'a/disk-a',
+        'b/disk-b',
+        'c/disk-c',
+      ]);
 
-    const outdated = await site.launch('d', { args: ['--volumes', '0'] });
-    expect(await outdated.ended).not.toBe(0);
-    expect(outdated.err).toContain('runs with another root key');
-  });
+      const outdated = await site.launch('d', { args: ['--volumes', '0'] });
+      expect(await outdated.ended).not.toBe(0);
+      expect(outdated.err).toContain('runs with another root key');
+    },
+  );
 
   test('gives nothing to a node that runs on a copy of its catalog', async () => {
     await using site = await ServedSite.create(catalog('original'));

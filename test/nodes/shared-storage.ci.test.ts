@@ -1,20 +1,23 @@
 /** When a node stops, another one uses the volumes that it can reach, and the others once they return. */
+
 import { randomBytes } from 'node:crypto';
 import { rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
 import { startHdfs, whyNoHdfs } from '../../tools/engines/hdfs.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { ServedSite } from './served-site.ts';
 
-const missing = whyNoEtcd() ?? (await whyNoHdfs());
+const missing = whyNoEtcd() ?? (isFullRun ? await whyNoHdfs() : undefined);
+const storage = isFullRun ? 'HDFS and shared disks' : 'shared disks';
 const waiting = { timeout: 60_000, interval: 200 };
 
 test.skipIf(missing !== undefined)(
-  `a second node takes over HDFS and shared disks${missing === undefined ? '' : `, skipped: ${missing}`}`,
+  `a second node takes over ${storage}${missing === undefined ? '' : `, skipped: ${missing}`}`,
   async () => {
     await using stack = new AsyncDisposableStack();
-    const hdfs = stack.adopt(await startHdfs(), (running) => running.stop());
+    const hdfs = isFullRun ? stack.adopt(await startHdfs(), (running) => running.stop()) : undefined;
     const etcd = stack.adopt(await startEtcd(), (running) => running.stop());
     const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
     const [shared, local, config] = ['shared', 'local', 'copyset.yaml'].map((name) => join(site.folder, name)) as [
@@ -22,7 +25,8 @@ test.skipIf(missing !== undefined)(
       string,
       string,
     ];
-    const volumes = [hdfs.volume, shared, local].map((path, at) => ({
+    const remote = hdfs?.volume ?? join(site.folder, 'remote');
+    const volumes = [remote, shared, local].map((path, at) => ({
       path,
       domain: `site/zone/rack/filer${at}/disk`,
     }));
@@ -36,9 +40,7 @@ test.skipIf(missing !== undefined)(
     await rename(local, `${local}-of-first`);
 
     const states = async () => (await second.status()).volumes.map(({ path, state }) => `${path} ${state}`).toSorted();
-    await expect
-      .poll(states, waiting)
-      .toEqual([`${hdfs.volume} active`, `${shared} active`, `${local} gone`].toSorted());
+    await expect.poll(states, waiting).toEqual([`${remote} active`, `${shared} active`, `${local} gone`].toSorted());
     expect((await second.client.get('models', 'weights'))?.body.equals(body)).toBe(true);
     await second.client.put('models', 'later', randomBytes(100_000));
     const gone = (await second.status()).volumes.find(({ path }) => path === local);

@@ -14,6 +14,7 @@ import { MiB } from '../../src/base/units.ts';
 import { amzDate } from '../../src/sigv4/canonical.ts';
 import { S3Client, type S3Target } from '../support/client.ts';
 import { startDev } from '../support/dev-process.ts';
+import { variants } from '../support/full-run.ts';
 import { bytesOf } from '../support/load/content.ts';
 import { runCommand } from '../support/run-command.ts';
 import { type HeaderList, sign } from '../support/s3-signer.ts';
@@ -71,39 +72,48 @@ async function tlsArguments(folder: string): Promise<string[]> {
   return ['--tls-cert', cert, '--tls-key', key];
 }
 
-test.skipIf(process.platform !== 'linux').each([
-  { server: 'fast', hasTls: false },
-  { server: 'portable', hasTls: false },
-  { server: 'portable', hasTls: true },
-])('200 stalled connections do not stop another key ($server server, TLS: $hasTls)', async ({ server, hasTls }) => {
-  const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
-  const directory = join(folder, 'store');
-  const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
-  const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
-  const sockets: Socket[] = [];
-  onTestFinished(async () => {
-    for (const socket of sockets) socket.destroy();
-    await dev.end('SIGKILL');
-    await rm(folder, { recursive: true, force: true });
-  });
-  const root = { ...dev.ready, ca: hasTls ? testCertificate.cert : undefined };
-  using client = new S3Client(root);
-  await client.createBucket('data');
-  await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
-  const policy = join(folder, 'policy.json');
-  await writeFile(policy, JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }));
-  const { last: key } = await runCommand(['key', 'create', 'stalling', '--policy', policy, '--dir', directory]);
-  const kinds = stalls({ ...root, ...key });
-  for (let at = 0; at < 200; at++) sockets.push(await stall(root, kinds[at % kinds.length]));
+const servers = variants(
+  [
+    { server: 'fast', hasTls: false },
+    { server: 'portable', hasTls: true },
+  ],
+  [{ server: 'portable', hasTls: false }],
+);
 
-  for (const seed of [2, 3]) {
-    const content = bytesOf({ seed, bytes: 64 * MiB });
-    await client.put('data', 'mine', content);
-    expect((await client.get('data', 'mine'))?.body.equals(content)).toBe(true);
-  }
-  await client.putParts('data', 'parts', [filler]);
-  const status = await readFile(`/proc/${dev.ready.pid}/status`, 'utf8');
-  const peakMiB = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024;
-  console.log(`${server} server, TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`);
-  expect(peakMiB).toBeLessThan(budgetMiB + overheadMiB);
-});
+test.skipIf(process.platform !== 'linux').each(servers)(
+  '200 stalled connections do not stop another key ($server server, TLS: $hasTls)',
+  async ({ server, hasTls }) => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-stalled-'));
+    const directory = join(folder, 'store');
+    const options = ['--s3-front', server, '--memory-bytes', `${budgetMiB}MiB`];
+    const dev = await startDev(directory, ...options, ...(hasTls ? await tlsArguments(folder) : []));
+    const sockets: Socket[] = [];
+    onTestFinished(async () => {
+      for (const socket of sockets) socket.destroy();
+      await dev.end('SIGKILL');
+      await rm(folder, { recursive: true, force: true });
+    });
+    const root = { ...dev.ready, ca: hasTls ? testCertificate.cert : undefined };
+    using client = new S3Client(root);
+    await client.createBucket('data');
+    await client.put('data', 'large', bytesOf({ seed: 1, bytes: 64 * MiB }));
+    const policy = join(folder, 'policy.json');
+    await writeFile(policy, JSON.stringify({ Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }));
+    const { last: key } = await runCommand(['key', 'create', 'stalling', '--policy', policy, '--dir', directory]);
+    const kinds = stalls({ ...root, ...key });
+    for (let at = 0; at < 200; at++) sockets.push(await stall(root, kinds[at % kinds.length]));
+
+    for (const seed of [2, 3]) {
+      const content = bytesOf({ seed, bytes: 64 * MiB });
+      await client.put('data', 'mine', content);
+      expect((await client.get('data', 'mine'))?.body.equals(content)).toBe(true);
+    }
+    await client.putParts('data', 'parts', [filler]);
+    const status = await readFile(`/proc/${dev.ready.pid}/status`, 'utf8');
+    const peakMiB = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]) / 1024;
+    console.log(
+      `${server} server, TLS: ${hasTls}: at most ${peakMiB.toFixed(0)} MiB with a budget of ${budgetMiB} MiB`,
+    );
+    expect(peakMiB).toBeLessThan(budgetMiB + overheadMiB);
+  },
+);

@@ -9,14 +9,8 @@ import { type PlantedFault, readFaults, withPlanted } from './fault.ts';
 const timeoutMs = 600_000;
 const reportName = 'report.json';
 
-/** `names`: faults from the list, by default all. */
-export async function describePlantedUnits(
-  list: Parameters<typeof readFaults>[0],
-  { names }: { readonly names?: readonly string[] } = {},
-): Promise<void> {
-  const tested = (await readFaults(list)).filter(({ expectFoundBy }) => expectFoundBy !== undefined);
-  const faults = tested.filter(({ name }) => names?.includes(name) ?? true);
-  if (names !== undefined) expect(faults.map(({ name }) => name).toSorted()).toEqual([...names].toSorted());
+export async function describePlantedUnits(list: Parameters<typeof readFaults>[0]): Promise<void> {
+  const faults = (await readFaults(list)).filter(({ expectFoundBy }) => expectFoundBy !== undefined);
   describe(`the tests of the ${list} find`, () => {
     for (const fault of faults) test(fault.name, () => mustBeFound(fault), timeoutMs);
     test('nothing in the program itself', () => mustFindNothing(faults), timeoutMs);

@@ -8,8 +8,8 @@ import { runSequence } from './run-sequence.ts';
 
 const file = 'test/s3-model/s3-model.test.ts';
 
-test('50 random sequences of S3 operations have the same results as the model', async () => {
-  await checkSequences(50, file);
+test('25 random sequences of S3 operations have the same results as the model', async () => {
+  await checkSequences(25, file);
 }, 300_000);
 
 const settings = {

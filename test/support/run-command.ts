@@ -22,10 +22,15 @@ export async function runCommand(
   return { code, lines, last: lines.at(-1) ?? {}, err };
 }
 
+/** Works like `copyset` in dev-process.ts, and saves the start of a process. */
+export function runHere(...args: readonly string[]): ReturnType<typeof runWithText> {
+  return runWithText(args, { AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined }, false);
+}
+
 /** Returns the output as a terminal or a pipe receives it. */
 export async function runWithText(
   args: readonly string[],
-  environment: Readonly<Record<string, string>> = {},
+  environment: Readonly<Record<string, string | undefined>> = {},
   isTerminal = true,
 ): Promise<{ readonly code: number; readonly out: string; readonly err: string }> {
   let [out, err] = ['', ''];

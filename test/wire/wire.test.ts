@@ -6,6 +6,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { s3Codes } from '../../src/s3/errors.ts';
 import type { AnyOperation } from '../../src/s3/operation.ts';
 import { operations } from '../../src/s3/operations/operations.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import type { RawResponse } from '../support/raw-http.ts';
 import { type DocumentCodes, documentDefects } from './defects/document-defects.ts';
 import { framingDefects } from './defects/framing-defects.ts';
@@ -16,7 +17,12 @@ import { draftOf } from './draft.ts';
 import { bytesOf, type Defect, otherLastDigit, type Wire, withHeader } from './wire.ts';
 import { WireStore } from './wire-store.ts';
 
-const routes: readonly AnyOperation[] = operations;
+/** The HTTP servers do not know the operations. So one of each kind is enough for the second server. */
+const samples = ['GetObject', 'HeadObject', 'PutObject', 'DeleteObjects', 'DeleteObject'];
+const takesSamples = !isFullRun && process.env.COPYSET_S3_FRONT === 'portable';
+const routes: readonly AnyOperation[] = operations.filter(
+  ({ name }, at) => !takesSamples || at === 0 || samples.includes(name),
+);
 /** PostObject refuses a body that is not a form before it reads it. The tests of the form reader send damaged forms. */
 const withoutForms = routes.filter(({ name }) => name !== 'PostObject');
 const takingBodies = withoutForms.filter(({ body }) => body !== 'none');

@@ -2,7 +2,7 @@
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
-import type { KeptVersions, UndoProgress } from '../../../src/admin/undo-service.ts';
+import type { KeptVersions, UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { describeUndo } from '../../../src/command/describe-undo.ts';
 import { printBytes, printCount, printDuration } from '../../../src/command/print.ts';
@@ -92,14 +92,11 @@ function localTime(ms: number): string {
   return new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 }
 
-function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly onClose: () => void }) {
-  const [prefix, setPrefix] = useState(massDeletion?.prefix ?? '');
-  const [since, setSince] = useState(() => localTime(massDeletion?.sinceMs ?? Date.now() - 3_600_000));
+/** `undo` resolves with the result in words. It is aborted when the component disappears. */
+function useUndo({ bucket, prefix, sinceMs }: UndoRequest) {
   const [progress, setProgress] = useState<UndoProgress>();
   const running = useRef<AbortController>(undefined);
   useEffect(() => () => running.current?.abort(), []);
-  const showResult = useShowResult();
-  const sinceMs = new Date(since).getTime();
   const undo = async (dryRun: boolean) => {
     running.current?.abort();
     running.current = new AbortController();
@@ -114,6 +111,15 @@ function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly
     }
     return text;
   };
+  return { progress, undo: (dryRun: boolean) => undo(dryRun).finally(() => setProgress(undefined)) };
+}
+
+function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly onClose: () => void }) {
+  const [prefix, setPrefix] = useState(massDeletion?.prefix ?? '');
+  const [since, setSince] = useState(() => localTime(massDeletion?.sinceMs ?? Date.now() - 3_600_000));
+  const showResult = useShowResult();
+  const sinceMs = new Date(since).getTime();
+  const { progress, undo } = useUndo({ bucket, prefix, sinceMs });
   const preview = useMutation({ mutationFn: () => undo(true) });
   const change = (set: (text: string) => void, text: string) => {
     set(text);
@@ -123,7 +129,7 @@ function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly
   const time = isValid ? `${new Date(sinceMs).toISOString().slice(0, 19)}Z` : 'TIME';
   const run = async () => {
     preview.reset();
-    const text = await undo(false).finally(() => setProgress(undefined));
+    const text = await undo(false);
     showResult({ title: `Undo in ${bucket}`, body: <Text>{text}</Text> });
   };
   return (

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { readFile, symlink, utimes, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CommandSandbox, keyKinds } from '../../../test/support/command-sandbox.ts';
+import { variants } from '../../../test/support/full-run.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -13,7 +14,9 @@ import { checksumOf } from '../../transfer/checksums.ts';
 
 const large = seededRandom(1).bytes(11 * MiB + 3);
 
-describe.each(keyKinds)('with %s', (key) => {
+const [rootKey, narrowKey] = keyKinds;
+
+describe.each(variants([narrowKey], [rootKey]))('with %s', (key) => {
   let box: CommandSandbox;
 
   beforeEach(async () => {

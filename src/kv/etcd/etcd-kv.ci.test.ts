@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { testCertificate } from '../../../test/support/test-certificate.ts';
 import { type RunningEtcd, requireLogin, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { ErrorCode } from '../../base/errors.ts';
@@ -171,7 +172,7 @@ describe.skipIf(missing !== undefined)('etcd with TLS and logins', () => {
   }
 
   const reopen = (closed: Kv) => open({ prefix: prefixes.get(closed) as Uint8Array });
-  kvConformance('etcd with TLS and a login', () => open(), { dense: false, runs: 10, reopen });
+  if (isFullRun) kvConformance('etcd with TLS and a login', () => open(), { dense: false, runs: 10, reopen });
 
   test('logs in again when etcd has forgotten the login', async () => {
     const kv = await open();

@@ -1,4 +1,4 @@
-/** portable-server-tls.test.ts runs the same tests with TLS, and wire-portable.ci.test.ts uses this server without. */
+/** portable-server-tls.ci.test.ts runs the same tests with TLS, and wire-portable.ci.test.ts has none. */
 import { test } from 'vitest';
 import { isFullRun } from '../../../tools/long-share.ts';
 import { httpServerConformance } from './http-server.conformance.ts';

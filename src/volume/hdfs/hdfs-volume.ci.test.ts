@@ -3,6 +3,7 @@ import { hdfsTargetTests } from '../../../test/support/backup-targets.ts';
 import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { directReadTests } from '../../../test/support/direct-reads.ts';
+import { fullRunTest, variants } from '../../../test/support/full-run.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders } from '../../../test/support/replicated-blocks.ts';
 import { type RunningHdfs, startHdfs, whyNoHdfs } from '../../../tools/engines/hdfs.ts';
@@ -85,7 +86,7 @@ describe.skipIf(missing !== undefined)(
       await again.close();
     });
 
-    test('merges small files, and removes those of deleted blocks', async () => {
+    fullRunTest('merges small files, and removes those of deleted blocks', async () => {
       const root = await create();
       const volume = await open(root);
       const blocks = Array.from({ length: 120 }, (_, number) => blockOf(number));
@@ -102,37 +103,40 @@ describe.skipIf(missing !== undefined)(
       await again.close();
     });
 
-    test.each(['the directory', 'a directory above'])('a space quota on %s makes the volume full', async (where) => {
-      const root = await create();
-      const volume = await open(root, { place: { ...placeAt(root), blockBytes: 8 * 2 ** 20 } });
-      const limited = where === 'the directory' ? root : root.slice(0, root.lastIndexOf('/'));
-      const setQuota = async (bytes: number) => {
-        const query = `op=SETQUOTA&storagespacequota=${bytes}`;
-        const answer = await fetch(`http://${hdfs.nameNodes[0]}/webhdfs/v1${limited}?${query}`, { method: 'PUT' });
-        expect(answer.status).toBe(200);
-      };
-      const { client } = placeAt(root);
-      await volume.put(blockOf(0));
-      const { bytes } = await client.summarize(limited);
-      await setQuota(2 * (bytes + 20 * 2 ** 20)); // there are two replicas
-      if (where === 'the directory') expect((await volume.usage()).freeBytes).toBeLessThan(12 * 2 ** 20);
-      const stored: SealedBlock[] = [];
-      const fill = async () => {
-        for (let number = 1; number < 20; number++) {
-          await volume.put(blockOf(number, 2 ** 20));
-          stored.push(blockOf(number, 2 ** 20));
-        }
-      };
-      await expect(fill()).rejects.toMatchObject({ code: 'disk.full' });
-      expect(stored.length).toBeGreaterThan(4);
-      expect((await volume.usage()).freeBytes).toBeLessThan(2 ** 21);
-      for (const { address } of stored) expect(await deleteBlock(volume, address)).toBe(true);
-      await vi.waitFor(() => volume.put(blockOf(1, 2 ** 20)), 30_000);
-      await vi.waitFor(async () => expect((await volume.usage()).freeBytes).toBeGreaterThan(2 ** 21), 30_000);
-      await setQuota(2 ** 50);
-      client.close();
-      await volume.close();
-    });
+    test.each(variants(['a directory above'], ['the directory']))(
+      'a space quota on %s makes the volume full',
+      async (where) => {
+        const root = await create();
+        const volume = await open(root, { place: { ...placeAt(root), blockBytes: 8 * 2 ** 20 } });
+        const limited = where === 'the directory' ? root : root.slice(0, root.lastIndexOf('/'));
+        const setQuota = async (bytes: number) => {
+          const query = `op=SETQUOTA&storagespacequota=${bytes}`;
+          const answer = await fetch(`http://${hdfs.nameNodes[0]}/webhdfs/v1${limited}?${query}`, { method: 'PUT' });
+          expect(answer.status).toBe(200);
+        };
+        const { client } = placeAt(root);
+        await volume.put(blockOf(0));
+        const { bytes } = await client.summarize(limited);
+        await setQuota(2 * (bytes + 20 * 2 ** 20)); // there are two replicas
+        if (where === 'the directory') expect((await volume.usage()).freeBytes).toBeLessThan(12 * 2 ** 20);
+        const stored: SealedBlock[] = [];
+        const fill = async () => {
+          for (let number = 1; number < 20; number++) {
+            await volume.put(blockOf(number, 2 ** 20));
+            stored.push(blockOf(number, 2 ** 20));
+          }
+        };
+        await expect(fill()).rejects.toMatchObject({ code: 'disk.full' });
+        expect(stored.length).toBeGreaterThan(4);
+        expect((await volume.usage()).freeBytes).toBeLessThan(2 ** 21);
+        for (const { address } of stored) expect(await deleteBlock(volume, address)).toBe(true);
+        await vi.waitFor(() => volume.put(blockOf(1, 2 ** 20)), 30_000);
+        await vi.waitFor(async () => expect((await volume.usage()).freeBytes).toBeGreaterThan(2 ** 21), 30_000);
+        await setQuota(2 ** 50);
+        client.close();
+        await volume.close();
+      },
+    );
 
     test('has one owner, and a previous one can change nothing', async () => {
       const root = await create();

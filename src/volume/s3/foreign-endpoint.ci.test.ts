@@ -2,11 +2,13 @@
  * Tests S3 volumes with moto, an S3 server in Python that supports conditional writes. Skipped if moto is missing:
  * `pip install moto[server]`.
  */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { s3TargetTests } from '../../../test/support/backup-targets.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import type { StoreId } from '../../base/ids.ts';
@@ -50,21 +52,23 @@ function newClient(): S3Client {
 let volumes = 0;
 
 describe.skipIf(!isThere)(title, () => {
-  volumeConformance('the S3 volume over moto', async () => {
-    volumes += 1;
-    const place = placeVolume(newClient(), 'bucket', `volumes/${volumes}`);
-    await createS3Volume({ place, storeId, clock: systemClock, random: systemRandom });
-    const options = { place, storeId, capacityBytes: 2 ** 40, clock: systemClock, random: systemRandom };
-    const volume = await openS3Volume(options);
-    const { conditionalPut, timeStepMs } = volume.target;
-    expect([conditionalPut, timeStepMs]).toEqual([true, 1000]);
-    return {
-      volume,
-      timeStepMs,
-      setCapacity: (bytes: number) => volume.setCapacity(bytes),
-      dispose: () => volume.close(),
-    };
-  });
+  // CI runs these tests on Ceph.
+  if (isFullRun)
+    volumeConformance('the S3 volume over moto', async () => {
+      volumes += 1;
+      const place = placeVolume(newClient(), 'bucket', `volumes/${volumes}`);
+      await createS3Volume({ place, storeId, clock: systemClock, random: systemRandom });
+      const options = { place, storeId, capacityBytes: 2 ** 40, clock: systemClock, random: systemRandom };
+      const volume = await openS3Volume(options);
+      const { conditionalPut, timeStepMs } = volume.target;
+      expect([conditionalPut, timeStepMs]).toEqual([true, 1000]);
+      return {
+        volume,
+        timeStepMs,
+        setCapacity: (bytes: number) => volume.setCapacity(bytes),
+        dispose: () => volume.close(),
+      };
+    });
 
   s3TargetTests(() => ({ endpoint, bucket: 'bucket', accessKeyId: 'anybody', secretAccessKey: 'anything' }));
 

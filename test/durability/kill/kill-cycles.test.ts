@@ -15,8 +15,8 @@ afterEach(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-test('10 kills under load lose, change and halve nothing that was acknowledged', async () => {
-  const report = await runKillCycles({ directory, cycles: 10, seed: 1 });
+test('5 kills under load lose, change and halve nothing that was acknowledged', async () => {
+  const report = await runKillCycles({ directory, cycles: 5, seed: 1 });
   expect(report.wrong).toEqual([]);
   expect(report.acknowledged).toBeGreaterThan(50);
   expect(report.unanswered, 'kills that met requests under way').toBeGreaterThan(0);

@@ -41,7 +41,7 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 
   'each volume is deleted in turn, and another one added': async (trial) => {
-    for (const { path } of trial.dev.ready.volumes.slice(0, isFullRun ? undefined : 2)) {
+    for (const { path } of trial.dev.ready.volumes) {
       await trial.underLoad(() => remove(path));
       await trial.goOn();
       await restart(trial);
@@ -125,9 +125,13 @@ const scenarios: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 };
 
+/** Other scenarios contain the steps of these. */
+const onlyInFullRuns = /^(the catalog's database is|a volume with a journal is|each volume is) deleted/;
+
 export function lostParts(name: string, { rounds, writes }: LostPartsOptions): void {
   describe(name, () => {
-    test.each(Object.entries(scenarios))('%s', async (title, scenario) => {
+    const chosen = Object.entries(scenarios).filter(([title]) => isFullRun || !onlyInFullRuns.test(title));
+    test.each(chosen)('%s', async (title, scenario) => {
       const totals = { acknowledged: 0, verified: 0 };
       for (let round = 1; round <= rounds; round++) {
         const { acknowledged, verified } = await runRound(scenario, { seed: round, writes });

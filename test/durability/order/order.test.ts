@@ -2,6 +2,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { variants } from '../../support/full-run.ts';
 import { plantProgram, withoutDirectorySync, withoutFileSync } from '../../support/planted-program.ts';
 import { runTraced, whyNoStrace } from './traced-run.ts';
 
@@ -28,20 +29,18 @@ describe.skipIf(reason !== undefined)(
       expect(run.blocks).toBeGreaterThan(40);
     });
 
-    test.each([
-      { name: 'fdatasync', plant: withoutFileSync, promise: /its (block|record) .*was durable (on|in) [01] / },
-      {
-        name: 'sync of directories',
-        plant: withoutDirectorySync,
-        promise: /its (block|record) .*was durable (on|in) [01] /,
-      },
-    ])('finds a program that makes no $name', async ({ plant, promise }) => {
+    test.each(
+      variants(
+        [{ name: 'fdatasync', plant: withoutFileSync }],
+        [{ name: 'sync of directories', plant: withoutDirectorySync }],
+      ),
+    )('finds a program that makes no $name', async ({ plant }) => {
       const program = join(directory, 'program');
       await mkdir(program);
       const root = await plantProgram(program, plant);
       const run = await runTraced({ directory, seed: 2, objects: 10, root });
       expect(run.broken.length).toBeGreaterThanOrEqual(10);
-      expect(run.broken[0]).toMatch(promise);
+      expect(run.broken[0]).toMatch(/its (block|record) .*was durable (on|in) [01] /);
     });
   },
 );

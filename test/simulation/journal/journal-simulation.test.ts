@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { fullRunTest } from '../../support/full-run.ts';
 import { simulateRuns } from './simulate-runs.ts';
 
 test('120 stores lose no acknowledged commit through crashes, power cuts and disk failures', async () => {
@@ -6,10 +7,14 @@ test('120 stores lose no acknowledged commit through crashes, power cuts and dis
   expect(Object.entries(counts).filter(([, times]) => times === 0)).toEqual([]);
 }, 300_000);
 
-test('40 stores lose no acknowledged commit in longer runs', async () => {
-  const counts = await simulateRuns({ first: 100, seeds: 40, lives: 6, operations: 30 });
-  expect(counts['died in recovery']).toBeGreaterThan(0);
-}, 300_000);
+fullRunTest(
+  '40 stores lose no acknowledged commit in longer runs',
+  async () => {
+    const counts = await simulateRuns({ first: 100, seeds: 40, lives: 6, operations: 30 });
+    expect(counts['died in recovery']).toBeGreaterThan(0);
+  },
+  300_000,
+);
 
 test('recovery settles a pending change of the set, so that later starts do not need the old journals', async () => {
   const counts = await simulateRuns({ first: 3947, seeds: 1, lives: 6, operations: 30 });

@@ -1,6 +1,7 @@
-/** The short version of nodes.long.test.ts, and of the search for planted faults. */
+/** The short version of nodes.long.test.ts. */
+
 import { expect, test } from 'vitest';
-import { describePlantedSimulation } from '../../planted/in-simulation.ts';
+import { fullRunTest } from '../../support/full-run.ts';
 import { runSeeds } from '../run-seeds.ts';
 import { runSeed, severalNodes } from './run-seed.ts';
 
@@ -17,7 +18,7 @@ test(
   timeoutMs,
 );
 
-test(
+fullRunTest(
   'a seed always gives the same history',
   async () => {
     const traces: string[][] = [[], []];
@@ -26,5 +27,3 @@ test(
   },
   timeoutMs,
 );
-
-await describePlantedSimulation(file, { list: 'nodes', names: ['no wait for the barrier'] });

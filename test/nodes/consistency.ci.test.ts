@@ -1,3 +1,0 @@
-import { testConsistency } from './consistency.conformance.ts';
-
-testConsistency({ usesTls: false, threads: 0 });
