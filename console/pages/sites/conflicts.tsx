@@ -4,9 +4,13 @@ import { useDidUpdate } from '@mantine/hooks';
 import { Link } from 'wouter';
 import type { Conflict, ConflictCount, ConflictingVersion } from '../../../src/admin/conflict-service.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { printTime } from '../../../src/command/describe-links.ts';
+import { conflictAdvice, conflictCommands, printTime } from '../../../src/command/describe-links.ts';
 import { printBytes } from '../../../src/command/print.ts';
 import { useAdmin } from '../../api/admin.ts';
+import { restoreVersion } from '../../api/objects.ts';
+import { s3 } from '../../api/s3.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { type Action, ActionMenu } from '../../ui/actions.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';
@@ -68,6 +72,7 @@ const columns: readonly Column<Conflict>[] = [
     cell: ({ winner }) => <Version {...winner} note={winner.isCurrent ? '' : ', since overwritten'} />,
   },
   { head: 'Hidden version', cell: ({ other }) => <Version {...other} note="" /> },
+  { head: 'Actions', isHeadHidden: true, right: true, cell: (conflict) => <Resolve conflict={conflict} /> },
 ];
 
 function Version({ site, modifiedAtMs, bytes, isDeleteMarker, note }: ConflictingVersion & { readonly note: string }) {
@@ -76,4 +81,48 @@ function Version({ site, modifiedAtMs, bytes, isDeleteMarker, note }: Conflictin
       {isDeleteMarker ? 'Deleted' : `${printBytes(bytes)} written`} in {site}
     </Named>
   );
+}
+
+function Resolve({ conflict }: { readonly conflict: Conflict }) {
+  const { bucket, key, other } = conflict;
+  const { restore, dismiss } = conflictCommands(conflict);
+  const hidden = { bucket, key, versionId: other.versionId };
+  const restoreHidden = () => (other.isDeleteMarker ? s3('DELETE', { bucket, key }) : restoreVersion(hidden));
+  const actions: Action[] = [
+    {
+      id: `restore:${idOf(conflict)}`,
+      label: 'Restore the hidden version',
+      needs: { action: other.isDeleteMarker ? 's3:DeleteObject' : 's3:PutObject', bucket, key },
+      dialog: (onClose) => (
+        <ActionDialog
+          title={`Restore the version from site ${other.site}`}
+          label="Restore"
+          command={restore}
+          confirmName={bucket}
+          run={restoreHidden}
+          onClose={onClose}
+        >
+          <Text>{conflictAdvice}</Text>
+        </ActionDialog>
+      ),
+    },
+    {
+      id: `dismiss:${idOf(conflict)}`,
+      label: 'Delete the hidden version',
+      needs: { action: 's3:DeleteObjectVersion', bucket, key },
+      dialog: (onClose) => (
+        <ActionDialog
+          title={`Delete the version from site ${other.site}`}
+          label="Delete"
+          command={dismiss}
+          confirmName={bucket}
+          run={() => s3('DELETE', hidden)}
+          onClose={onClose}
+        >
+          <Text>The winner stays, and the hidden version is deleted for good in all sites.</Text>
+        </ActionDialog>
+      ),
+    },
+  ];
+  return <ActionMenu of={`the conflict of ${key}`} actions={actions} />;
 }
