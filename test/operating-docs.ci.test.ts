@@ -41,6 +41,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'sites/dev-sites.ci.test.ts': [/^npm start -- --sites /],
   'nodes/node-commands.ci.test.ts': [/^copyset node (drain|forget|replace) /],
   'scheduling/commands.ci.test.ts': [/^copyset (locate|shards) /],
+  'targets/servers.ci.test.ts': [/^copyset target /],
   'failover/migrate.test.ts': [/^copyset catalog migrate /],
   'engines/secure-hdfs.long.test.ts': [/^curl .*op=GETDELEGATIONTOKEN/],
   'disks/replace-a-disk.test.ts': [/^copyset volume [a-z]+ \/mnt/],

@@ -45,6 +45,7 @@ export const ioFolders: readonly string[] = [
   'cluster',
   'site/wire',
   'events/webhook.ts',
+  'targets/places',
   'backup',
   'console-server',
   'server',

@@ -249,8 +249,28 @@ export const modules = {
     imports: ['observe', 'kv', 'catalog', 'admin', 'jobs'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
+  targets: {
+    imports: [
+      'config',
+      'observe',
+      'kv',
+      'catalog',
+      's3-client',
+      'webhdfs',
+      'transfer',
+      'admin',
+      'jobs',
+      'object',
+      'site',
+    ],
+    purpose: [
+      'Copies buckets continuously to S3 services, HDFS and directories, as plain objects.',
+      'It knows how far each copy has come, and which objects it has written.',
+    ],
+  },
   'admin-service': {
     imports: [
+      'targets',
       'events',
       'backup',
       'site',
@@ -284,6 +304,7 @@ export const modules = {
       'console-server',
       'openid',
       'edge',
+      'targets',
       'events',
       'backup',
       'balancer',

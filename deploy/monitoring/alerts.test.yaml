@@ -369,6 +369,23 @@ tests:
           - { labels: '{alertname="CopysetBackupOverdue", kind="backup"}', value: 1 }
           - { labels: '{alertname="CopysetBackupIncomplete", kind="drill"}', value: 1 }
 
+  - name: targets that are down, behind or incomplete
+    interval: 1m
+    input_series:
+      - { series: 'copyset_target_state{job="copyset", instance="a", target="nas", state="full"}', values: "1x30" }
+      - { series: 'copyset_target_lag_seconds{job="copyset", instance="a", target="nas"}', values: "0+60x30" }
+      - { series: 'copyset_target_uncopied_objects{job="copyset", instance="a", target="nas"}', values: "0x30" }
+      - { series: 'copyset_target_state{job="copyset", instance="a", target="s3", state="catching-up"}', values: "1x30" }
+      - { series: 'copyset_target_lag_seconds{job="copyset", instance="a", target="s3"}', values: "0+60x30" }
+      - { series: 'copyset_target_uncopied_objects{job="copyset", instance="a", target="s3"}', values: "2x30" }
+    promql_expr_test:
+      - expr: count by (alertname, target) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="CopysetTargetDown", target="nas"}', value: 1 }
+          - { labels: '{alertname="CopysetTargetLag", target="s3"}', value: 1 }
+          - { labels: '{alertname="CopysetTargetIncomplete", target="s3"}', value: 1 }
+
   - name: webhooks that are behind or have missed events
     interval: 1m
     input_series:

@@ -312,6 +312,32 @@ groups:
           summary: "The last {{ $labels.kind }} could not read {{ $value }} objects"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupincomplete
 
+      - alert: CopysetTargetDown
+        expr: max by (job, target) (copyset_target_state{state=~"unreachable|full|read-only|paused"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The target {{ $labels.target }} is unreachable, full, read-only or paused"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysettargetdown
+
+      - alert: CopysetTargetLag
+        expr: >-
+          max by (job, target) (copyset_target_lag_seconds) > 900
+          unless on (job, target) copyset_target_state{state=~"unreachable|full|read-only|paused"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The target {{ $labels.target }} is {{ $value | humanizeDuration }} behind"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysettargetlag
+
+      - alert: CopysetTargetIncomplete
+        expr: max by (job, target) (copyset_target_uncopied_objects) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} objects cannot be copied to the target {{ $labels.target }}"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysettargetincomplete
+
       - alert: CopysetWebhookBehind
         expr: max by (job, webhook) (copyset_webhook_delay_seconds) > 60
         for: 5m

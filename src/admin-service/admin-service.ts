@@ -56,9 +56,9 @@ export function createAdminService(parts: ServiceParts): AdminService {
   parts.site?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
     status: (_, options = {}) =>
-      withOldCatalog(parts, () => storeStatus(parts, losses, options), options).then((status) =>
-        withConflicts(status, conflicts, options),
-      ),
+      withOldCatalog(parts, () => storeStatus(parts, losses, options), options)
+        .then((status) => withConflicts(status, conflicts, options))
+        .then((status) => parts.targets.addTo(status, options)),
     ...volumeService(parts),
     ...nodeService(parts),
     ...oldCatalogService(parts),
@@ -88,6 +88,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...roleService(parts),
     ...parts.console,
     ...parts.backups.service,
+    ...parts.targets.service,
     ...parts.sites.group.service,
     ...parts.sites.edges.service,
     verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),

@@ -17,6 +17,7 @@ import type { VolumePositions } from '../maintenance/volume-positions.ts';
 import type { Sites } from '../site/start-sites.ts';
 import type { Arbiter } from '../storage/catalog/arbiter.ts';
 import type { Storage } from '../storage/storage.ts';
+import type { Targets } from '../targets/targets.ts';
 
 export type ServiceParts = {
   readonly storage: Storage;
@@ -57,6 +58,7 @@ export type ServiceParts = {
   readonly console: ConsoleService;
   readonly backups: Backups;
   readonly notifier: Notifier;
+  readonly targets: Targets;
   readonly sites: Sites;
   readonly arbiter?: Arbiter | undefined;
 };

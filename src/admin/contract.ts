@@ -29,6 +29,7 @@ import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { RoleService } from './role-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
+import type { TargetService, TargetStatus } from './target-service.ts';
 import type { KeptVersions } from './undo-service.ts';
 import type { WebhookStatus } from './webhook-status.ts';
 
@@ -198,6 +199,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly receivedBytes?: Readonly<Record<string, number>>;
   /** Undefined if the store has no `backup-url` and has never been backed up. */
   readonly backups?: BackupStatus | undefined;
+  readonly targets?: readonly TargetStatus[] | undefined;
   readonly webhooks?: readonly WebhookStatus[] | undefined;
   readonly jobs: readonly JobProgress[];
 };
@@ -348,6 +350,7 @@ export type AdminService = CatalogService &
   GroupService &
   ReplicationService &
   RoleService &
+  TargetService &
   AccessKeyService & {
     status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;
     /**

@@ -42,6 +42,7 @@ const whole = (least: number, most = Number.MAX_SAFE_INTEGER) =>
 /** A slash would let the name of a bucket match the resource of an object in another one. */
 const bucket = v.pipe(text, v.regex(/^[^/]+$/, 'must be the name of a bucket'));
 const kind = v.pipe(text, v.regex(/^(?!any$)[a-z0-9-]{1,32}$/, 'must be 1–32 of a-z, 0-9 and -, and not "any"'));
+const targetName = v.pipe(text, v.regex(/^\w[\w.-]{0,62}$/, 'must be 1–63 letters, digits, dots and hyphens'));
 const domain = v.pipe(text, v.regex(/^[^/\s]+(?:\/[^/\s]+){4}$/, 'must be SITE/ZONE/RACK/NODE/DISK'));
 const volume = v.pipe(text, v.description('The id of a volume.'));
 /** A relative path would depend on the directory in which the server is started. */
@@ -186,6 +187,30 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     // The result names objects of any bucket.
     needsAdministrator: true,
   },
+
+  addTarget: {
+    ...change,
+    summary: 'Copy a bucket continuously to an S3 service, HDFS or a directory',
+    input: {
+      name: targetName,
+      bucket,
+      prefix: maybeText,
+      url: path,
+      deletes: flag,
+      overwrites: flag,
+      bytesPerSecond: whole(1024),
+    },
+    needsAdministrator: true,
+  },
+  listTargets: { ...read, summary: 'List the foreign targets with their watermarks', input: {} },
+  listUncopied: { ...list, summary: 'List the objects that cannot be copied to a target', input: { name: text } },
+  limitTarget: {
+    ...change,
+    summary: 'Limit the bandwidth to a target',
+    input: { name: text, bytesPerSecond: whole(1024) },
+  },
+  scanTarget: { ...change, summary: 'Compare every object with a target again', input: { name: text } },
+  removeTarget: { ...change, summary: 'Stop copying to a target', input: { name: text } },
 
   createBackup: {
     ...job,

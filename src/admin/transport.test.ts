@@ -14,6 +14,7 @@ import type { LocalityService } from './locality-service.ts';
 import type { NodeService } from './node-service.ts';
 import type { ReplicationService } from './replication-service.ts';
 import { type AdminServer, startAdmin } from './server.ts';
+import type { TargetService } from './target-service.ts';
 
 const status = { storeId: 'a', state: 'serving', problems: [] } as unknown as StoreStatus;
 const progress = (done: number): JobProgress => ({
@@ -40,7 +41,7 @@ function farEnd(): FarEnd {
     throw new CopysetError('not_found', 'there is no such bucket');
   };
   const service: AdminService = {
-    ...({} as EdgeService & LocalityService & NodeService & GroupService & ReplicationService),
+    ...({} as EdgeService & LocalityService & NodeService & GroupService & ReplicationService & TargetService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);

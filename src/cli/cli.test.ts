@@ -12,6 +12,7 @@ import type { LocalityService } from '../admin/locality-service.ts';
 import type { NodeService } from '../admin/node-service.ts';
 import type { ReplicationService } from '../admin/replication-service.ts';
 import { type AdminServer, startAdmin } from '../admin/server.ts';
+import type { TargetService } from '../admin/target-service.ts';
 import { CopysetError } from '../base/errors.ts';
 import { silentLog } from '../observe/log.ts';
 import { version } from '../server/version.ts';
@@ -41,7 +42,7 @@ function recordedJob(steps: readonly JobProgress[]) {
 
 const noRoles = () => Promise.reject(new Error('test/roles covers these commands'));
 const service: AdminService = {
-  ...({} as ConsoleService & LocalityService & NodeService & GroupService & ReplicationService),
+  ...({} as ConsoleService & LocalityService & NodeService & GroupService & ReplicationService & TargetService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),
   addVolume: async (input) => {
     calls.push(input);

@@ -35,6 +35,7 @@ import { schedulingCommands } from './commands/scheduling.ts';
 import { serve } from './commands/serve.ts';
 import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
+import { targetCommands } from './commands/targets.ts';
 import { undo } from './commands/undo.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { wait } from './commands/wait.ts';
@@ -60,6 +61,7 @@ export const commands: readonly Command[] = [
   ...schedulingCommands,
   importCommand,
   exportCommand,
+  ...targetCommands,
   ...backupCommands,
   ...encryptionCommands,
   ...cacheCommands,
@@ -81,6 +83,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   config: 'show the configuration',
   bucket: 'create buckets and change their settings',
   lifecycle: 'check the rules that expire old data',
+  target: 'copy buckets continuously to other S3 services, HDFS or directories',
   backup: 'create, verify and restore backups',
   cache: 'keep values with a lifetime in a bucket',
   encryption: 'create and rotate the keys that encrypt objects',

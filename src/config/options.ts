@@ -16,6 +16,7 @@ import { type Option, option, optional } from './option.ts';
 import { roleOptions } from './role-options.ts';
 import { schedulingOptions } from './scheduling-options.ts';
 import { siteOptions } from './site-options.ts';
+import { targetOptions } from './target-options.ts';
 import {
   accessKeyId,
   address,
@@ -316,19 +317,8 @@ export const options = {
     path,
     'file with its access key, in the format of ~/.aws/credentials; without it, requests are anonymous',
   ),
-  toEndpoint: optional(anyText('URL'), 'address of the S3 service to export to'),
-  toCredentials: optional(path, 'file with its access key, as for --from-credentials'),
+  ...targetOptions,
   allBuckets: option(switchValue, false, 'copy all buckets of the service, under the same names'),
-  overwrite: option(
-    switchValue,
-    false,
-    'replace existing objects in a restore, or what other programs changed in the target',
-  ),
-  delete: option(
-    switchValue,
-    false,
-    'delete what the target has and the source has not; `import` and `export` delete only what they copied before',
-  ),
   force: option(switchValue, false, 'copy what looks unchanged, too; or override a refusal that names this flag'),
   currentOnly: option(
     switchValue,

@@ -8,7 +8,7 @@ import { unescape as decodePercents } from 'node:querystring';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
-import type { S3Client, S3Credentials } from './client.ts';
+import type { S3Client, S3ClientOptions, S3Credentials } from './client.ts';
 import { openS3Client } from './open-s3-client.ts';
 
 export type OpenedS3Url = {
@@ -37,7 +37,7 @@ export function checkS3Url(url: string): void {
 }
 
 /** Opens a client for the URL, without sending a request. The caller must close the client. */
-export async function openS3Url(url: string): Promise<OpenedS3Url> {
+export async function openS3Url(url: string, settings: Pick<S3ClientOptions, 'userAgent'> = {}): Promise<OpenedS3Url> {
   const { host: bucket, pathname, searchParams } = parseS3Url(url);
   const { endpoint, credentials, region, ca } = Object.fromEntries(searchParams);
   if (bucket === '' || endpoint === undefined || credentials === undefined) {
@@ -47,6 +47,7 @@ export async function openS3Url(url: string): Promise<OpenedS3Url> {
     );
   }
   const client = openS3Client({
+    ...settings,
     endpoint,
     credentials: await readCredentials(credentials),
     ...(region === undefined ? {} : { region }),

@@ -44,6 +44,7 @@ import { connectCatalogCopies } from './connect-catalog-copies.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
+import { connectTargets } from './connect-targets.ts';
 import { connectWebhooks } from './connect-webhooks.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
@@ -144,7 +145,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    ...{ sites, arbiter, backups, notifier },
+    ...{ sites, arbiter, backups, notifier, targets: connectTargets(stack, parts) },
   });
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);

@@ -12,7 +12,7 @@ import { type ChecksumKind, isCombinable } from '../base/checksum.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3-client/client.ts';
 import { checksumOf, isMd5, type ObjectPart } from './checksums.ts';
-import { type ImportSource, type Origin, type SourceVersion, withOrigin } from './source.ts';
+import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
 import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
 import { withFence } from './upload-states.ts';
 import {
@@ -25,7 +25,7 @@ import {
 } from './uploaded-parts.ts';
 
 export type VersionCopy = {
-  readonly source: ImportSource;
+  readonly source: VersionSource;
   readonly name: string;
   readonly version: SourceVersion;
   readonly target: S3Path;
@@ -131,7 +131,8 @@ async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferCont
   const whole = checksum?.parts === undefined ? checksum : undefined;
   const etag = await client.completeUpload(upload, parts, { ...copy.condition, checksum: whole });
   await states.forget(stateName(copy, context));
-  return { etag, resumedBytes };
+  // Some releases of Ceph answer with an empty ETag.
+  return { etag: etag || multipartEtag(etags), resumedBytes };
 }
 
 type Part = {
@@ -217,6 +218,7 @@ export async function expectSameContent(
   ranges: readonly ByteRange[],
   md5s: readonly string[],
 ): Promise<void> {
+  if (source.verifiesReads === true) return;
   for (const [at, range] of ranges.entries()) {
     const hash: Hash = createHash('md5');
     for await (const piece of source.read(name, version, range)) hash.update(piece);

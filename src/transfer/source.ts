@@ -53,6 +53,16 @@ export type ImportSource = {
   read(name: string, version: SourceVersion, range: ByteRange): AsyncIterable<Uint8Array>;
 };
 
+/** What is needed to recognize the copies from a source. */
+export type SourceNames = Pick<ImportSource, 'hasMd5Etags' | 'server' | 'urlOf'>;
+
+/** What the copy of one version needs from its source. */
+export type VersionSource = SourceNames &
+  Pick<ImportSource, 'describe' | 'partsOf' | 'read'> & {
+    /** Whether `read` verifies all that it returns. The content is then never read a second time to compare it. */
+    readonly verifiesReads?: boolean;
+  };
+
 /**
  * The metadata field that marks every imported object. It contains the modification time, version id and ETag that the
  * object had at the source, and digests of the source's address and of the target bucket and key. A repeated import can
@@ -68,7 +78,7 @@ const maxMetadataBytes = 2048;
 export type Origin = string;
 
 /** Where an import reads an object, and where it stores it. */
-type Ends = { readonly source: ImportSource; readonly name: string; readonly target: S3Path };
+type Ends = { readonly source: SourceNames; readonly name: string; readonly target: S3Path };
 
 export function originOf({ modifiedAtMs, versionId, etag }: SourceVersion, target: S3Path): Origin {
   return `modified=${new Date(modifiedAtMs).toISOString()} version=${versionId} etag=${etag} ${targetDigestOf(target)}`;

@@ -30,6 +30,9 @@ const rules = await readFile(rulesPath, 'utf8');
 const dashboard = JSON.parse(await readFile(join(root, 'deploy', 'monitoring', 'dashboard.json'), 'utf8')) as Dashboard;
 const queries = dashboard.panels.flatMap(({ targets }) => targets.map(({ expr }) => expr));
 const siteMetrics = [
+  'copyset_target_state',
+  'copyset_target_lag_seconds',
+  'copyset_target_uncopied_objects',
   'copyset_conflicts',
   'copyset_mass_deletion_objects',
   'copyset_lifecycle_behind',

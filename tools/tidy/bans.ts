@@ -74,7 +74,7 @@ function nodeImports({ path, imports }: Source): Violation[] {
     .map(({ specifier, line }) => ({
       path,
       line,
-      message: `${specifier}: use a contract (Disk, Clock, ...), or add the folder to tools/layers.ts`,
+      message: `${specifier}: use a contract (Disk, Clock, ...), or add the folder to tools/folder-rules.ts`,
     }));
 }
 

@@ -18,6 +18,7 @@ import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
+import { Targets } from './targets.tsx';
 import { Undo } from './undo.tsx';
 import { Verifications } from './verification.tsx';
 
@@ -38,6 +39,7 @@ export function SitesPage() {
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             <Undo kept={store.kept ?? []} />
+            <Targets targets={store.targets ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
             {group && <Members store={store} group={group} />}
             <Edges edges={store.edges ?? []} />

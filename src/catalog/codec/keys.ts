@@ -46,6 +46,7 @@ export const keyPrefixes = {
   repository: 'r',
   undo: 'u',
   verification: 'v',
+  target: 't',
   appLock: 'x',
   lockLedger: 'y',
 } as const;

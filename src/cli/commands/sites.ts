@@ -122,16 +122,19 @@ function printTakeOver({ from, to, kind }: GroupTakeOver, isDryRun: boolean): st
   );
 }
 
+export const rateArgument = { name: 'rate', text: 'bytes per second, such as 100MiB, or `off`' };
+
+export function readRate(rate: string): { readonly bytesPerSecond?: number } {
+  return rate === 'off' ? {} : { bytesPerSecond: readValue(bytes(KiB, 2 ** 40), rate.replace(/\/s$/, ''), 'rate') };
+}
+
 const limit = defineCommand({
   name: 'site limit',
   text: 'limit the bandwidth of replication between this site and another, in each direction',
-  arguments: [siteArgument, { name: 'rate', text: 'bytes per second, such as 100MiB, or `off`' }],
+  arguments: [siteArgument, rateArgument],
   options: ['dir', 'json'],
   run: async ({ args: [name = '', rate = ''], options: { dir } }, { connect, output }) => {
-    const given = rate !== 'off' && {
-      bytesPerSecond: readValue(bytes(KiB, 2 ** 40), rate.replace(/\/s$/, ''), 'rate'),
-    };
-    const group = await connect(dir).limitSite({ name, ...given });
+    const group = await connect(dir).limitSite({ name, ...readRate(rate) });
     output.value(group, () => printGroup(group));
     return exitCodes.ok;
   },

@@ -15,6 +15,7 @@ import { describeBuckets, describeLinks, describeSites } from './links.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
+import { describeTargets } from './targets.ts';
 import { describeKept } from './undo.ts';
 import { describeVerifications } from './verify-sites.ts';
 import { printWebhooks } from './webhook-lines.ts';
@@ -101,6 +102,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     describeEdges(store.edges),
     store.nodes === undefined ? '' : `\n${printNodes(store)}`,
     ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
+    ...section('Targets', describeTargets(store.targets)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
     ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),

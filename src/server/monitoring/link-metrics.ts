@@ -84,6 +84,6 @@ function labelsOf({ bucket, from, to }: BucketLink) {
   return { bucket, from, to };
 }
 
-function inSeconds(ms: number | undefined): number | undefined {
+export function inSeconds(ms: number | undefined): number | undefined {
   return ms === undefined ? undefined : ms / 1000;
 }

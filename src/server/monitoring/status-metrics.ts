@@ -16,6 +16,7 @@ import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles, defineVerifications } from './link-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
+import { defineTargets } from './target-metrics.ts';
 import { defineUndo } from './undo-metrics.ts';
 import { defineWebhooks } from './webhook-metrics.ts';
 
@@ -52,6 +53,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   defineVerifications(gauge);
   defineRoles(gauge);
   defineEdges(gauge);
+  defineTargets(gauge, clock);
   return {
     refresh: async (service) => {
       using limit = deadline(clock, statusTimeoutMs, 'the status for a scrape');

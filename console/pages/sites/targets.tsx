@@ -1,0 +1,71 @@
+/** The foreign targets of this site. The section appears only if there is one. */
+import { Stack } from '@mantine/core';
+import { type TargetState, type TargetStatus, targetProblems } from '../../../src/admin/target-service.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { printTime } from '../../../src/command/describe-links.ts';
+import { printBytes } from '../../../src/command/print.ts';
+import { type Column, DataTable } from '../../ui/data.tsx';
+import { Named } from '../../ui/named.tsx';
+import { Notice } from '../../ui/notice.tsx';
+import { Section } from '../../ui/page.tsx';
+import { Badge, type Tone } from '../../ui/state.tsx';
+
+const states = {
+  'in-sync': { text: 'in sync', tone: 'good' },
+  'catching-up': { text: 'catching up', tone: 'accent' },
+  scanning: { text: 'scanning', tone: 'warn' },
+  paused: { text: 'paused', tone: 'warn' },
+  unreachable: { text: 'unreachable', tone: 'bad' },
+  full: { text: 'full', tone: 'bad' },
+  'read-only': { text: 'read-only', tone: 'bad' },
+} as const satisfies Record<TargetState, { text: string; tone: Tone }>;
+const incomplete = { text: 'incomplete', tone: 'warn' } as const;
+
+const columns: readonly Column<TargetStatus>[] = [
+  { head: 'Target', cell: ({ name, url }) => <Named detail={url}>{name}</Named> },
+  {
+    head: 'Source',
+    cell: ({ bucket, prefix, deletes }) => (
+      <Named detail={deletes ? 'copies deletes' : 'keeps deleted objects'}>{`s3://${bucket}/${prefix}`}</Named>
+    ),
+  },
+  {
+    head: 'State',
+    cell: ({ state, uncopiedObjects }) => {
+      const { text, tone } = state === 'in-sync' && uncopiedObjects > 0 ? incomplete : states[state];
+      return <Badge tone={tone}>{text}</Badge>;
+    },
+  },
+  {
+    head: 'Safe up to',
+    cell: ({ watermarkMs: ms }) => (ms === undefined ? 'no complete copy yet' : printTime(ms, Date.now())),
+  },
+  {
+    head: 'Pending',
+    cell: ({ pendingObjects: count, pendingBytes }) =>
+      count > 0 && `${counted(count, 'object')} (${printBytes(pendingBytes)})`,
+  },
+  {
+    head: 'Bandwidth',
+    cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? 'no limit' : `up to ${printBytes(rate)}/s`),
+  },
+];
+
+export function Targets({ targets }: { readonly targets: readonly TargetStatus[] }) {
+  if (targets.length === 0) return null;
+  const problems = targets.flatMap((target) => targetProblems(target, Date.now()));
+  return (
+    <Section title="Targets" description="Plain copies in other S3 services, HDFS and directories." isFlush>
+      <DataTable label="Targets" columns={columns} rows={targets} keyOf={({ name }) => name} />
+      {problems.length > 0 && (
+        <Stack p="lg" gap="xs">
+          {problems.map((text) => (
+            <Notice key={text} tone="warn">
+              {text}
+            </Notice>
+          ))}
+        </Stack>
+      )}
+    </Section>
+  );
+}

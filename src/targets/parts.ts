@@ -1,0 +1,20 @@
+/** What foreign targets need from their server. */
+import type { Clock } from '../base/clock.ts';
+import type { Random } from '../base/random.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { ObjectStore } from '../object/store.ts';
+import type { Log } from '../observe/log.ts';
+
+export type TargetParts = {
+  readonly kv: Kv;
+  readonly store: Pick<ObjectStore, 'get'>;
+  /** Its wall clock follows the system time. */
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly isCoordinator: () => boolean;
+  /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
+  readonly isCatalogOld: () => boolean;
+  /** The directories and URLs in which the store keeps its own files. */
+  readonly ownPlaces: () => readonly string[];
+};
