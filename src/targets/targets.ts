@@ -122,7 +122,6 @@ export class Targets {
     };
     const status = await transact(kv, attempt, options);
     this.#manager.wake();
-    this.#cleaner.wake();
     return status;
   }
 
@@ -133,6 +132,7 @@ export class Targets {
       if (targets.some((target) => target.name === name)) continue;
       await job.stop();
       this.#jobs.delete(name);
+      this.#cleaner.wake();
     }
     for (const { name } of targets.filter((target) => !this.#jobs.has(target.name))) {
       const { runTarget } = await import('./run-target.ts');
