@@ -126,7 +126,11 @@ export type ConditionValues = { readonly [Key in OperationKey]?: string | undefi
 export const unread = Symbol('unread');
 
 /** Returns the value of a condition key for one request, or undefined if the request has no such value. */
-export type RequestContext = (key: ContextKey) => string | readonly string[] | typeof unread | undefined;
+export type RequestContext = {
+  (key: ContextKey): string | readonly string[] | typeof unread | undefined;
+  /** Counts the work of comparisons, and throws if there is too much of it (see session-steps.ts). */
+  readonly spend?: (steps: number) => void;
+};
 
 export const emptyContext: RequestContext = () => undefined;
 

@@ -115,7 +115,10 @@ export function parseCondition(
     const given = context(key);
     if (given === unread) return undefined;
     if (given === undefined) return ifMissing;
-    const passes = (value: string) => tests.some((matches) => matches(value, context)) !== isNegated;
+    const passes = (value: string) => {
+      context.spend?.(tests.length * value.length);
+      return tests.some((matches) => matches(value, context)) !== isNegated;
+    };
     if (typeof given === 'string') return passes(given);
     return needsAll ? given.every(passes) : given.some(passes);
   };
@@ -168,7 +171,8 @@ export function substitute(text: string, context: RequestContext): string | unde
  */
 export function matchesPattern(text: string, given: string, context: RequestContext): boolean {
   const parts = text.includes('${') ? partsOf(text, context) : [{ value: text, isPattern: true }];
-  return parts !== undefined && matches(parts.flatMap(compile), codePoints(given));
+  context.spend?.(text.length + given.length);
+  return parts !== undefined && matches(parts.flatMap(compile), codePoints(given), context);
 }
 
 type Part = { readonly value: string; readonly isPattern: boolean };
@@ -179,6 +183,7 @@ function partsOf(text: string, context: RequestContext): readonly Part[] | undef
     const isPattern = at % 2 === 0; // names of variables are at odd positions
     const value = isPattern || escapedLiterals.includes(piece) ? piece : context(contextKeyOf(piece) as ContextKey);
     if (typeof value !== 'string') return undefined;
+    context.spend?.(value.length);
     parts.push({ value, isPattern });
   }
   return parts;
@@ -195,7 +200,7 @@ function codePoints(text: string): readonly number[] {
 }
 
 /** Backtracks only to the last `*` on a mismatch, so the time is at most the product of the two lengths. */
-function matches(pattern: Pattern, text: readonly number[]): boolean {
+function matches(pattern: Pattern, text: readonly number[], { spend }: RequestContext): boolean {
   let patternAt = 0;
   let starAt = -1;
   let resumeAt = 0;
@@ -208,6 +213,7 @@ function matches(pattern: Pattern, text: readonly number[]): boolean {
       patternAt += 1;
       at += 1;
     } else if (starAt >= 0) {
+      spend?.(at - resumeAt);
       patternAt = starAt + 1;
       at = ++resumeAt;
     } else return false;

@@ -26,6 +26,8 @@ export type Session = {
   readonly name: string;
   /** The requester chooses this name, so it proves nothing. */
   readonly sessionName: string;
+  /** What follows the role in `aws:userid`: the verified subject of a token, or the name that a trusted key chose. */
+  readonly userId: string;
   readonly expiresAtMs: number;
   /** If there is a session policy, it must allow each request too. */
   readonly policy: Policy | undefined;

@@ -12,6 +12,7 @@ import {
   type Policy,
   type Statement,
 } from './policy.ts';
+import { withStepLimit } from './session-steps.ts';
 
 export type Decision = 'allow' | 'deny';
 
@@ -34,8 +35,11 @@ export function decide(
   action: AnyAction,
   { resource, policy, context }: Rules & { readonly resource: Resource },
 ): Decision {
-  const limit = identity.session?.policy;
-  if (limit && effectOf(limit, { action, resource, principal: undefined, context }) !== 'Allow') return 'deny';
+  const { session } = identity;
+  if (session?.policy) {
+    const request = { action, resource, principal: undefined, context: withStepLimit(context, session) };
+    if (effectOf(session.policy, request) !== 'Allow') return 'deny';
+  }
   if (identity.kind === 'root') {
     if (policy === undefined || alwaysAllowsRoot(action)) return 'allow';
     const arn = context('aws:PrincipalArn');
@@ -54,9 +58,22 @@ export function decide(
  * may not, because such a call would let it escape that restriction.
  */
 export function isFullAdministrator(identity: Identity, context: RequestContext): boolean {
-  if (identity.session?.policy && !allowsAllAdministration(identity.session.policy, context)) return false;
+  const { session } = identity;
+  if (session?.policy && !allowsAllAdministration(session.policy, withStepLimit(context, session))) return false;
   if (identity.kind === 'root') return true;
   const isAllowed: IsAllowed = (user, own) => user !== undefined && allowsAllAdministration(user.policy, own);
+  return allowIfAllUsers(identity, context, isAllowed) === 'allow';
+}
+
+/**
+ * Whether the key may assume the roles that trust it. It needs no `Allow`, but a `Deny` counts. Otherwise a key that is
+ * confined to a network or to a period could be used anywhere and forever, by way of a role.
+ */
+export function mayAssumeRoles(identity: Identity, context: RequestContext): boolean {
+  if (identity.kind === 'root') return true;
+  const isAllowed: IsAllowed = (user, own) =>
+    user !== undefined &&
+    effectOf(user.policy, { action: 'sts:AssumeRole', resource: {}, principal: user.arn, context: own }) !== 'Deny';
   return allowIfAllUsers(identity, context, isAllowed) === 'allow';
 }
 
@@ -124,7 +141,7 @@ function contextOf(
 function contextOfRole(role: User, { session }: Identity, context: RequestContext): RequestContext {
   return (key) => {
     if (key === 'aws:PrincipalArn') return role.arn;
-    return key === 'aws:userid' ? `${role.accessKeyId}:${session?.sessionName}` : context(key);
+    return key === 'aws:userid' ? `${role.accessKeyId}:${session?.userId}` : context(key);
   };
 }
 

@@ -12,7 +12,7 @@ import { type Condition, matchesPattern, parseCondition, substitute, variablesIn
 import { isExistingTagKey } from './tag-keys.ts';
 import { unsupportedActions } from './unsupported-actions.ts';
 
-export type AnyAction = Action | AdminAction;
+export type AnyAction = Action | AdminAction | 'sts:AssumeRole';
 
 export type Statement = {
   readonly effect: 'Allow' | 'Deny';
@@ -135,11 +135,13 @@ function principalsOf(principal: unknown): readonly string[] {
 
 /**
  * A statement allows actions of the admin API only with patterns that begin with `admin:`. So a policy that was written
- * for S3, with `*` or `NotAction`, makes no administrator. In a `Deny`, both forms do cover the admin API.
+ * for S3, with `*` or `NotAction`, makes no administrator. In a `Deny`, both forms do cover the admin API, and also
+ * `sts:AssumeRole`.
  */
 function actionsOf(statement: Fields, scope: Scope, isStored = false): ReadonlySet<AnyAction> {
   const name = oneOf(statement, 'Action', 'NotAction');
-  const implied = statement.Effect === 'Deny' ? [...actions, ...scope.adminActions] : actions;
+  const ofKeys = scope.adminActions.length === 0 ? [] : [...scope.adminActions, 'sts:AssumeRole' as const];
+  const implied: readonly AnyAction[] = statement.Effect === 'Deny' ? [...actions, ...ofKeys] : actions;
   const named = new Set(
     texts(statement[name], name).flatMap((pattern) =>
       /^admin:/i.test(pattern) ? expandAdminAction(pattern, scope, isStored) : expandAction(pattern, implied),

@@ -34,7 +34,10 @@ export type TemporaryCredentials = AccessKey & { readonly sessionToken: string; 
 export type Grant = {
   readonly source: KeySource | RoleSource;
   readonly durationMs: number;
-  /** A session policy, in the form of a key's policy. A request needs its permission as well as that of the source. */
+  /**
+   * A session policy, in the form of a key's policy. A request needs its permission as well as that of the roles.
+   * A key alone cannot have one.
+   */
   readonly policy?: string | undefined;
 };
 
@@ -48,6 +51,8 @@ type RoleSource = {
   readonly holder: string;
   /** The name that the requester chose for the session. By default it is the holder. */
   readonly sessionName?: string | undefined;
+  /** The `sub` claim, if a token of an OpenID provider was verified. */
+  readonly subject?: string | undefined;
   /** The key that has assumed the roles, if any. The credentials work only as long as this key does. */
   readonly accessKeyId?: string | undefined;
 };
@@ -63,6 +68,7 @@ const fields = {
   policy: optional(3, textField),
   holder: optional(4, textField),
   sessionName: optional(5, textField),
+  subject: optional(6, textField),
 };
 const sessionCodec = defineRecord('session', 1, fields);
 
@@ -81,7 +87,7 @@ export async function issueTemporaryCredentials(
   options: CallOptions = {},
 ): Promise<TemporaryCredentials> {
   if (policy !== undefined) parseKeyPolicy(policy);
-  const { roles = [], holder, sessionName, accessKeyId: keyId } = source as Partial<RoleSource>;
+  const { roles = [], holder, sessionName, subject, accessKeyId: keyId } = source as Partial<RoleSource>;
   if (roles.length > maxRolesInSession) throw tooLarge(`A session can have at most ${maxRolesInSession} roles`);
   const ids = [...roles.map(roleId), ...(keyId === undefined ? [] : [keyId])];
   const isRoleAsKey = keyId !== undefined && isRoleId(keyId);
@@ -92,7 +98,7 @@ export async function issueTemporaryCredentials(
   const accessKeyId = `ASIA${hex(random.bytes(8)).toUpperCase()}`;
   const secretAccessKey = Buffer.from(random.bytes(30)).toString('base64url');
   const expiresAtMs = Math.floor(clock.wallMs() + durationMs);
-  const text = sessionCodec.encode({ secretAccessKey, expiresAtMs, policy, holder, sessionName });
+  const text = sessionCodec.encode({ secretAccessKey, expiresAtMs, policy, holder, sessionName, subject });
   const sealed = encrypt(keyOf(secretsOf(sources)), { text, label: utf8(accessKeyId), random });
   const sessionToken = [utf8(ids.join()), sealed].map((part) => Buffer.from(part).toString('base64url')).join('.');
   if (sessionToken.length > maxTokenLength) throw tooLarge('The session policy and the roles do not fit into a token');
@@ -127,7 +133,7 @@ export class CredentialFinder {
     const secrets = secretsOf(sources);
     const known = this.#cache.get(accessKeyId);
     const isKnown = known?.token === token && known.secrets === secrets;
-    const opened = isKnown ? known.opened : open(accessKeyId, sealed, secrets);
+    const opened = isKnown ? known.opened : open(accessKeyId, sealed, sources);
     if (!isKnown && this.#cache.size >= maxCachedSessions) this.#cache.clear();
     if (!isKnown) this.#cache.set(accessKeyId, { token, secrets, opened });
     if (clock.wallMs() >= opened.expiresAtMs)
@@ -162,11 +168,13 @@ function keyOf(secrets: string): Uint8Array {
   return deriveKey(secrets, 'copyset session token v1');
 }
 
-function open(accessKeyId: string, sealed: string, secrets: string): Opened {
-  const bytes = decrypt(keyOf(secrets), Buffer.from(sealed, 'base64url'), utf8(accessKeyId));
+function open(accessKeyId: string, sealed: string, sources: Sources): Opened {
+  const bytes = decrypt(keyOf(secretsOf(sources)), Buffer.from(sealed, 'base64url'), utf8(accessKeyId));
   if (bytes === undefined) throw invalidToken();
   try {
     const { policy, ...record } = sessionCodec.decode(bytes);
+    // The owner of a key can forge its tokens, and must not be able to make the server parse and evaluate a policy.
+    if (policy !== undefined && sources[0].identity.kind !== 'role') throw invalidToken();
     const parsed = policy === undefined ? undefined : parseKeyPolicy(policy, { isStored: true });
     return { ...record, accessKeyId, policy: parsed };
   } catch (error) {
@@ -176,21 +184,17 @@ function open(accessKeyId: string, sealed: string, secrets: string): Opened {
 }
 
 function identityOf(sources: Sources, opened: Opened): Identity {
-  const { accessKeyId, expiresAtMs, policy, holder = '', sessionName = holder } = opened;
+  const { accessKeyId, expiresAtMs, policy, holder = '', sessionName = holder, subject } = opened;
   const [{ identity }] = sources;
   assert(identity.kind !== 'anonymous', 'a source is a key or a role');
   if (identity.kind === 'role') {
     const others = sources.slice(1).flatMap((each) => (each.identity.kind === 'role' ? each.identity.roles : []));
     const roles = [...identity.roles, ...others] as const;
-    const session = { accessKeyId, expiresAtMs, policy, name: holder, sessionName };
+    const session = { accessKeyId, expiresAtMs, policy, name: holder, sessionName, userId: subject ?? sessionName };
     return { kind: 'role', accessKeyId: `${roleId(roles.map(({ name }) => name).join())}/${holder}`, roles, session };
   }
   const name = identity.kind === 'user' ? identity.users[0].name : 'root';
-  const session = { accessKeyId, expiresAtMs, policy, name, sessionName: name };
-  if (identity.kind !== 'root' || policy === undefined) return { ...identity, session };
-  // The root user skips most checks, so with a session policy it becomes a user who has that policy.
-  const user = { accessKeyId: identity.accessKeyId, arn: identity.arn ?? '', name, policy };
-  return { kind: 'user', accessKeyId: identity.accessKeyId, users: [user], session };
+  return { ...identity, session: { accessKeyId, expiresAtMs, policy, name, sessionName: name, userId: name } };
 }
 
 function invalidToken(): CopysetError {

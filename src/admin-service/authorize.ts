@@ -33,7 +33,15 @@ type Call = Pick<AdminCall, 'name' | 'input'>;
 export function rightsOf(sender: Sender): Authenticated {
   const isAdministrator = isFullAdministrator(sender.identity, sender.context);
   const owner = ownerOf(sender.identity);
-  if (isAdministrator) return { owner, authorize: async ({ input }) => input };
+  if (isAdministrator) {
+    return {
+      owner,
+      authorize: async (call) => {
+        refuseRenewal(call, sender);
+        return call.input;
+      },
+    };
+  }
   return {
     owner,
     authorize: async (call, options) => {
@@ -47,12 +55,20 @@ export function rightsOf(sender: Sender): Authenticated {
 /** Whether the sender may make the call. For a change of keys, the answer is about the keys under the sender's own. */
 export async function mayCall(call: Call, sender: Sender, options: CallOptions): Promise<boolean> {
   try {
-    if (!isFullAdministrator(sender.identity, sender.context)) await requirePermissions(call, sender, options);
+    if (isFullAdministrator(sender.identity, sender.context)) refuseRenewal(call, sender);
+    else await requirePermissions(call, sender, options);
     return true;
   } catch (error) {
     if (toCopysetError(error).kind === 'request') return false;
     throw error;
   }
+}
+
+/** A sign-in link starts a session of the root key, which no command lists, and which ending a role does not end. */
+function refuseRenewal({ name }: Call, { identity }: Sender): void {
+  if (name !== 'createConsoleLink' || identity.session === undefined) return;
+  const hint = 'sign in with single sign-on or an access key, or run `copyset console` on the server';
+  throw denied(name, 'temporary credentials cannot create a sign-in link, because it would outlive them', hint);
 }
 
 async function requirePermissions({ name, input }: Call, sender: Sender, options: CallOptions): Promise<void> {
@@ -76,9 +92,9 @@ async function requirePermissions({ name, input }: Call, sender: Sender, options
   if (missing !== undefined)
     throw denied(name, `this key may not list these objects of bucket ${bucket}`, `it needs ${missing}`);
 
-  // A key under the caller's own would outlive a role's session, and would escape a session policy.
-  if (keyChanges.includes(name) && (identity.kind === 'role' || identity.session?.policy !== undefined))
-    throw denied(name, 'with a role or a session policy, only a full administrator may change access keys');
+  // A key under the caller's own would outlive a role's session.
+  if (keyChanges.includes(name) && identity.kind === 'role')
+    throw denied(name, 'with a role, only a full administrator may change access keys');
 }
 
 /** A key never has more permissions than its parent, so the keys under the caller's own may have any policy. */

@@ -88,14 +88,13 @@ async function serve(server: Server, name: OperationName, { incoming, outgoing }
 }
 
 /** Throws `busy` if the caller has too many running calls. */
-export function takeSlot(running: Map<string, number>, who: string): Disposable {
+export function takeSlot(running: Map<string, number>, who: string, limit = maxCallsPerCaller): Disposable {
   const add = (calls: number) => {
     const sum = (running.get(who) ?? 0) + calls;
     if (sum === 0) running.delete(who);
     else running.set(who, sum);
   };
-  if (running.get(who) === maxCallsPerCaller)
-    throw new CopysetError('busy', `${who} has ${maxCallsPerCaller} running calls already`);
+  if (running.get(who) === limit) throw new CopysetError('busy', `${who} has ${limit} running calls already`);
   add(1);
   return { [Symbol.dispose]: () => add(-1) };
 }

@@ -40,7 +40,7 @@ export async function share(
   const atMs = parts.clock.wallMs();
   const durationMs = Math.min(seconds, maxExpiresSeconds) * 1000;
   const credentials =
-    identity.kind === 'role' || identity.session?.policy !== undefined
+    identity.kind === 'role'
       ? user.credentials
       : await issueTemporaryCredentials(parts, { source: { accessKeyId: identity.accessKeyId }, durationMs }, options);
   const expiresAtMs = Math.min(atMs + durationMs, credentials.expiresAtMs);

@@ -65,7 +65,7 @@ export class SingleSignOn {
     const claims = await this.#provider.finish(pending, visit.url.search);
     const roles = await this.#rolesOf(claims, options);
     const durationMs = 1000 * Math.min(...roles.map(({ maxSessionSeconds }) => maxSessionSeconds));
-    const source = { roles: roles.map(({ name }) => name), holder: holderOf(claims) };
+    const source = { roles: roles.map(({ name }) => name), holder: holderOf(claims), subject: claims.sub };
     const who = (await this.#sessions.start(visit, { source, durationMs }, response)).sender.identity.accessKeyId;
     const input = { issuer: settings.issuer, subject: claims.sub };
     audit({ who, action: 'console:signIn', input, result: 'ok', source: visit.client.address });

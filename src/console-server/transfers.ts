@@ -4,7 +4,9 @@
  * pass in either direction, and no response can become a page or a script.
  */
 import type { ServerResponse } from 'node:http';
+import { takeSlot } from '../admin/handle.ts';
 import { allowSlowBody } from '../admin/listener.ts';
+import { ownerOf } from '../admin-service/authorize.ts';
 import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import { idBytes, type RequestId } from '../base/ids.ts';
@@ -24,6 +26,8 @@ import type { Sessions, User } from './sessions.ts';
 
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
 const maxTransfers = 128;
+/** One user cannot take all of them. */
+const maxTransfersPerOwner = maxTransfers / 2;
 
 const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
 const limits = { ...defaultS3Limits, heldChunkBytes, heldDocumentBytes };
@@ -44,6 +48,7 @@ export class Transfers {
   readonly #context: ExchangeContext;
   readonly #sessions: Sessions;
   readonly #running = new Set<Promise<void>>();
+  readonly #runningByOwner = new Map<string, number>();
 
   constructor(parts: ConsoleParts, sessions: Sessions) {
     const { clock, random, credentials, accountId, accessOf, s3 } = parts;
@@ -61,6 +66,7 @@ export class Transfers {
     const { request } = user;
     const target = targetOf(user);
     if (this.#running.size >= maxTransfers) throw new CopysetError('busy', 'The console has too many transfers');
+    using _ = takeSlot(this.#runningByOwner, ownerOf(user.sender.identity), maxTransfersPerOwner);
     // The browser may have left while its session was checked, and the transport would never notice.
     if (response.closed) return;
     const headers = Object.entries(request.headers)

@@ -52,7 +52,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
   'aws:UserAgent': header('user-agent'),
   'aws:userid': ({ identity, accountId }) => {
     if (identity.kind === 'anonymous') return 'anonymous';
-    if (identity.kind === 'role') return `${identity.roles[0].accessKeyId}:${identity.session?.sessionName}`;
+    if (identity.kind === 'role') return `${identity.roles[0].accessKeyId}:${identity.session?.userId}`;
     return identity.kind === 'root' ? accountId : identity.accessKeyId;
   },
   'aws:username': ({ identity }) => (identity.kind === 'user' ? identity.users[0].name : undefined),

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { GetObjectCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3';
 import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
@@ -9,6 +10,7 @@ import { systemClock } from '../base/clock.ts';
 import { systemRandom as random } from '../base/random.ts';
 import { addAccessKey, changeAccessKey, removeAccessKey } from '../catalog/access-keys.ts';
 import { roleId } from '../catalog/records/access-key.ts';
+import type { HeaderPair } from '../sigv4/sign.ts';
 
 let s3: TestS3Api;
 beforeAll(async () => {
@@ -65,17 +67,45 @@ test('temporary credentials have the current permissions of their key, and end w
   expect(await send(session)).toBe('InvalidToken');
 });
 
-test('a session policy limits a key, the root key and what a bucket policy grants', async () => {
+test('a session policy limits a role and what a bucket policy grants', async () => {
   const policy = policyOf(allow('s3:GetObject'));
-  expect(await readAndWrite(await issue(testKey))).toEqual(['ok', 'ok']);
-  expect(await readAndWrite(await issue(testKey, { policy }))).toEqual(['ok', 'AccessDenied']);
-  const writer = await s3.createKey('writer', [allow('s3:PutObject')]);
+  const full = { roles: [await addRole('full', allow('s3:*'))], holder: 'ann' };
+  const writer = { roles: [await addRole('writer', allow('s3:PutObject'))], holder: 'ann' };
+  expect(await readAndWrite(await issue(full, { policy }))).toEqual(['ok', 'AccessDenied']);
   expect(await readAndWrite(await issue(writer, { policy }))).toEqual(['AccessDenied', 'AccessDenied']);
   await s3.put('/open', '');
   await s3.put('/open?policy', policyOf({ ...allow('s3:PutObject'), Principal: '*', Resource: 'arn:aws:s3:::open/*' }));
-  const nobody = await s3.createKey('nobody', [allow('s3:GetObject')]);
+  const nobody = { roles: [await addRole('nobody', allow('s3:GetObject'))], holder: 'ann' };
   expect(await send(await issue(nobody), 'PUT', '/open/a')).toBe('ok');
   expect(await send(await issue(nobody, { policy }), 'PUT', '/open/a')).toBe('AccessDenied');
+});
+
+test('the owner of a key cannot make the server evaluate a policy by forging a token', async () => {
+  const key = await s3.createKey('forger', [allow('s3:GetObject')]);
+  expect(await send(await issue(key))).toBe('ok');
+  expect(await send(await issue(key, { policy: policyOf(allow('s3:*')) }))).toBe('InvalidToken');
+});
+
+test('a session policy cannot keep the server busy, but may be checked for a thousand objects', async () => {
+  const source = { roles: [await addRole('busy', allow('s3:*'))], holder: 'eve' };
+  const deleteMany = async (statement: object, count: number, more: HeaderPair[] = []) => {
+    const policy = policyOf({ ...allow('s3:DeleteObject'), ...statement });
+    const { sessionToken, accessKeyId, secretAccessKey } = await issue(source, { policy });
+    const objects = Array.from({ length: count }, (_, at) => `<Object><Key>${'k'.repeat(200)}${at}</Key></Object>`);
+    const body = `<Delete>${objects.join('')}</Delete>`;
+    const md5: HeaderPair = ['content-md5', hash('md5', body, 'base64')];
+    const headers: HeaderPair[] = [['x-amz-security-token', sessionToken], md5, ...more];
+    const key = { accessKeyId, secretAccessKey };
+    return (await s3.ask({ method: 'POST', target: '/bucket?delete', headers, body, key })).text;
+  };
+  const Resource = Array.from({ length: 10 }, (_, at) => `arn:aws:s3:::bucket/${at}*`);
+  expect(await deleteMany({ Resource }, 1000)).not.toContain('takes too long');
+  const Condition = { StringLike: { 'aws:UserAgent': Array(100).fill(`*\${aws:Referer}`) } };
+  const headers: HeaderPair[] = [
+    ['user-agent', 'a'.repeat(4000)],
+    ['referer', `${'a'.repeat(2000)}b`],
+  ];
+  expect(await deleteMany({ Condition }, 2, headers)).toContain('takes too long to evaluate');
 });
 
 test('several roles give their union, and a bucket policy can name a role or its account', async () => {

@@ -91,6 +91,11 @@ describe('a session', () => {
       expect((await new HttpBrowser(origin, from('192.0.2.9')).post('/session', { link: again })).status).toBe(401);
   });
 
+  test('cannot renew itself with a link', async () => {
+    expect((await root.post('/v1/createConsoleLink', {})).status).toBe(403);
+    expect(await root.json('/session/permissions', [{ action: 'admin:createConsoleLink' }])).toEqual([false]);
+  });
+
   test('is refused to an address that has guessed too often, and only to that address', async () => {
     const guesser = new HttpBrowser(origin, from('192.0.2.1'));
     const wrong = { accessKeyId: 'a-secret-in-the-wrong-field', secretAccessKey: '' };
@@ -241,6 +246,17 @@ describe('an object', () => {
     expect((await root.s3('HEAD', '/models/cut')).status).toBe(404);
     for (const target of ['http://example.com/', '/models/a HTTP/1.1\r\n', '/?Action=GetSessionToken'])
       expect((await root.s3('GET', target)).status, target).toBe(400);
+  });
+
+  test('can be read while another user holds as many transfers as it can get', async () => {
+    const greedy = await HttpBrowser.signedIn(origin, await keyWith(...team));
+    const sending = { method: 'PUT', headers: { 'content-length': '9' } };
+    const uploads = Array.from({ length: 129 }, () => greedy.open(s3Path('/models/team/slow'), sending));
+    for (const { request } of uploads) request.flushHeaders();
+    const refusal = await Promise.any(uploads.map(({ reply }) => reply));
+    const read = await root.s3('GET', '/models/team/a');
+    for (const { request } of uploads) request.destroy();
+    expect([refusal.status, read.status]).toEqual([503, 200]);
   });
 
   test('is shared by a link that opens nothing else, and that ends with its key', async () => {

@@ -188,6 +188,36 @@ test('AssumeRole needs a trusted permanent key, and its credentials end with tha
   expect((await whoIs(key)).result).toBe('403 InvalidClientTokenId');
 });
 
+test('a Deny in the policy of a key, or of its parent, also keeps it from assuming a role', async () => {
+  const parent = await a.admin.createKey({ name: 'office', policy: s3Policy });
+  const key = await a.admin.createKey({ name: 'laptop', policy: s3Policy, parent: parent.accessKeyId });
+  await a.admin.createRole({ name: 'guarded', policy: s3Policy, accessKeys: [key.accessKeyId] });
+  const outside = (range: string) => ({ Action: '*', Condition: { NotIpAddress: { 'aws:SourceIp': range } } });
+  const cases = [
+    [key, outside('192.0.2.0/24'), '403 AccessDenied'],
+    [key, outside('127.0.0.0/8'), '200'],
+    [key, { Action: 'sts:AssumeRole' }, '403 AccessDenied'],
+    [key, { NotAction: 'sts:AssumeRole' }, '200'],
+    [key, { Action: 's3:*' }, '200'],
+    [parent, { Action: '*', Condition: { DateGreaterThan: { 'aws:CurrentTime': '2020-01-01' } } }, '403 AccessDenied'],
+  ] as const;
+  for (const [{ accessKeyId }, denial, result] of cases) {
+    await a.admin.setKey({ accessKeyId, policy: policy({ Effect: 'Deny', ...denial }) });
+    expect((await assumeWithKey('guarded', key)).result, JSON.stringify(denial)).toBe(result);
+  }
+});
+
+test('the holder of a token cannot choose aws:userid, and so reach the folder of another', async () => {
+  const own = policy({ Action: 's3:PutObject', Resource: `arn:aws:s3:::runs/\${aws:userid}/*` });
+  await a.admin.createRole({ name: 'home', policy: own, ...podTrust(), subjects: ['*'] });
+  const token = await provider.podToken({ sub: 'eve', preferred_username: 'ann' });
+  const { key, field } = await assume('home', token, { RoleSessionName: 'ann' });
+  const put = (Key: string) => clientOf(a, key).putObject({ Bucket: 'runs', Key, Body: '' });
+  await expect(put('role:home:ann/x')).rejects.toMatchObject({ name: 'AccessDenied' });
+  await put('role:home:eve/x');
+  expect([field('AssumedRoleId'), (await whoIs(key)).field('UserId')]).toEqual(['role:home:eve', 'role:home:eve']);
+});
+
 test('a session gains nothing through the admin API, and the audit log names its holder', async () => {
   const actions = ['admin:ReadOnly', 'admin:*Key', 'admin:*Role'];
   await a.admin.createRole({ name: 'almost', policy: policy({ Action: actions }), ...podTrust() });
@@ -207,6 +237,7 @@ test('a session gains nothing through the admin API, and the audit log names its
   }
   const admin = await adminAs((await assume('admin', token)).key);
   await admin.createKey({ name: 'allowed', policy: s3Policy });
+  await expect(admin.createConsoleLink({})).rejects.toThrow('outlive');
   await expect(admin.createKey({ name: 'x', policy: s3Policy, parent: 'role:admin' })).rejects.toThrow(
     'not an access key',
   );

@@ -178,7 +178,8 @@ export class Exchange {
     clientWait.work?.pause();
     clientWait.work = undefined;
     const source = this.#transport.readBody();
-    return this.#context.s3Api.serveSts({ head: this.#head, source, requestId: this.#requestId, signal, outcome });
+    const call = { head: this.#head, client: this.#client, source, requestId: this.#requestId, signal, outcome };
+    return this.#context.s3Api.serveSts(call);
   }
 
   async #readForm(bucket: string, outcome: Outcome): Promise<Form> {

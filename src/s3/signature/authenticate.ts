@@ -82,9 +82,9 @@ export class Authenticator {
   }
 
   /** Identifies the sender of a request with an Authorization header, whose body has been read already. */
-  async authenticateWithBody(head: RequestHead, bodySha256: string, options: CallOptions): Promise<Identity> {
+  async authenticateWithBody(head: RequestHead, bodySha256: string, options: CallOptions): Promise<Authenticated> {
     const claim = this.#claims.read(head, this.#clock.wallMs(), bodySha256);
-    return (await this.#verify(head, withToken(claim, head.headers), options)).identity;
+    return { head, query: new Map(), ...(await this.#verify(head, withToken(claim, head.headers), options)) };
   }
 
   /**

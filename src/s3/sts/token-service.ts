@@ -1,6 +1,7 @@
 /** The operations of STS: AssumeRole, AssumeRoleWithWebIdentity and GetCallerIdentity. */
 import { hash } from 'node:crypto';
-import { type FoundRole, findRole, type Identity, type Role, rootArn } from '../../access/credentials.ts';
+import { type FoundRole, findRole, type Identity, type Role, rootArn, type Session } from '../../access/credentials.ts';
+import { mayAssumeRoles } from '../../access/decide.ts';
 import { type Grant, issueTemporaryCredentials } from '../../access/temporary-credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
@@ -14,13 +15,16 @@ import { isoTime } from '../fields/values.ts';
 import type { RequestRecord } from '../http/request-record.ts';
 import type { Reply } from '../operation.ts';
 import type { RequestHead } from '../request.ts';
-import { Authenticator } from '../signature/authenticate.ts';
+import { contextOf } from '../sender-context.ts';
+import { type Authenticated, Authenticator } from '../signature/authenticate.ts';
+import type { Client } from '../trusted-proxies.ts';
 import type { XmlFields } from '../xml.ts';
 import { stsError, stsReply } from './protocol.ts';
 import { type RoleRequest, readRoleRequest } from './role-request.ts';
 
 export type StsCall = CallOptions & {
   readonly head: RequestHead;
+  readonly client: Client;
   readonly source: BodySource;
   readonly requestId: string;
   /** Gets what the logs and metrics need, as soon as it is known. */
@@ -28,7 +32,7 @@ export type StsCall = CallOptions & {
 };
 
 type Request = StsCall & { readonly parameters: URLSearchParams; readonly bodySha256: string };
-type Sender = Exclude<Identity, { readonly kind: 'anonymous' }>;
+type Signed = Authenticated & { readonly identity: Exclude<Identity, { readonly kind: 'anonymous' }> };
 
 /** The body is read before its sender is known. AWS allows 20,000 characters for a token and 2,048 for a policy. */
 const maxBodyBytes = 32 * 1024;
@@ -61,22 +65,27 @@ export class TokenService {
   }
 
   async #getCallerIdentity(request: Request): Promise<XmlFields> {
-    const sender = await this.#authenticate(request);
+    const { identity: sender } = await this.#authenticate(request);
     const Account = this.#options.accountId();
     if (sender.kind === 'root') return { Arn: rootArn(Account), UserId: Account, Account };
     if (sender.kind === 'user') return { Arn: sender.users[0].arn, UserId: sender.accessKeyId, Account };
-    const { Arn, AssumedRoleId } = this.#roleUser(sender.roles[0], sender.session?.sessionName ?? '');
+    const { Arn, AssumedRoleId } = this.#roleUser(sender.roles[0], sender.session ?? {});
     return { Arn, UserId: AssumedRoleId, Account };
   }
 
   async #assumeRole(request: Request): Promise<XmlFields> {
-    const { kind, accessKeyId, session } = await this.#authenticate(request);
+    const signed = await this.#authenticate(request);
+    const { kind, accessKeyId, session } = signed.identity;
     const asked = readRoleRequest(request.parameters, 'ExternalId');
     if (session !== undefined)
       throw stsError(
         'AccessDenied',
         'Temporary credentials cannot assume a role, because that would extend their life',
       );
+    const { clock, accountId } = this.#options;
+    const context = contextOf({ ...signed, client: request.client, nowMs: clock.wallMs(), accountId: accountId() }, {});
+    if (!mayAssumeRoles(signed.identity, context))
+      throw stsError('AccessDenied', `The policy of access key ${accessKeyId} or of a parent denies sts:AssumeRole`);
     const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });
     if (found === undefined || !(kind === 'root' || found.role.trust?.accessKeys.includes(accessKeyId)))
       throw notAuthorized(`Access key ${accessKeyId}`, 'AssumeRole', asked);
@@ -98,29 +107,29 @@ export class TokenService {
     request.outcome.accessKeyId = `${found.role.accessKeyId}/${holder}`;
     if (!isTrusted(trust, claims)) throw notAuthorized(`Subject ${claims.sub}`, 'AssumeRoleWithWebIdentity', asked);
     return {
-      ...(await this.#issue(found, { ...asked, holder }, request)),
+      ...(await this.#issue(found, { ...asked, holder, subject: claims.sub }, request)),
       SubjectFromWebIdentityToken: claims.sub,
       Provider: trust.issuer,
       Audience: trust.audiences.find((audience) => [claims.aud].flat().includes(audience)),
     };
   }
 
-  async #authenticate({ head, bodySha256, signal, outcome }: Request): Promise<Sender> {
-    const identity = head.headers.has('authorization')
+  async #authenticate({ head, bodySha256, signal, outcome }: Request): Promise<Signed> {
+    const signed = head.headers.has('authorization')
       ? await this.#authenticator.authenticateWithBody(head, bodySha256, { signal })
       : undefined;
-    if (identity === undefined || identity.kind === 'anonymous')
+    if (signed === undefined || signed.identity.kind === 'anonymous')
       throw stsError('MissingAuthenticationToken', 'This request must be signed in the Authorization header');
-    outcome.accessKeyId = identity.accessKeyId;
-    return identity;
+    outcome.accessKeyId = signed.identity.accessKeyId;
+    return { ...signed, identity: signed.identity };
   }
 
   async #issue(
     { credential, role }: FoundRole,
-    asked: RoleRequest & { readonly holder: string; readonly accessKeyId?: string },
+    asked: RoleRequest & { readonly holder: string; readonly subject?: string; readonly accessKeyId?: string },
     { signal, outcome }: Request,
   ): Promise<XmlFields> {
-    const { holder, sessionName, accessKeyId, policy } = asked;
+    const { holder, sessionName, subject, accessKeyId, policy } = asked;
     const longest = role.trust?.maxSessionSeconds ?? defaultSessionSeconds;
     const { seconds = Math.min(defaultSessionSeconds, longest) } = asked;
     if (seconds > longest)
@@ -129,7 +138,7 @@ export class TokenService {
     // The token is bound to the role as it was checked, so that it ends if the role's sessions were ended since.
     const find: typeof all.find = async (id, options) => (id === role.accessKeyId ? credential : all.find(id, options));
     const grant: Grant = {
-      source: { roles: [role.name], holder, sessionName, accessKeyId },
+      source: { roles: [role.name], holder, sessionName, subject, accessKeyId },
       durationMs: seconds * 1000,
       policy,
     };
@@ -143,13 +152,13 @@ export class TokenService {
         SessionToken: issued.sessionToken,
         Expiration: isoTime(issued.expiresAtMs),
       },
-      AssumedRoleUser: this.#roleUser(role, sessionName),
+      AssumedRoleUser: this.#roleUser(role, { sessionName, userId: subject ?? sessionName }),
     };
   }
 
-  #roleUser({ accessKeyId, name }: Role, sessionName: string) {
+  #roleUser({ accessKeyId, name }: Role, { sessionName, userId }: Partial<Session>) {
     const Arn = `arn:aws:sts::${this.#options.accountId()}:assumed-role/${name}/${sessionName}`;
-    return { Arn, AssumedRoleId: `${accessKeyId}:${sessionName}` };
+    return { Arn, AssumedRoleId: `${accessKeyId}:${userId}` };
   }
 }
 
