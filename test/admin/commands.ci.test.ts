@@ -100,7 +100,9 @@ test('an administrator works with keys, objects, volumes and backups', async () 
     `backup restore ${backups} s3://models --into restored`,
   ])
     await succeed(ann, line);
-  for (const line of ['status', 'object verify s3://restored/a', 'catalog verify', 'key ls']) await succeed(bob, line);
+  for (const line of ['status', 'catalog verify', 'key ls']) await succeed(bob, line);
+  await succeed(ann, 'object verify s3://restored/a');
+  expect((await run(bob, 'object verify s3://restored/a')).err).toContain('Access denied');
   expect((await run(bob, 'volume drain v2')).err).toContain('does not allow admin:drainVolume');
   expect((await run(bob, 'cat s3://models/a')).err).toContain('AccessDenied');
 });

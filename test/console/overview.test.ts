@@ -2,9 +2,11 @@
 import { describe, expect, test } from 'vitest';
 import { seededRandom } from '../../src/base/random.ts';
 import { KiB } from '../../src/base/units.ts';
+import { freePorts } from '../../tools/engines/child.ts';
 import { startDevSite } from '../support/dev-site.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
+import { TcpProxy } from '../support/tcp-proxy.ts';
 import { needsBrowser, noBrowser, useBrowser, type Visit } from './browser.ts';
 
 const browser = useBrowser();
@@ -92,5 +94,30 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await visit.section('Needs attention').getByText(last.name).first().waitFor();
     await visit.section('This site').getByText('2 of 3 nodes up').waitFor();
     await visit.review('overview-node-down');
+  });
+
+  test('reports a link that drops all packets within ten seconds, at both ends', async () => {
+    await using stack = new AsyncDisposableStack();
+    const start = async (name: string) => {
+      const [port = 0] = await freePorts(1);
+      const proxy = stack.adopt(await TcpProxy.start(port), (each) => each.close());
+      const addresses = { siteListen: `127.0.0.1:${port}`, siteAddress: `127.0.0.1:${proxy.address.port}` };
+      return { proxy, site: stack.use(await TestSite.start(name, { volumes: 3, replicas: 3, ...addresses })) };
+    };
+    const ends = [await start('frankfurt'), await start('oregon')] as const;
+    const [{ site: home }, { site: replica }] = ends;
+    await home.admit(replica);
+    await home.admin.createBucket({ bucket: 'models' });
+    await home.admin.replicateBucket({ bucket: 'models', sites: ['oregon'] });
+    const visits: Visit[] = [];
+    for (const { site } of ends) visits.push(stack.use(await browser.open(site.admin, home.server.credentials)));
+    for (const visit of visits) await visit.section('Other sites').getByText('In sync').waitFor();
+
+    const cutAtMs = Date.now();
+    for (const { proxy } of ends) proxy.blackhole();
+    await Promise.all(visits.map((visit) => says(visit, 'not fully protected', promisedMs)));
+    console.log(`The Overview reported the link after ${Date.now() - cutAtMs} ms.`);
+    await visits[0]?.section('Needs attention').getByText('oregon').first().waitFor();
+    await visits[0]?.review('overview-link-cut');
   });
 });

@@ -8,7 +8,7 @@ import { isDenied } from '../../api/request.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Ago } from '../../ui/data.tsx';
-import { JobBar } from '../../ui/job-bar.tsx';
+import { Jobs } from '../../ui/jobs.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { ErrorNotice, Notice } from '../../ui/notice.tsx';
 import { Page, Section } from '../../ui/page.tsx';
@@ -40,7 +40,7 @@ export function OverviewPage() {
               {status.survives?.summary}
             </Headline>
             <Problems status={status} />
-            <Jobs status={status} scrub={scrub} />
+            <Jobs own={scrub} running={status.jobs} />
             <FirstSteps />
             <Protection status={status} />
             <Capacity status={status} />
@@ -101,20 +101,6 @@ function Problems({ status: { problems, warnings = [], safety } }: { readonly st
           <Notice key={text}>{text}</Notice>
         ))}
       </Stack>
-    </Section>
-  );
-}
-
-/** The status lists only running jobs, so the result of this user's scrub comes from its own stream. */
-function Jobs({ status, scrub }: { readonly status: StoreStatus; readonly scrub: FollowedJob }) {
-  const others = status.jobs.filter(({ id, node }) => node !== undefined || id !== scrub.progress?.id);
-  if (others.length === 0 && scrub.progress === undefined) return null;
-  return (
-    <Section title="Jobs">
-      <JobBar {...scrub} />
-      {others.map((job) => (
-        <JobBar key={`${job.node} ${job.id}`} progress={job} />
-      ))}
     </Section>
   );
 }

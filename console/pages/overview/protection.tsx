@@ -60,32 +60,38 @@ function describeVolumes({ volumes, nodes, copies, underReplicatedBlocks, safety
   return { ...facts, tone: 'good', state: 'Healthy' };
 }
 
-function describeSites({ group, replication = [] }: StoreStatus): Layer {
+/** Foreign targets count as other sites. Edges do not, because they only cache. */
+function describeSites({ group, replication = [], targets = [] }: StoreStatus): Layer {
   const links = linksOf(replication);
-  if (group === undefined || links.length === 0) {
+  const copies = [...links, ...targets];
+  if (copies.length === 0) {
     const detail =
       group === undefined
         ? 'A second site keeps your data safe if this one is lost.'
         : 'The sites are connected, but no bucket is replicated.';
     return { tone: 'neutral', state: 'Off', value: 'No replicas', detail };
   }
-  const others = [...new Set(links.flatMap(({ from, to }) => [from, to]))].filter((name) => name !== group.self);
-  const peers = others.length === 1 ? others[0] : counted(others.length, 'site');
-  const oldestMs = Math.min(...links.map(({ watermarkMs = 0 }) => watermarkMs));
+  const sites = new Set(links.flatMap(({ from, to }) => [from, to]).filter((name) => name !== group?.self));
+  const places = [...sites, ...targets.map(({ name }) => name)];
+  const buckets = counted(new Set(copies.map(({ bucket }) => bucket)).size, 'bucket');
+  const oldestMs = Math.min(...copies.map(({ watermarkMs = 0 }) => watermarkMs));
   const facts = {
-    value: `${counted(replication.length, 'bucket')} shared with ${peers}`,
+    value: `${buckets} in ${places.length === 1 ? places[0] : `${places.length} places`}`,
     detail:
       oldestMs === 0 ? (
         'The first copy is not complete yet.'
       ) : (
         <>
-          Replicas have all writes up to <Ago ms={oldestMs} />.
+          Copies are complete up to <Ago ms={oldestMs} />.
         </>
       ),
   };
-  if (links.some(({ state }) => state === 'stopped')) return { ...facts, tone: 'bad', state: 'Stopped' };
-  if (links.some(({ state }) => state === 'unreachable')) return { ...facts, tone: 'warn', state: 'Unreachable' };
-  if (links.some(({ state }) => state !== 'in-sync')) return { ...facts, tone: 'accent', state: 'Catching up' };
+  const isAny = (...states: readonly string[]) => copies.some(({ state }) => states.includes(state));
+  if (isAny('stopped', 'full', 'read-only')) return { ...facts, tone: 'bad', state: 'Stopped' };
+  if (isAny('unreachable')) return { ...facts, tone: 'warn', state: 'Unreachable' };
+  if (targets.some(({ uncopiedObjects }) => uncopiedObjects > 0))
+    return { ...facts, tone: 'warn', state: 'Incomplete' };
+  if (isAny('catching-up', 'scanning', 'paused')) return { ...facts, tone: 'accent', state: 'Catching up' };
   return { ...facts, tone: 'good', state: 'In sync' };
 }
 
