@@ -19,7 +19,7 @@ import {
 import { findRepair } from '../../catalog/repair-queue.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import type { Entry } from '../../kv/kv.ts';
-import { walkContent } from '../../object/content/manifest.ts';
+import { decodeNode, walkContent } from '../../object/content/manifest.ts';
 import type { BlockLocation } from '../../replica/block-store.ts';
 import { rangeAfter } from '../link/serve-links.ts';
 import type { SiteParts } from '../parts.ts';
@@ -124,11 +124,13 @@ export class LocalCopy {
     });
   }
 
-  /** Also resolves with true if a manifest cannot be read. */
+  /** Also resolves with true if the volumes cannot supply a manifest. A copy in a cache tier does not count. */
   async #someBlock(content: Content, test: (block: BlockLocation) => Promise<boolean>): Promise<boolean> {
     const { classId } = content;
+    const { blocks } = this.#parts.context;
+    const readNode = (node: BlockLocation) => blocks.read(node, { ...this.#call, skipsTiers: true }).then(decodeNode);
     try {
-      for await (const { ref } of walkContent(this.#parts.context.blocks, content, this.#call))
+      for await (const { ref } of walkContent(blocks, content, { ...this.#call, readNode }))
         if (await test({ ...ref, classId })) return true;
       return false;
     } catch (error) {

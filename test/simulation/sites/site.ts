@@ -5,6 +5,7 @@ import { Semaphore } from '../../../src/base/async/semaphore.ts';
 import { steadyClock } from '../../../src/base/clock.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
+import type { CacheTier } from '../../../src/cache/cache-tier.ts';
 import { continueStamps, Stamps } from '../../../src/catalog/stamps.ts';
 import type { Commit, Kv } from '../../../src/kv/kv.ts';
 import { MemoryKv, MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
@@ -63,6 +64,8 @@ export class SimSite {
   clockErrorMs = 0;
   /** Whether new stamps begin above those of removed versions, as in a real server. A clock that jumps needs that. */
   reservesStamps = false;
+  /** The cache tiers from the next start on. */
+  tiers: readonly CacheTier[] = [];
   readonly #around: Surroundings;
 
   constructor(around: Surroundings, name: string, number: number) {
@@ -85,6 +88,7 @@ export class SimSite {
       kv: this.#delayed(new MemoryKv({ random, file }), clock),
       volumes: 1,
       isFormatted: true,
+      tiers: this.tiers,
       graceMs: 0,
       limits: { maxInlineBlocks: 2, minPartBytes: 1024 },
       bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 1024 },

@@ -2,10 +2,13 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
+import type { CacheServers } from '../../../src/cache/cache-servers.ts';
+import { CacheTier } from '../../../src/cache/cache-tier.ts';
 import { findBucket } from '../../../src/catalog/buckets.ts';
 import { tombstoneKey, tombstonePut } from '../../../src/catalog/records/tombstone.ts';
 import { type VersionRecord, versionCodec, versionKey, versionsOf } from '../../../src/catalog/records/version.ts';
 import { firstRecord } from '../../../src/catalog/stored.ts';
+import { silentLog } from '../../../src/observe/log.ts';
 import type { PeerMethod } from '../../../src/site/peers.ts';
 import type { VerifyRequest } from '../../../src/site/replication.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
@@ -171,6 +174,31 @@ test('lost blocks are fetched in either direction, and a version that both have 
     await sites.collect('a');
     expect(await sites.read('a', 'at-a')).toEqual(contentOf('at-a', 2_000));
     expect(await sites.read('b', 'manifest')).toEqual(contentOf('manifest', 4_000));
+  }));
+
+test('a manifest that only a cache tier still has is lost', () =>
+  tellRoles(twoSites, async (sites) => {
+    const values = new Map<string, Uint8Array>();
+    const servers: CacheServers = {
+      serverOf: () => 'server',
+      receivedBytes: () => 0,
+      get: async ({ block }) => values.get(block),
+      set: async ({ block }, value) => void values.set(block, value),
+      has: async ({ block }) => values.has(block),
+      delete: async ({ block }) => void values.delete(block),
+      probe: async () => undefined,
+      close: () => undefined,
+    };
+    const surroundings = { clock: sites.clock, log: silentLog, secret: Uint8Array.of(1) };
+    const b = sites.site('b');
+    b.tiers = [new CacheTier({ name: 'tier', servers, ...surroundings, maxEntryBytes: 2 ** 20, timeoutMs: 500 })];
+    b.crash();
+    await b.start();
+    await putAll(sites, ['key'], 4_000);
+    await sites.read('b', 'key');
+    await sites.until('the tier has the manifest and the data', () => values.size === 5);
+    await (await tamper(sites, 'b', 'key')).loseBlock();
+    expect(await findDifferences(sites, true)).toEqual(['key: lost-in-replica (repaired)']);
   }));
 
 test("a version that the home cannot read neither replaces the replica's nor stops the link", () =>
