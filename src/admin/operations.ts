@@ -176,7 +176,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   forgetDeleted: {
     ...change,
-    summary: 'Give up the deleted versions that this site keeps',
+    summary: 'Give up the deleted versions that this site keeps; also needs s3:ListBucket',
     input: { bucket, prefix: text, dryRun: flag },
   },
   acceptDeletion: { ...change, summary: 'End the report of a mass deletion', input: { bucket } },

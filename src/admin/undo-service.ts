@@ -64,11 +64,14 @@ export type UndoService = {
    * site has nothing to restore and another one may have.
    */
   undoDeletes(input: UndoRequest, options?: CallOptions): AsyncIterable<UndoProgress>;
-  /** Gives up the versions that this site keeps under the prefix. Other sites keep theirs. */
+  /**
+   * Gives up the versions that this site keeps under the prefix. Other sites keep theirs.
+   * The result has a warning if deletes may still be on their way, whose versions the site would keep.
+   */
   forgetDeleted(
     input: { readonly bucket: string; readonly prefix: string; readonly dryRun?: boolean | undefined },
     options?: CallOptions,
-  ): Promise<{ readonly versions: number; readonly bytes: number }>;
+  ): Promise<{ readonly versions: number; readonly bytes: number; readonly warning?: string }>;
   /** Ends this site's report of a mass deletion. The deletes can still be undone. */
   acceptDeletion(input: { readonly bucket: string }, options?: CallOptions): Promise<{ readonly wasReported: boolean }>;
 };

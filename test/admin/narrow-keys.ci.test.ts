@@ -10,7 +10,7 @@ import { policy } from './remote-store.ts';
 
 const keys = ['other/b', 'team/a'];
 const narrow = policy(
-  { Action: ['admin:ReadOnly', 'admin:createKey'] },
+  { Action: ['admin:ReadOnly', 'admin:createKey', 'admin:undoDeletes', 'admin:forgetDeleted'] },
   { Action: 's3:ListBucket', Condition: { StringLike: { 's3:prefix': 'team/*' } } },
 );
 let sites: Awaited<ReturnType<typeof startJoinedSites<'a' | 'b'>>>;
@@ -40,6 +40,20 @@ test('conflicts that the key may not list are left out', async () => {
   await b.start();
   await expect.poll(async () => keysOf(await Array.fromAsync(a.admin.listConflicts()))).toEqual(keys);
   expect(keysOf(await Array.fromAsync((await connect()).listConflicts()))).toEqual(['team/a']);
+});
+
+test('a key can undo and forget only the deletes of objects that it may list', async () => {
+  const [bucket, { a, b }] = ['shared', sites];
+  for (const Key of keys) await b.client().deleteObject({ Bucket: bucket, Key });
+  const ann = await connect();
+  const undo = (prefix: string) => Array.fromAsync(ann.undoDeletes({ bucket, prefix, sinceMs: 0 }));
+  for (const prefix of ['', 'other/']) {
+    await expect(undo(prefix)).rejects.toThrow('may not list');
+    await expect(ann.forgetDeleted({ bucket, prefix })).rejects.toThrow('may not list');
+  }
+  expect((await undo('team/')).at(-1)).toMatchObject({ restored: 1 });
+  expect((await ann.forgetDeleted({ bucket, prefix: 'team/' })).versions).toBeGreaterThan(0);
+  expect((await a.client().listObjectsV2({ Bucket: bucket })).Contents).toMatchObject([{ Key: 'team/a' }]);
 });
 
 test('lost objects that the key may not list are reported without their names', async () => {

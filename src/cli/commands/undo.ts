@@ -30,11 +30,13 @@ export const undo = defineCommand({
       return exitCodes.ok;
     }
     if (forget) {
-      const { versions, bytes } = await service.forgetDeleted({ bucket, prefix, dryRun });
+      const { versions, bytes, warning } = await service.forgetDeleted({ bucket, prefix, dryRun });
       const verb = dryRun ? 'Would give' : 'Gave';
       const what = `${verb} up ${counted(versions, 'deleted version')} (${printBytes(bytes)})`;
-      output.value({ bucket, prefix, versions, bytes }, () => `${what}. Each other site keeps its own.\n`);
-      return exitCodes.ok;
+      output.value({ bucket, prefix, versions, bytes, warning }, () => `${what}. Each other site keeps its own.\n`);
+      if (warning === undefined) return exitCodes.ok;
+      output.note(warning);
+      return exitCodes.notMet;
     }
     const sinceMs = parseTime(since ?? '', systemClock.wallMs());
     if (sinceMs === undefined)

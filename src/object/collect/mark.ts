@@ -8,7 +8,6 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
-import { isCopysetError } from '../../base/errors.ts';
 import type { BucketId } from '../../base/ids.ts';
 import { keyPrefixes } from '../../catalog/codec/keys.ts';
 import { openCursor, removeCursor } from '../../catalog/cursors.ts';
@@ -127,11 +126,10 @@ export async function markRecords(
     if (manifest === undefined) for (const { name } of record.blocks) marks.add({ name, classId });
     else await markContent(blocks, marks, record, options);
   }
-  // A deleted version that has lost its manifest must not stop garbage collection until its time is over.
+  // An unreadable manifest ends the pass here, too, because its volume may return. Kept versions expire, and are given
+  // up when space is needed, so they cannot stop garbage collection for good.
   for await (const { record } of scanRecords(kv, contentDecoder, allKept, options))
-    await markContent(blocks, marks, record, options).catch((error: unknown) => {
-      if (!isCopysetError(error, 'block.unavailable')) throw error;
-    });
+    await markContent(blocks, marks, record, options);
   return usage;
 }
 

@@ -96,13 +96,16 @@ function chooseCurrent(
   { newest, hasData }: { readonly newest: VersionRecord | undefined; readonly hasData: boolean },
 ): VersionRecord | undefined {
   const keepsHistory = bucket.versioning === 'enabled';
-  const top = newest !== undefined && (base === undefined || newest.stamp > base.stamp) ? newest : base;
+  const top = newest !== undefined && (base === undefined || wasAbove(newest, base)) ? newest : base;
   if (top === undefined || top === current) return undefined;
   // An object that was deleted earlier stays deleted, but its history needs a marker on top.
   if (top.isDeleteMarker) return current === undefined && keepsHistory && hasData ? top : undefined;
   if (!keepsHistory && replaceable !== undefined && replaceable !== top) return undefined;
-  if (current === undefined || current.isDeleteMarker) return top;
-  return keepsHistory && wasThereBefore(current, top) ? top : undefined;
+  return keepsHistory || current === undefined || current.isDeleteMarker ? top : undefined;
+}
+
+function wasAbove(deleted: VersionRecord, stored: VersionRecord): boolean {
+  return deleted.stamp > stored.stamp && (stored.isDeleteMarker || wasThereBefore(stored, deleted));
 }
 
 /** Stamps cannot prove this, because a write after the delete may come from a site whose clock is behind. */
@@ -147,8 +150,17 @@ async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionR
 async function newestKept(scope: Scope, key: string): Promise<(VersionRecord | undefined)[]> {
   let newest: VersionRecord | undefined;
   for await (const version of keptVersions(scope, key)) {
-    newest ??= version;
-    if (!version.isDeleteMarker) return [newest, version];
+    if (newest === undefined || (!keepsVersions(scope.bucket) && cameLater(version, newest))) newest = version;
+    if (keepsVersions(scope.bucket) && !version.isDeleteMarker) return [newest, version];
   }
-  return [newest];
+  return [newest, newest?.isDeleteMarker === false ? newest : undefined];
+}
+
+/**
+ * A write to a deleted key can have a lower stamp than the deleted version, because the stamps of a node run ahead
+ * after a restart. A restored version has a new time, but may have been hidden by an older write.
+ */
+function cameLater(version: VersionRecord, other: VersionRecord): boolean {
+  const wasRemovedEarlier = (version.removedAtMs ?? 0) < (other.removedAtMs ?? 0);
+  return version.undoOf === undefined && !wasRemovedEarlier && version.modifiedAtMs > other.modifiedAtMs;
 }

@@ -13,7 +13,7 @@ import { MiB } from '../../base/units.ts';
 import { findBucket } from '../../catalog/buckets.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import { versionCodec } from '../../catalog/records/version.ts';
-import { isReplica, isReplicated, isWriter, sitesOf } from '../../catalog/replicated.ts';
+import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../catalog/replicated.ts';
 import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
@@ -34,14 +34,12 @@ export function undoService(parts: UndoParts): UndoService {
     undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
     forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
       // A delete that is still on its way would be kept afterwards.
-      await catchUp(parts, bucket, options).catch((error: unknown) => {
-        if (!isSiteFailure(error)) throw error;
-      });
+      const warning = await catchUpWithAll(parts, bucket, options);
       const { id } = (await findBucket(parts.context.kv, bucket, options)).record;
       const selection = { bucketId: id, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
       const { versions, bytes } = await giveUp(parts, selection, options);
       if (prefix === '' && dryRun !== true) await acceptDeletion(parts, bucket, options);
-      return { versions, bytes };
+      return { versions, bytes, ...(warning !== undefined && { warning }) };
     },
     acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
   };
@@ -118,6 +116,22 @@ function catchUp(parts: UndoParts, name: string, options: CallOptions): Promise<
     });
   };
   return withCurrentRoles(parts, name, attempt, options);
+}
+
+/** Resolves with a warning if a site from which this one receives deletes does not answer. */
+async function catchUpWithAll(parts: UndoParts, name: string, options: CallOptions): Promise<string | undefined> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    for (const site of sourcesOf(bucket.sites)) await catchUpWith({ parts, bucket, site }, options);
+  };
+  try {
+    await withCurrentRoles(parts, name, attempt, options);
+    return undefined;
+  } catch (error) {
+    if (!isSiteFailure(error)) throw error;
+    const advice = 'Run the command again when the link works';
+    return `${error.message}. Deletes may still be on their way, and this site will keep their versions. ${advice}.`;
+  }
 }
 
 /** If the deletes may have been made in this site, says where they can be undone. */

@@ -1,8 +1,16 @@
 /** Replicas keep deleted versions, report mass deletions, and undo deletes through the home. */
 import { expect, test } from 'vitest';
 import type { UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
+import { present } from '../../../src/base/assert.ts';
+import { allKept } from '../../../src/catalog/records/kept.ts';
+import { versionCodec } from '../../../src/catalog/records/version.ts';
+import { stampsPerMs } from '../../../src/catalog/stamps.ts';
+import { firstRecord } from '../../../src/catalog/stored.ts';
+import { readWholeBlock } from '../../../src/volume/read-block.ts';
+import { sealNamed } from '../../../src/volume/stored-form.ts';
 import { readAll } from '../../support/bodies.ts';
-import { countBlocks, countRecords } from './checks.ts';
+import { deleteBlock } from '../../support/delete-block.ts';
+import { countBlocks, countRecords, verifySites } from './checks.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { contentOf } from './story.ts';
 import { bucket } from './world.ts';
@@ -63,6 +71,7 @@ test('deletes are undone after garbage collection, and later writes and other pr
     expect(await sites.store().head(bucket, 'data/large')).toMatchObject({ etag });
     expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ restored: 1, restoredEarlier: 2 });
     expect(sites.keys('a')).not.toContain('early');
+    expect(await verifySites(sites.replication('b'), {})).toMatchObject([{ state: 'equal', versions: 4 }]);
   }));
 
 test('a write between the plan and its commit is not replaced, and an interrupted undo continues', () =>
@@ -121,6 +130,60 @@ test('with versioning, markers and permanent deletes are undone, and what was de
     await remove(sites, 'a', 'null', 'last');
     expect(await undo(sites, 'b', { sinceMs })).toMatchObject({ restored: 2 });
     expect([await sites.text('a', 'null'), await sites.text('a', 'last')]).toEqual(['1', '2']);
+  }));
+
+test.each(['never', 'enabled'] as const)(
+  'the last write returns, even if an earlier one came from a node whose stamps were ahead (versioning: %s)',
+  (versioning) =>
+    tellRoles(two, async (sites) => {
+      const a = sites.site('a');
+      if (versioning === 'enabled') await sites.client('a').changeBucket(bucket, { versioning });
+      // A node that has just restarted is up to a minute ahead.
+      present(a.running, 'a site').context.stamps.next((a.systemMs + 60_000) * stampsPerMs);
+      await sites.write('a', 'key', 'first');
+      await sites.settled('a', 'b');
+      const { versionId } = await sites.store().head(bucket, 'key');
+      await sites.client('a').delete(bucket, 'key', { versionId });
+      a.crash();
+      await a.start();
+      await sites.write('a', 'key', 'last');
+      await sites.settled('a', 'b');
+      await remove(sites, 'a', 'key');
+      await undo(sites, 'b');
+      expect(await sites.text('a', 'key')).toBe('last');
+    }),
+);
+
+test('the data of a kept version is not collected while its manifest is away', () =>
+  tellRoles(two, async (sites) => {
+    await sites.put('key', 4_000);
+    await sites.settled('a', 'b');
+    await remove(sites, 'a', 'key');
+    await sites.settled('a', 'b');
+    await sites.clock.sleep(15_000);
+    await sites.collect('a');
+    const { running, disks } = sites.site('b');
+    const kept = present(await firstRecord(present(running, 'a site').context.kv, versionCodec, allKept), 'a version');
+    const [{ name }, { classId }] = [present(kept.record.manifest, 'a manifest'), kept.record];
+    const volume = present([...disks.volumes.values()][0], 'a volume');
+    const manifest = sealNamed(name, [await readWholeBlock(volume, { name, classId, fragment: 0 })], classId);
+    await deleteBlock(volume, manifest.address);
+    await sites.collect('b').catch((error: unknown) => expect(error).toMatchObject({ code: 'block.unavailable' }));
+    await volume.put(manifest);
+    expect(await undo(sites, 'b')).toMatchObject({ restored: 1 });
+    expect(await sites.read('a', 'key')).toEqual(contentOf('key', 4_000));
+  }));
+
+test('forgetting says so if a delete may still be on its way', () =>
+  tellRoles(two, async (sites) => {
+    const forget = () => sites.replication('b').undo.forgetDeleted({ bucket, prefix: '' });
+    await sites.write('a', 'secret');
+    await sites.settled('a', 'b');
+    sites.cutOff('b');
+    await remove(sites, 'a', 'secret');
+    expect(await forget()).toMatchObject({ versions: 0, warning: expect.stringContaining('Run the command again') });
+    sites.heal();
+    expect(await forget()).toEqual({ versions: 1, bytes: 6 });
   }));
 
 test('a replica keeps what a scan removes, and undoes it as the new home with a standby', () =>
