@@ -43,8 +43,12 @@ async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<v
   if (other.name === target.name) {
     const isSamePlace = overlaps(here, there) && here.names.length === there.names.length;
     if (isSamePlace && other.bucketId === target.bucketId && other.prefix === target.prefix) return;
-    const problem = `Target ${other.name} copies s3://${other.bucket}/${other.prefix} to ${shownUrl(other.url)}`;
-    throw new CopysetError('already_exists', problem);
+    const problem =
+      other.bucket === target.bucket && other.bucketId !== target.bucketId
+        ? `Target ${other.name} belongs to a bucket ${other.bucket} that was deleted`
+        : `Target ${other.name} copies s3://${other.bucket}/${other.prefix} to ${shownUrl(other.url)}`;
+    const hint = `choose another name, or first run \`copyset target rm ${other.name}\``;
+    throw new CopysetError('already_exists', problem, { details: { hint } });
   }
   const written = (location: typeof here, { prefix }: TargetRecord) => ({
     ...location,

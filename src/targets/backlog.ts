@@ -1,5 +1,7 @@
 /** The object keys that wait to be compared with a target. It lives in memory, and a new run rebuilds it. */
 
+import { compareBytes, utf8 } from '../base/bytes.ts';
+
 /** Why a key waits. `Infinity` in the first two fields means that the key holds nothing back. */
 export type Due = {
   /** The target lacks no change of the key from before this time. */
@@ -7,7 +9,8 @@ export type Due = {
   /** The change log must be read again after this revision if the run ends now. */
   readonly revision: number;
   readonly bytes: number;
-  readonly isScanned?: boolean;
+  /** If a scan has found the key, it must be repeated after this key if the run ends now. */
+  readonly scanAfter?: string;
   /** How often the copy has failed in a row, and when to try again by the monotonic clock. */
   readonly failures?: number;
   readonly notBeforeMs?: number;
@@ -15,7 +18,9 @@ export type Due = {
 
 export type BacklogSummary = Pick<Due, 'sinceMs' | 'revision' | 'bytes'> & {
   readonly objects: number;
-  readonly hasScanned: boolean;
+  /** How many keys a scan has found, and the earliest `scanAfter` among them. */
+  readonly scanned: number;
+  readonly scanAfter: string | undefined;
 };
 
 /** Beyond this many keys, the change log is not read. If it is trimmed meanwhile, a scan follows. */
@@ -73,19 +78,29 @@ export class Backlog {
 
   summarize(): BacklogSummary {
     const none = Number.POSITIVE_INFINITY;
-    const summary = { sinceMs: none, revision: none, bytes: 0, objects: 0, hasScanned: false };
+    const summary = { sinceMs: none, revision: none, bytes: 0, objects: 0, scanned: 0 };
+    const pages = new Set<string>();
     for (const keys of [this.#waiting, this.#running]) {
       for (const [key, due] of keys) {
         summary.sinceMs = Math.min(summary.sinceMs, due.sinceMs);
         summary.revision = Math.min(summary.revision, due.revision);
-        summary.hasScanned ||= due.isScanned === true;
+        summary.scanned += Number(due.scanAfter !== undefined);
+        if (due.scanAfter !== undefined) pages.add(due.scanAfter);
         if (due.sinceMs === none || (keys === this.#running && this.#waiting.has(key))) continue;
         summary.objects += 1;
         summary.bytes += due.bytes;
       }
     }
-    return summary;
+    return { ...summary, scanAfter: firstKey([...pages]) };
   }
+}
+
+export function inKeyOrder(left: string, right: string): number {
+  return compareBytes(utf8(left), utf8(right));
+}
+
+export function firstKey(keys: readonly (string | undefined)[]): string | undefined {
+  return keys.filter((key) => key !== undefined).sort(inKeyOrder)[0];
 }
 
 function merged(earlier: Due, later: Due): Due {

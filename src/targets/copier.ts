@@ -20,7 +20,13 @@ import { openPlace } from './places/open-place.ts';
 
 export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
 
-type Context = TargetParts & Pick<CopyContext, 'target' | 'bucket' | 'ledger' | 'bandwidth'>;
+type Context = TargetParts &
+  Pick<CopyContext, 'target' | 'bucket' | 'ledger' | 'bandwidth'> & {
+    /**
+     * Called if the target's bucket does not exist. One that is created later under its name has none of the copies.
+     */
+    readonly onMissing: () => void;
+  };
 type Again = Parameters<Backlog['finish']>[1];
 
 const parallelKeys = 16;
@@ -68,6 +74,7 @@ export class Copier {
       throwIfAborted(signal);
       throwIfBug(error);
       this.#outage = troubleOf(error);
+      if (error.code === 'not_found') this.#context.onMissing();
       await this.#context.clock.sleep(pauseAfter(this.#outages++, maxPauseMs), { signal });
     }
   }

@@ -3,7 +3,8 @@
  *
  * - The catalog's change log. The follower reads the clock and then the revision. Once it has read the log up to that
  *   revision, every change from before that time is copied or in the backlog.
- * - A scan of the bucket and of the records of copies, if the position in the log is lost or an operator asks for it.
+ * - A scan of the bucket and of the records of copies, if the position in the log or the target's bucket was lost, or
+ *   if an operator asks for it.
  * - The retry records that are due.
  *
  * The follower holds no cursor, so a target that is down never keeps the log from being trimmed.
@@ -26,7 +27,7 @@ import { listedVersionDecoder, versionsIn, versionTailBytes } from '../catalog/r
 import { isReplicated, sourcesOf } from '../catalog/replicated.ts';
 import type { Change } from '../kv/kv.ts';
 import { readOwnReport } from '../site/link/reports.ts';
-import type { Backlog } from './backlog.ts';
+import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
 import type { TargetParts } from './parts.ts';
 
 export type Position = Pick<
@@ -35,12 +36,10 @@ export type Position = Pick<
 >;
 
 type Scan = {
-  /** The last key that is finished. */
+  /** The last key that was added to the backlog. */
   readonly after: string;
   /** The watermark stays here until the scan ends. */
   readonly floorMs: number;
-  /** Set while the backlog has a page of the scan. The last page has no end. */
-  readonly page?: { readonly end: string | undefined };
 };
 
 const revisionsPerPage = 200;
@@ -75,13 +74,18 @@ export class Follower {
     await this.#readRetries(options);
   }
 
+  /** Makes the next step withdraw the watermark and begin a scan. */
+  forgetTarget(): void {
+    this.#incarnation = '';
+  }
+
   position(): Position {
-    const { sinceMs, revision, objects, bytes } = this.#backlog.summarize();
+    const { sinceMs, revision, objects, bytes, scanAfter } = this.#backlog.summarize();
     return {
       revision: Math.min(this.#revision, revision),
       incarnation: this.#incarnation,
       scans: this.#target.scans,
-      scanAfter: this.#scan?.after,
+      scanAfter: firstKey([this.#scan?.after, scanAfter]),
       handledMs: Math.min(this.#coveredMs, this.#scan?.floorMs ?? never, sinceMs),
       pendingObjects: objects,
       pendingBytes: bytes,
@@ -136,18 +140,14 @@ export class Follower {
     this.#scan = { after: '', floorMs };
   }
 
+  /** The next page does not wait for all earlier keys, because some may be huge, or may not fit into the target. */
   async #continueScan(bucket: BucketRecord, options: CallOptions): Promise<void> {
-    if (this.#scan === undefined || this.#backlog.summarize().hasScanned) return;
-    const { page, floorMs } = this.#scan;
-    const after = page === undefined ? this.#scan.after : page.end;
-    if (after === undefined) {
-      this.#scan = undefined;
-      return;
-    }
+    if (this.#scan === undefined || this.#backlog.summarize().scanned >= keysPerPage) return;
+    const { after, floorMs } = this.#scan;
     const { sizes, end } = await this.#readPage(bucket, after, options);
     for (const [key, bytes] of sizes)
-      this.#backlog.add(key, { sinceMs: floorMs, revision: never, bytes, isScanned: true });
-    this.#scan = { after, floorMs, page: { end } };
+      this.#backlog.add(key, { sinceMs: floorMs, revision: never, bytes, scanAfter: after });
+    this.#scan = end === undefined ? undefined : { after: end, floorMs };
   }
 
   /** Returns the next keys that the bucket has, or that Copyset may have to delete at the target. */
@@ -158,7 +158,7 @@ export class Follower {
     const range = { from: successor(copyKey(id, after)), to: copiesAt(id).to, limit: keysPerPage };
     const { entries, more } = deletes ? await kv.range(range, options) : { entries: [], more: false };
     const copies = entries.map(({ value }) => copyCodec.decode(value).key);
-    const [end] = [listed.next, more ? copies.at(-1) : undefined].filter((key) => key !== undefined).sort(inKeyOrder);
+    const end = firstKey([listed.next, more ? copies.at(-1) : undefined]);
     const sizes = new Map([
       ...copies.map((key) => [key, 0] as const),
       ...listed.versions.map(({ key, bytes }) => [key, bytes] as const),
@@ -178,8 +178,4 @@ export class Follower {
     const last = more ? entries.at(-1) : undefined;
     this.#retries = { ...(last && { from: successor(last.key) }), atMs: clock.monotonicMs() + retriesPauseMs };
   }
-}
-
-function inKeyOrder(left: string, right: string): number {
-  return compareBytes(utf8(left), utf8(right));
 }

@@ -55,9 +55,8 @@ export class KeyCopy {
 
   /** Resolves with the reason if the object cannot be copied. The caller must then call `setAside`. */
   async run(): Promise<string | undefined> {
-    const { kv, bucket, signal } = this.#context;
-    const current = (await findReplaceable(kv, bucket, this.#key, { signal })).current?.record;
-    if (current !== undefined && !current.isDeleteMarker) return await this.#copy(current);
+    const current = await this.#findCurrent(this.#key);
+    if (current !== undefined) return await this.#copy(current);
     await this.#remove();
     return undefined;
   }
@@ -70,6 +69,12 @@ export class KeyCopy {
     const dueMs = nowMs + Math.min(maxRetryMs, minRetryMs * 2 ** (failures - 1));
     const earliestMs = Math.min(sinceMs, retry?.sinceMs ?? nowMs);
     await this.#store({ copy, retry: { ...retry, key: this.#key, dueMs, problem, sinceMs: earliestMs, failures } });
+  }
+
+  async #findCurrent(key: string): Promise<VersionRecord | undefined> {
+    const { kv, bucket, signal } = this.#context;
+    const current = (await findReplaceable(kv, bucket, key, { signal })).current?.record;
+    return current?.isDeleteMarker ? undefined : current;
   }
 
   async #copy(record: VersionRecord): Promise<string | undefined> {
@@ -115,7 +120,7 @@ export class KeyCopy {
     // The record of an object that another program has edited stays, because only it reveals the edit.
     if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
     if (found !== undefined) await this.#announce(found.origin);
-    await place.remove(this.#key, found);
+    await place.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);
     await this.#settle(undefined);
   }
 

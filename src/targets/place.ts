@@ -48,7 +48,10 @@ export type Place = Disposable & {
   /** Returns the origin that a copy of the version normally has. */
   originOf(content: Content): Promise<string>;
   write(write: Write): Promise<Found>;
-  /** Deletes the object if it was found, and the directories that are then empty. */
-  remove(key: string, found: Found | undefined): Promise<void>;
+  /**
+   * Deletes the object if it was found, and the directories that are then empty. A directory stays if `isInBucket`
+   * accepts its key, which ends with a slash.
+   */
+  remove(key: string, found: Found | undefined, isInBucket: (key: string) => Promise<boolean>): Promise<void>;
   abandonUpload(key: string, uploadId: string): Promise<void>;
 };

@@ -40,7 +40,8 @@ export async function runTarget(parts: TargetParts, name: string, signal: AbortS
   const bandwidth = new Bandwidth(clock, () => target.bytesPerSecond);
   const wasDown = before?.trouble !== undefined && before.trouble !== 'paused';
   const outage = wasDown ? { trouble: before.trouble, problem: before.problem } : undefined;
-  const copier = new Copier({ ...parts, target, bucket, ledger, bandwidth }, backlog, outage);
+  const onMissing = () => follower.forgetTarget();
+  const copier = new Copier({ ...parts, target, bucket, ledger, bandwidth, onMissing }, backlog, outage);
   const save = progressSaver(parts, name, ledger, before);
   const copying = copier.run(run.signal).catch((error: unknown) => run.abort(error));
   try {

@@ -1,10 +1,11 @@
 /** What a target copies, what it leaves alone, and how it recovers. Most of the time is waiting, so tests overlap. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, readdir, rename, symlink } from 'node:fs/promises';
+import { access, mkdir, readdir, rename, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { allTargetStates } from '../../src/catalog/records/target.ts';
+import { openS3Url } from '../../src/s3-client/location.ts';
 import { SmallDisk, whyNoMounts } from '../support/mounts.ts';
 import type { Asked } from '../support/unruly-proxy.ts';
 import { bucket, isAnnouncement, MemorySource } from './memory-source.ts';
@@ -151,6 +152,41 @@ describe.concurrent('a target in S3', () => {
     await source.until({ state: 'in-sync', problem: undefined });
   });
 
+  test('whose bucket was deleted and created again gets all objects again', async () => {
+    await using source = await MemorySource.start();
+    const place = await elsewhere.bucket();
+    await source.put('old', '1');
+    await source.add({ url: place.url });
+    await source.caughtUp();
+    await place.remove('old');
+    await elsewhere.client.deleteBucket(place.bucket);
+    await source.put('new', '2');
+    const problem = expect.stringContaining(`the bucket ${place.bucket} does not exist`);
+    await source.until({ state: 'unreachable', problem, watermarkMs: undefined });
+    await elsewhere.client.createBucket(place.bucket);
+    await source.caughtUp();
+    expect(await place.read()).toEqual({ old: '1', new: '2' });
+  });
+
+  test('that is added again does not take an edited copy for its own', async () => {
+    await using source = await MemorySource.start();
+    const place = await elsewhere.bucket();
+    await source.put('edited', 'ours');
+    await source.add({ url: place.url });
+    await source.caughtUp();
+    await source.admin.removeTarget({ name: 'copy' });
+    // With this user agent, the store keeps all metadata, as other services do for every client.
+    const { client: editor } = await openS3Url(place.url, { userAgent: 'copyset-import' });
+    const path = { bucket: place.bucket, key: 'edited' };
+    await editor.put(path, Buffer.from('THEM'), { headers: (await editor.head(path)).headers });
+    editor.close();
+    await source.add({ url: place.url, deletes: true });
+    await source.until({ state: 'in-sync' });
+    await source.delete('edited');
+    await source.caughtUp();
+    expect(await place.read()).toEqual({ edited: 'THEM' });
+  });
+
   test('that refuses one key gets the others', async () => {
     await using source = await MemorySource.start();
     const place = await elsewhere.bucket();
@@ -190,6 +226,20 @@ describe.concurrent('a target in a directory', () => {
     await source.caughtUp();
     expect((await readdir(url)).sort()).toEqual(['.copyset-target', 'deep', 'empty', 'file', 'link']);
     expect(await readDirectory(url)).toEqual({ deep: '2', file: '1' });
+  });
+
+  test('keeps an empty directory for which the bucket has an object', async () => {
+    await using source = await MemorySource.start();
+    const { url } = elsewhere.directory();
+    await Promise.all([source.put('folder/', ''), source.put('folder/below/file', '1')]);
+    await source.add({ url, deletes: true });
+    await source.caughtUp();
+    await source.delete('folder/below/file');
+    await source.caughtUp();
+    expect(await readdir(join(url, 'folder'))).toEqual([]);
+    await source.delete('folder/');
+    await source.caughtUp();
+    expect(await readdir(url)).toEqual(['.copyset-target']);
   });
 
   test('whose disk is not mounted gets nothing', async () => {
@@ -232,6 +282,7 @@ describe.concurrent('a target in a directory', () => {
     await source.storage.store.createBucket(bucket);
     await source.until({ state: 'paused', problem: expect.stringContaining('bucket was deleted') });
     expect(await place.read()).toEqual({ a: '1' });
+    await expect(source.add({ url: place.url })).rejects.toThrow('a bucket photos that was deleted');
   });
 });
 
@@ -262,12 +313,18 @@ describe('a target', () => {
     await untilHas(place, {});
   });
 
-  test('is scanned in pages', async () => {
+  test('is scanned in pages, and a slow object does not delay the next page', async () => {
     await using source = await MemorySource.start();
     const place = elsewhere.directory();
     const keys = Array.from({ length: 520 }, (_, at) => `k${1000 + at}`);
     for (const key of keys) await source.put(key, key);
-    await source.add({ url: place.url, deletes: true });
+    await source.put('a-slow', 'x'.repeat(8 * MiB));
+    await source.add({ url: place.url, deletes: true, bytesPerSecond: 16 * KiB });
+    await vi.waitFor(() => access(join(place.url, 'k1519')), patiently);
+    await source.until({ state: 'scanning', pendingObjects: 1, watermarkMs: undefined });
+    await source.crash();
+    await source.admin.limitTarget({ name: 'copy' });
+    source.elect();
     await source.caughtUp();
     await source.crash();
     const [deleted, kept] = [[...keys.slice(0, 30), 'k1510'], keys.slice(30).filter((key) => key !== 'k1510')];
@@ -275,7 +332,7 @@ describe('a target', () => {
     await Promise.all([source.put('z', 'z'), source.loseLog()]);
     source.elect();
     await source.caughtUp();
-    expect(Object.keys(await place.read()).sort()).toEqual([...kept, 'z']);
+    expect(Object.keys(await place.read()).sort()).toEqual(['a-slow', ...kept, 'z']);
   });
 
   test.skipIf(whyNoMounts !== undefined)('on a full disk says so, and is filled when it has space', async () => {

@@ -74,7 +74,11 @@ describe.concurrent('a server', () => {
     const file = await writeCredentials(join(elsewhere.folder, 'own-key'), site.server.credentials);
     const access = `?endpoint=${site.server.endpoint.replace('127.0.0.1', 'localhost')}&credentials=${file}`;
     await expect(add(`s3://own/copy${access}`)).rejects.toThrow('the bucket own itself');
-    await expect(add(`s3://missing${access}`)).rejects.toThrow('Cannot use s3://missing');
+    await expect(add(`s3://missing${access}`)).rejects.toThrow('the bucket missing does not exist');
+    const otherKey = access.replace(file, elsewhere.credentials);
+    await expect(add(`s3://own${otherKey}`)).rejects.toThrow('the access key is wrong');
+    const withoutScheme = await run(`target add bad s3://own ${elsewhere.directory().url} --to-endpoint http://host`);
+    expect(withoutScheme.err).toContain('begins with s3://');
     await expect(add(join(elsewhere.folder, 'no/parent'))).rejects.toThrow('Cannot use');
     await expect(add('s3://b?endpoint=http://me:hunter2@host&credentials=/x')).rejects.toThrow('must not contain');
     expect(site.log.join()).not.toContain('hunter2');

@@ -36,8 +36,10 @@ const add = defineCommand({
 
 /** The server reads the file with the credentials, so the command only passes on its path. */
 function urlOf(to: string, endpoint: string | undefined, credentials: string | undefined): string {
-  if (!to.includes('://')) return resolve(to);
-  if (!to.startsWith('s3://')) return to;
+  if (!to.startsWith('s3://')) {
+    if ((endpoint ?? credentials) === undefined) return to.includes('://') ? to : resolve(to);
+    throw new CopysetError('request.invalid', '--to-endpoint and --to-credentials need a URL that begins with s3://');
+  }
   const [place, query] = to.split('?');
   const given = new URLSearchParams(query);
   if (endpoint !== undefined) given.set('endpoint', endpoint);

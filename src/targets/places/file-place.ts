@@ -118,7 +118,7 @@ export class FilePlace implements Place {
     }
   }
 
-  async remove(key: string, found: Found | undefined): Promise<void> {
+  async remove(key: string, found: Found | undefined, isInBucket: (key: string) => Promise<boolean>): Promise<void> {
     if (found !== undefined && !key.endsWith('/')) {
       const temporary = this.#newPath(this.#trash);
       await this.#expect(key, found);
@@ -129,9 +129,11 @@ export class FilePlace implements Place {
     if (names.length === 0) return;
     using _ = await this.#tree.acquire(this.#tree.capacity);
     for (; names.length > 0; names.pop()) {
-      const entry = await this.#files.stat(names.join('/'));
+      const path = names.join('/');
+      const entry = await this.#files.stat(path);
       if (entry === undefined) continue;
-      if (entry.kind !== 'directory' || !(await this.#files.removeIfEmpty(names.join('/')))) return;
+      if (entry.kind !== 'directory' || (await isInBucket(`${path}/`))) return;
+      if (!(await this.#files.removeIfEmpty(path))) return;
     }
   }
 

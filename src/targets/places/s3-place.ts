@@ -13,6 +13,7 @@ import { uploadKey } from '../../catalog/records/upload.ts';
 import { isReplicated } from '../../catalog/replicated.ts';
 import type { S3Condition, S3Path } from '../../s3-client/client.ts';
 import { openS3Url } from '../../s3-client/location.ts';
+import { isMd5 } from '../../transfer/checksums.ts';
 import { type Content, copyVersion } from '../../transfer/copy-version.ts';
 import { withExactKeys } from '../../transfer/exact-keys.ts';
 import { originOf, readOrigin, withOrigin } from '../../transfer/source.ts';
@@ -81,7 +82,15 @@ class S3Place implements Place {
   }
 
   async checkReachable(): Promise<void> {
-    await this.#client.headBucket(this.#bucket);
+    await this.#client.headBucket(this.#bucket).catch((cause: unknown) => {
+      if (!isCopysetError(cause, 'not_found', 'access.denied')) throw cause;
+      // The answer to a HEAD request has no text that would explain its status.
+      const reason =
+        cause.code === 'not_found'
+          ? `the bucket ${this.#bucket} does not exist`
+          : `the access key is wrong, or may not list the bucket ${this.#bucket}`;
+      throw new CopysetError(cause.code, `${reason} (${cause.message})`, { cause, details: cause.details });
+    });
   }
 
   async checkWritable(): Promise<void> {
@@ -94,7 +103,8 @@ class S3Place implements Place {
       if (!isCopysetError(error, 'not_found')) throw error;
     });
     if (info === undefined) return undefined;
-    const ends = { source: sourceNames(this.#target), name: key, target };
+    // A copy that was sent in one request has the MD5 of its source, which reveals an edit that kept the metadata.
+    const ends = { source: { ...sourceNames(this.#target), hasMd5Etags: isMd5(info.etag) }, name: key, target };
     const origin = readOrigin(info, ends, content === undefined ? [] : [content.version]);
     const { etag } = info;
     return origin === '' ? { origin: etag, etag } : { origin: digestOf(origin), etag, isSigned: true };
