@@ -63,7 +63,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   const view = await View.open({ kv, edgeId: token.id, upstream, clock, log });
   const pins = stack.adopt(await Pins.open({ ...options, kv, fetcher }), (each) => each.stop());
   const parts = { token, fetcher, view, pins };
-  const onRemoved = () => pins.release().then(() => cache.evict());
+  const onRemoved = () => pins.planLocally().then(() => cache.evict());
   view.start({ report: () => usageOf(parts), onChanges: (keys) => pins.noteChanges(keys), onRemoved });
   stack.defer(() => view.stop());
   const saving = { name: 'order of the cache', clock, log, pauseMs: saveOrderEveryMs, round: () => cache.saveOrder() };
@@ -81,7 +81,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
 }
 
 function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOptions): Forward {
-  const catchUp = (_: string, call: CallOptions = {}) => view.catchUp(call);
+  const catchUp = (bucket: string, call: CallOptions = {}) => view.catchUp({ ...call, bucket });
   const forward = forwardToHomes({ ...options, peers: upstream.peers, catchUp, flush: async () => undefined });
   return async (...request) => {
     upstream.throwIfDown();
@@ -138,6 +138,7 @@ function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): string
     cache.failure && `Blocks cannot be stored: ${cache.failure.message}. Check the disk, or lower --budget.`,
     pins.space.neededBytes > pins.maxBytes &&
       'The pinned objects no longer fit. Unpin some with `copyset warmup --evict`, or raise --budget.',
+    ...pins.problems(),
     ...old.map(({ name }) => `The view of bucket ${name} is old. The edge is scanning, or its upstream is behind.`),
   ].filter((problem) => typeof problem === 'string');
 }

@@ -10,6 +10,7 @@ import { Semaphore } from '../base/async/semaphore.ts';
 import type { BlockName } from '../base/block-name.ts';
 import { compareBytes, fromUtf8, utf8 } from '../base/bytes.ts';
 import type { Clock } from '../base/clock.ts';
+import { counted } from '../base/counted.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { MiB } from '../base/units.ts';
 import { findBucket } from '../catalog/buckets.ts';
@@ -35,8 +36,14 @@ export type PinsOptions = {
 
 type Pin = Pick<Warmup, 'bucket' | 'prefix'>;
 
-/** `unknownBytes` belongs to objects whose manifests the edge lacks, or for which there is no room. */
-type Plan = Pin & { readonly range?: KeyRange; readonly blocks: readonly Wanted[]; readonly unknownBytes: number };
+type Plan = Pin & {
+  readonly range?: KeyRange;
+  readonly blocks: readonly Wanted[];
+  /** The size of the objects that are encrypted, whose manifests the edge lacks, or for which there is no room. */
+  readonly unknownBytes: number;
+  /** The number of encrypted objects. */
+  readonly encrypted: number;
+};
 
 /** `neededBytes` is the space that all pins would take, and `blocks` has those that fit. */
 type Plans = { plans: Plan[]; blocks: Map<BlockName, Wanted>; takenBytes: number; neededBytes: number };
@@ -54,7 +61,10 @@ export class Pins {
   readonly #options: PinsOptions;
   readonly #lock = new Semaphore('changes of pins', 1, 64);
   #planned: Plans = { plans: [], blocks: new Map(), takenBytes: 0, neededBytes: 0 };
+  /** The job must plan again, and load what is missing. */
   #isOutdated = true;
+  /** Pinned objects have changed since the last call of `planLocally`. */
+  #hasChanges = false;
   #isPlanning = false;
   #job: BackgroundJob | undefined;
 
@@ -91,12 +101,17 @@ export class Pins {
     return this.#planned.plans.map((plan) => this.#describe(plan));
   }
 
+  /** Returns a sentence for each pin that has encrypted objects. */
+  problems(): string[] {
+    return this.#planned.plans.filter(({ encrypted }) => encrypted > 0).map((plan) => `${describeEncrypted(plan)}.`);
+  }
+
   /** Says that the versions with these catalog keys have changed. Without keys, any may have. */
   noteChanges(keys?: readonly Uint8Array[]): void {
     const isIn = ({ from, to }: KeyRange) =>
       keys?.some((key) => compareBytes(from, key) <= 0 && compareBytes(key, to) < 0);
     const isAffected = ({ range }: Plan) => range === undefined || isIn(range) !== false;
-    this.#isOutdated ||= this.#isPlanning || this.#planned.plans.some(isAffected);
+    if (this.#isPlanning || this.#planned.plans.some(isAffected)) [this.#isOutdated, this.#hasChanges] = [true, true];
   }
 
   /** Pins the prefix, and returns the work that loads it. Rejects with `request.too_large` if it does not fit. */
@@ -112,23 +127,36 @@ export class Pins {
       const message = `${describe(pin)} does not fit. ${amounts}, which is 90 % of the budget`;
       throw new CopysetError('request.too_large', message, { details: { hint } });
     });
-    const { blocks = [] } = planned.plans.find((each) => isSame(each, pin)) ?? {};
-    return (job) => {
-      job.expect(totalOf(blocks));
-      return this.#load(blocks, job, (bytes) => job.advance(bytes));
+    const plan = planned.plans.find((each) => isSame(each, pin)) as Plan;
+    return async (job) => {
+      job.expect(totalOf(plan.blocks));
+      await this.#load(plan.blocks, job, (bytes) => job.advance(bytes));
+      if (plan.encrypted > 0)
+        throw new CopysetError('precondition_failed', `${describeEncrypted(plan)}. Its other objects are pinned`);
     };
   }
 
-  /** Removes the pins at and below the prefix, and deletes the blocks of its objects unless other pins need them. */
+  /**
+   * Removes the pins at and below the path, and deletes the blocks of its objects unless other pins need them. Rejects
+   * with `precondition_failed` if the path has no pins of its own, but its objects belong to another pin.
+   */
   async evict(given: Pin, options: CallOptions): Promise<EdgePin> {
-    const pin = await this.#resolve(given, options).catch((error: unknown) => {
-      // A pin outlives its objects and its bucket.
-      if (isCopysetError(error, 'not_found') && this.list().some((each) => isBelow(each, given))) return given;
-      throw error;
-    });
+    const directory = { ...given, prefix: asDirectory(given.prefix) };
+    // A pin outlives its objects and its bucket, so its name must not be looked up among the objects.
+    const isNamed = (each: Pin) => isSame(each, given) || isBelow(each, directory);
+    const named = this.#planned.plans.filter(isNamed);
+    const pin =
+      named.length === 0
+        ? await this.#resolve(given, options)
+        : (named.find((each) => isSame(each, given)) ?? directory);
+    const other = this.#planned.plans.find((each) => isBelow(each, pin) || isBelow(pin, each));
+    if (named.length === 0 && other !== undefined) {
+      const message = `${describe(given)} is not a pin, and overlaps the pin ${describe(other)}`;
+      throw new CopysetError('precondition_failed', message, { details: { hint: 'name that pin to remove it' } });
+    }
     const plan = await this.#planAlone(pin, options);
     const state = this.#describe(plan);
-    const rest = (pins: readonly Pin[]) => pins.filter((each) => !isBelow(each, pin));
+    const rest = (pins: readonly Pin[]) => pins.filter((each) => !isNamed(each));
     await this.#change(options, (pins) => this.#plan(rest(pins), { ...options, isLocal: true }));
     await this.#options.fetcher.cache.evict(plan.blocks.map(({ name }) => name));
     return state;
@@ -138,13 +166,16 @@ export class Pins {
     return this.#describe(await this.#planAlone(await this.#resolve(given, options), options));
   }
 
-  /** Makes the cache forget what is pinned, because the edge has lost its buckets. */
-  async release(): Promise<void> {
-    await this.#change({}, (pins) => this.#plan(pins, { isLocal: true }));
+  /** Adjusts the pinned blocks to the view, and loads nothing. */
+  async planLocally(options: CallOptions = {}): Promise<void> {
+    this.#hasChanges = false;
+    await this.#change(options, (pins) => this.#plan(pins, { ...options, isLocal: true }));
   }
 
   async #round(options: CallOptions): Promise<void> {
     const { upstream, cache } = this.#options.fetcher;
+    // Without the upstream nothing can be loaded, but `status` must show what is missing.
+    if (upstream.failure !== undefined && this.#hasChanges) await this.planLocally(options);
     if (!this.#isOutdated || upstream.failure !== undefined) return;
     this.#isOutdated = false;
     try {
@@ -205,8 +236,12 @@ export class Pins {
       const bucket = (await readRecord(kv, bucketCodec, bucketKey(pin.bucket), options))?.record;
       const range = bucket && versionsIn(bucket.id, pin.prefix);
       const own = new Map<BlockName, Wanted>();
-      let unknownBytes = 0;
+      let [unknownBytes, encrypted] = [0, 0];
       for await (const version of range === undefined ? [] : currentVersions(kv, range, options)) {
+        if (version.encryption !== undefined) {
+          [unknownBytes, encrypted] = [unknownBytes + version.bytes, encrypted + 1];
+          continue;
+        }
         const blocks = await this.#blocksOf({ bucket: bucket?.id, version } as Located, options);
         const added = new Map(blocks?.filter(({ name }) => !all.blocks.has(name)).map((each) => [each.name, each]));
         const space =
@@ -220,7 +255,7 @@ export class Pins {
         for (const block of added.values()) all.blocks.set(block.name, block);
         for (const block of blocks) own.set(block.name, block);
       }
-      all.plans.push({ ...pin, ...(range && { range }), blocks: [...own.values()], unknownBytes });
+      all.plans.push({ ...pin, ...(range && { range }), blocks: [...own.values()], unknownBytes, encrypted });
     }
     return all;
   }
@@ -238,24 +273,22 @@ export class Pins {
     return { bucket, prefix, bytes: totalOf(blocks) + unknownBytes, missingBytes: totalOf(missing) + unknownBytes };
   }
 
-  /** As in `copyset ls`, the path is first treated as a directory. Encrypted objects cannot be cached. */
+  /** As in `copyset ls`, the path is first treated as a directory. */
   async #resolve({ bucket, prefix: path }: Pin, options: CallOptions): Promise<Pin> {
     const { kv } = this.#options;
     const { id } = (await findBucket(kv, bucket, options)).record;
-    for (const prefix of [path === '' || path.endsWith('/') ? path : `${path}/`, path]) {
+    for (const prefix of [asDirectory(path), path]) {
       for await (const _ of currentVersions(kv, versionsIn(id, prefix), options)) return { bucket, prefix };
     }
-    throw new CopysetError('not_found', `the edge can cache no object below ${describe({ bucket, prefix: path })}`, {
-      details: { hint: 'check the name; encrypted objects are always read from the upstream' },
-    });
+    throw new CopysetError('not_found', `the edge knows no object below ${describe({ bucket, prefix: path })}`);
   }
 }
 
-/** Yields the current objects of a range that are not encrypted. The versions of a key are sorted newest first. */
+/** Yields the current objects of a range. The versions of a key are sorted newest first. */
 async function* currentVersions(kv: Kv, range: KeyRange, options: CallOptions) {
   let lastKey: string | undefined;
   for await (const { record } of scanRecords(kv, versionCodec, range, options)) {
-    if (record.key !== lastKey && !record.isDeleteMarker && record.encryption === undefined) yield record;
+    if (record.key !== lastKey && !record.isDeleteMarker) yield record;
     lastKey = record.key;
   }
 }
@@ -270,6 +303,14 @@ function isSame(left: Pin, right: Pin): boolean {
 
 function isBelow(inner: Pin, outer: Pin): boolean {
   return inner.bucket === outer.bucket && inner.prefix.startsWith(outer.prefix);
+}
+
+function asDirectory(path: string): string {
+  return path === '' || path.endsWith('/') ? path : `${path}/`;
+}
+
+function describeEncrypted(plan: Plan): string {
+  return `${describe(plan)} has ${counted(plan.encrypted, 'encrypted object')}, which only the upstream can serve`;
 }
 
 function describe({ bucket, prefix }: Pin): string {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { hex } from '../base/bytes.ts';
-import { systemClock as clock } from '../base/clock.ts';
+import { systemClock as clock, settlesWithin, steadyClock } from '../base/clock.ts';
 import type { BucketId } from '../base/ids.ts';
 import { systemRandom as random } from '../base/random.ts';
 import { versionCodec, versionKey, versionsIn } from '../catalog/records/version.ts';
@@ -30,6 +30,41 @@ async function contentOf(kv: Kv): Promise<string> {
   const { entries } = await kv.range({ ...versionsIn(id), limit: 100_000 });
   return `${entries.length} ${entries.map(({ value }) => hex(value)).join()}`;
 }
+
+test('a write does not wait for the scan of another bucket, and a view ages although the clock is set back', async () => {
+  const other = { ...record, id: '00000000000000b2' as BucketId, name: 'endless' };
+  const method = answering(syncEdge, async ({ scanBucket }, _, options) => {
+    await clock.sleep(1, options);
+    const buckets = [record, other].map((each) => ({ record: each, behindMs: 0, readsLatest: false }));
+    const page = scanBucket === id ? [] : undefined;
+    return {
+      buckets,
+      page,
+      changes: [],
+      isRemoved: false,
+      needsScan: false,
+      hasMore: false,
+      accountId: '',
+      addresses: [],
+    };
+  });
+  const peers: Peers = {
+    call: (_, __, request, options = {}) => method.answer({ name: 'edge', number: 0 }, request, options),
+  };
+  const token = { id, name: 'edge', secret: '', addresses: [] };
+  const upstream = Object.assign(new Upstream({ token, clock, log }), { peers });
+  let skippedMs = 0;
+  const wallMs = () => clock.wallMs() - skippedMs;
+  const own = { ...steadyClock(clock), wallMs, monotonicMs: () => clock.monotonicMs() + skippedMs };
+  const kv = new MemoryKv({ random, limits: viewLimits });
+  const view = await View.open({ kv, edgeId: id, upstream, clock: own, log });
+  view.start({ report, onChanges: () => undefined, onRemoved: async () => undefined });
+  await expect.poll(() => view.ageMsOf('b')).toBeDefined();
+  expect.soft(await settlesWithin(view.catchUp({ bucket: 'b' }), 5_000, { clock })).toBe(true);
+  await view.stop();
+  skippedMs = 3_600_000;
+  expect(view.ageMsOf('b')).toBeGreaterThanOrEqual(skippedMs);
+});
 
 test('a view ends equal if the bucket changes during scans, and if the change log is trimmed', async () => {
   const [source, kv] = [new MemoryKv({ random }), new MemoryKv({ random, limits: viewLimits })];

@@ -14,6 +14,7 @@ import { compareBytes, equalBytes, hex, successor } from '../base/bytes.ts';
 import type { Clock } from '../base/clock.ts';
 import { type CopysetError, toCopysetError } from '../base/errors.ts';
 import type { BucketId } from '../base/ids.ts';
+import { getOrCreate } from '../base/memoize.ts';
 import { MiB } from '../base/units.ts';
 import {
   bytesField,
@@ -108,12 +109,17 @@ export class View {
   #isErased = false;
   #storedAtMs = Number.NEGATIVE_INFINITY;
   #job: BackgroundJob | undefined;
-  /** The next round settles this promise. */
-  #next: PromiseWithResolvers<void> | undefined;
+  /** The callers of `catchUp` that wait for the next call, by their bucket. */
+  readonly #next = new Map<string | undefined, PromiseWithResolvers<void>>();
+  /** Whether the last answer had all changes up to the time of its call. */
+  #hasAllChanges = false;
+  /** No view is newer than this time of the monotonic clock, whatever happens to the wall clock. */
+  #answeredAtMs: number;
 
   private constructor(options: ViewOptions, state: State) {
     [this.#options, this.#state] = [options, state];
     options.upstream.named = state.addresses;
+    this.#answeredAtMs = options.clock.monotonicMs();
   }
 
   /** With a new token, the edge keeps its view until it has scanned the new upstream. */
@@ -152,30 +158,48 @@ export class View {
     return bucket === undefined || bucket.readsLatest ? undefined : this.#ageOf(bucket);
   }
 
-  /** Resolves when the edge has what the upstream had at the time of the call, and its scans have ended. */
-  catchUp({ signal }: CallOptions = {}): Promise<void> {
-    this.#next ??= Promise.withResolvers();
-    const { promise } = this.#next;
+  /**
+   * Resolves when the edge has what the upstream had at the time of the call, and its scans have ended. With a bucket,
+   * it resolves as soon as the edge serves nothing older from that bucket.
+   */
+  catchUp({ signal, bucket }: CallOptions & { readonly bucket?: string } = {}): Promise<void> {
+    if (bucket !== undefined && !this.#state.buckets.some(({ name }) => name === bucket)) return Promise.resolve();
+    const { promise } = getOrCreate(this.#next, bucket, () => Promise.withResolvers<void>());
     promise.catch(() => undefined);
     this.#job?.wake();
     return raceAbort(promise, signal);
   }
 
   #ageOf({ viewAtMs }: BucketView): number | undefined {
-    return viewAtMs === undefined ? undefined : Math.max(0, Math.ceil(this.#options.clock.wallMs() - viewAtMs));
+    if (viewAtMs === undefined) return undefined;
+    const { clock } = this.#options;
+    return Math.ceil(Math.max(clock.wallMs() - viewAtMs, clock.monotonicMs() - this.#answeredAtMs));
   }
 
   async #round(listener: ViewListener, options: CallOptions): Promise<void> {
-    const waiting = this.#next;
-    this.#next = undefined;
+    const waiting = new Map<PromiseWithResolvers<void>, string | undefined>();
     try {
-      do await this.#deleteDropped(listener, options);
-      while (await this.#step(listener, options));
-      waiting?.resolve();
+      for (let hasMore = true; hasMore; ) {
+        for (const [bucket, waiter] of this.#next) waiting.set(waiter, bucket);
+        this.#next.clear();
+        await this.#deleteDropped(listener, options);
+        hasMore = await this.#step(listener, options);
+        for (const [waiter, bucket] of waiting) {
+          if (hasMore && (bucket === undefined || this.#mayServeOld(bucket))) continue;
+          waiter.resolve();
+          waiting.delete(waiter);
+        }
+      }
     } catch (error) {
-      waiting?.reject(error);
+      for (const waiter of waiting.keys()) waiter.reject(error);
       throw error;
     }
+  }
+
+  /** Whether the bucket may lack changes from before the last call. During its first scan, it is not served at all. */
+  #mayServeOld(name: string): boolean {
+    const bucket = this.#state.buckets.find((each) => each.name === name);
+    return bucket?.viewAtMs !== undefined && (bucket.isScanning || !this.#hasAllChanges);
   }
 
   /** Makes one call. Resolves with whether there is more to do. */
@@ -231,6 +255,7 @@ export class View {
       [this.#settings, this.#storedAtMs] = [settings, clock.monotonicMs()];
     }
     [this.#state, upstream.named] = [state, addresses];
+    [this.#hasAllChanges, this.#answeredAtMs] = [!answer.hasMore, clock.monotonicMs()];
     if (versions.length > 0) listener.onChanges(versions.map(({ key }) => key));
   }
 

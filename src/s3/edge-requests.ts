@@ -33,7 +33,8 @@ function isRead({ method }: RequestHead): boolean {
 export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
   const { bucket, isUpload } = describe(head, domains);
   const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
-  const isVisibleChange = ageMs !== undefined && !isRead(head) && !(isUpload && head.method === 'PUT');
+  // The edge may begin to serve the bucket while a write is under way.
+  const isVisibleChange = !isRead(head) && !(isUpload && head.method === 'PUT');
   const destination = {
     site: 'upstream',
     isHome: true,

@@ -115,6 +115,29 @@ test('a model that is larger than the budget is served, and evicts everything bu
   expect((await edge.run('warmup', '--check', 's3://models/small')).last).toMatchObject({ cachedBytes: 0 });
 });
 
+test('a pin stays when a similar name is evicted, and counts what the edge lacks or cannot cache', async () => {
+  const at = { Bucket: 'pins', Body: 'data' };
+  await root.createBucket({ Bucket: 'pins' });
+  for (const Key of ['llama/a', 'llama2/a', 'mixed/a']) await root.putObject({ ...at, Key });
+  await root.putObject({ ...at, Key: 'mixed/b', SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'k'.repeat(32) });
+  await using edge = await TestEdge.start(site.admin, 'pins', ['pins']);
+  for (const name of ['llama', 'llama2']) await edge.run('warmup', `s3://pins/${name}`);
+  await root.deleteObject({ Bucket: 'pins', Key: 'llama/a' });
+  await edge.run('warmup', '--evict', 's3://pins/llama');
+  expect.soft(edge.status.pins).toMatchObject([{ prefix: 'llama2/', missingBytes: 0 }]);
+  expect.soft((await edge.run('warmup', '--evict', 's3://pins/llama2/a')).err).toContain('pin s3://pins/llama2/');
+
+  const mixed = await edge.run('warmup', 's3://pins/mixed');
+  expect.soft([mixed.code === 0, JSON.stringify(mixed)]).toEqual([false, expect.stringContaining('encrypted')]);
+  expect.soft((await edge.run('warmup', '--check', 's3://pins/mixed')).last).toEqual({ cachedBytes: 4, bytes: 8 });
+  expect.soft(edge.status.problems).toEqual([expect.stringContaining('encrypted')]);
+
+  // The edge learns of an object, and loses its link before it has loaded it.
+  await edge.client(site.server.credentials).putObject({ ...at, Key: 'mixed/c', Body: 'more' });
+  edge.link.cut('reset');
+  await expect.poll(() => edge.status.pins.at(-1)?.bytes).toBe(12);
+});
+
 test('a damaged block is fetched again, and consecutive ranges are fetched ahead', async () => {
   await using edge = await TestEdge.start(site.admin, 'damaged', [Bucket]);
   for (const range of ['0-1048575', '1048576-1048600'])

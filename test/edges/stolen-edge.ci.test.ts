@@ -15,6 +15,7 @@ import { versionCodec } from '../../src/catalog/records/version.ts';
 import { createLog } from '../../src/observe/log.ts';
 import { amzDate } from '../../src/sigv4/canonical.ts';
 import { type SyncRequest, syncEdge } from '../../src/site/edges/messages.ts';
+import { serveEdges, type Upstream } from '../../src/site/edges/serve-edges.ts';
 import { type EdgeToken, linkKeyOf, parseToken } from '../../src/site/edges/token.ts';
 import { forwardToHomes } from '../../src/site/forward.ts';
 import { Downloader } from '../../src/site/link/download.ts';
@@ -132,6 +133,7 @@ test('records and blocks of other buckets are refused, even by name', async () =
   const own = await firstPage(peers);
   const [[ownVersion, sealed], foreign] = [own.versions ?? [], other.versions?.find(({ key }) => key === 'key')];
   if (ownVersion === undefined || foreign === undefined) throw new Error('no versions');
+  expect(sealed?.checksum?.digest).toHaveLength(0);
   expect(sealed).toMatchObject({ blocks: [], encryption: { wrappedKey: new Uint8Array() } });
   const call: Peers['call'] = (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest);
   const downloader = new Downloader({ peers: { call }, site: 'a', clock, onBytes: () => undefined });
@@ -145,6 +147,23 @@ test('records and blocks of other buckets are refused, even by name', async () =
   }
   const granted = { name, ...ownVersion.blocks[0], classId, of: placeOf(own.bucket) };
   expect(Buffer.from(await downloader.download(granted)).toString()).toBe('models');
+});
+
+test('the change log does not show what was deleted before the theft', async () => {
+  const { position } = await sync({});
+  await site.client().putObject({ Bucket: 'models', Key: 'mistake', Body: 'x', Metadata: { password: 'x' } });
+  await site.client().deleteObject({ Bucket: 'models', Key: 'mistake' });
+  const after = position && { ...position, digest: new Uint8Array() };
+  expect(await sync({ after })).toMatchObject({ changes: [], needsScan: true });
+});
+
+test('an edge that does not read its answers gets only a few of them', async () => {
+  const upstream = { parts: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
+  const method = serveEdges(upstream).find(({ name }) => name === syncEdge.name);
+  const begin = (name: string) =>
+    method?.answer({ name, number: 0 }, syncEdge.request.encode({ report }), {})[Symbol.asyncIterator]().next();
+  await expect(Promise.all(Array.from({ length: 20 }, () => begin('thief')))).rejects.toMatchObject({ code: 'busy' });
+  expect(await begin('other')).toMatchObject({ done: false });
 });
 
 test('without the signature of a client, a forwarded request only reads the buckets of the edge', async () => {

@@ -3,7 +3,7 @@
  * stored for the edge, so it cannot hold anything up. An edge that has fallen out of the change log scans.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
-import { compareBytes, equalBytes, hex } from '../../base/bytes.ts';
+import { compareBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { hmacSha256, sha256 } from '../../base/hash.ts';
 import type { BucketId } from '../../base/ids.ts';
@@ -35,14 +35,16 @@ export async function readChanges(log: ChangeLog, after: ChangePosition | undefi
     const found = await follow(log, after, revision, options).catch(unlessCompacted);
     if (found !== undefined) return found;
   }
-  const digest = (await digestAt(log, revision, options).catch(unlessCompacted)) ?? new Uint8Array();
+  const digest = (await digestAt(log, revision, options).catch(unlessCompacted)) ?? digestOfRevision(log, revision);
   return { changes: [], position: { incarnation, revision, digest }, needsScan: true, hasMore: true } as Changes;
 }
 
 /** Resolves with undefined if the position is from another history, or if one revision is too large. */
 async function follow(log: ChangeLog, after: ChangePosition, goal: number, options: CallOptions) {
-  if (after.digest.byteLength > 0 && !equalBytes(after.digest, await digestAt(log, after.revision, options)))
-    return undefined;
+  const isGenuine =
+    equalBytes(after.digest, digestOfRevision(log, after.revision)) ||
+    equalBytes(after.digest, await digestAt(log, after.revision, options));
+  if (!isGenuine) return undefined;
   const entries = new Map<string, VersionEntry>();
   let last: Change | undefined;
   let [bytes, isAtEnd] = [0, false];
@@ -78,18 +80,26 @@ export async function readVersionPage(kv: Kv, bucket: BucketId, after: Uint8Arra
   return versions.map((each) => ({ key: versionKey(bucket, each), value: withoutSecrets(versionCodec.encode(each)) }));
 }
 
-/** An edge lists encrypted objects, but gets neither their wrapped keys nor the names of their blocks. */
+/** An edge lists encrypted objects, but gets no wrapped keys, no names of blocks and no digests of their content. */
 function withoutSecrets(value: Uint8Array): Uint8Array {
   const { encryption } = encryptionDecoder.decode(value);
   if (encryption === undefined) return value;
   const blank = { kind: encryption.kind, wrappedKey: new Uint8Array() };
-  return versionCodec.encode({ ...versionCodec.decode(value), blocks: [], manifest: undefined, encryption: blank });
+  const version = versionCodec.decode(value);
+  const checksum = version.checksum && { ...version.checksum, digest: new Uint8Array() };
+  const digests = { checksum, digests: undefined, partDigests: undefined };
+  return versionCodec.encode({ ...version, ...digests, blocks: [], manifest: undefined, encryption: blank });
 }
 
-/** The digest is empty for a revision that belongs to another user of the same database. */
+/** A revision has no change if it belongs to another user of the same database. */
 async function digestAt(log: ChangeLog, revision: number, options: CallOptions): Promise<Uint8Array> {
   const [change] = await log.kv.changes(Math.max(0, revision - 1), 1, options);
-  return change?.revision === revision ? digestOf(log, change) : new Uint8Array();
+  return change?.revision === revision ? digestOf(log, change) : digestOfRevision(log, revision);
+}
+
+/** Stands in for the digest of an unknown change. An edge must not make up a position, and read what was deleted. */
+function digestOfRevision({ digestKey }: ChangeLog, revision: number): Uint8Array {
+  return hmacSha256(digestKey, utf8(`revision ${revision}`));
 }
 
 function digestOf({ digestKey }: ChangeLog, { puts, deletes }: Change): Uint8Array {

@@ -9,6 +9,7 @@
 
 import { type EdgeSecret, readerKeyOf } from '../../access/edge-keys.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
@@ -53,6 +54,10 @@ export type Upstream = {
   open(edge: EdgeRecord): EdgeSecret;
 };
 
+/** An edge makes one call to sync and twelve for blocks at a time. The rest is for calls on connections that broke. */
+const maxSyncs = 8;
+const maxBlockCalls = 64;
+
 export function serveEdges(edges: Upstream): PeerMethod[] {
   const { context, clock, s3 } = edges.parts;
   const blocks = serveBlocks(context.blocks, async (peer, options) => {
@@ -66,13 +71,29 @@ export function serveEdges(edges: Upstream): PeerMethod[] {
     const serve: Forward = (request, ...rest) => s3({ ...request, ...origin }, ...rest);
     yield* answerForwarded(serve, clock).answer(peer, message, options);
   };
+  const syncing = answering(syncEdge, async (request, peer, options) =>
+    sync(edges, await edges.find(peer, options), request, options),
+  );
   return [
-    answering(syncEdge, async (request, peer, options) =>
-      sync(edges, await edges.find(peer, options), request, options),
-    ),
-    { ...blocks, name: edgeMethodPrefix + blocks.name },
+    limited(syncing, maxSyncs),
+    limited({ ...blocks, name: edgeMethodPrefix + blocks.name }, maxBlockCalls),
     { name: `${edgeMethodPrefix}forward`, answer: forward },
   ];
+}
+
+/**
+ * Refuses with `busy` while the edge has `max` calls of the method running, including answers that it does not read.
+ */
+function limited(method: PeerMethod, max: number): PeerMethod {
+  const running = new Map<string, Semaphore>();
+  return {
+    ...method,
+    async *answer(peer, message, options) {
+      const calls = getOrCreate(running, peer.name, () => new Semaphore(`${method.name} calls of one edge`, max, 0));
+      using _ = await calls.acquire(1, options);
+      yield* method.answer(peer, message, options);
+    },
+  };
 }
 
 async function requireEdge(edges: Upstream, peer: Peer, options: CallOptions): Promise<EdgeRecord> {
