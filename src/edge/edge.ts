@@ -70,6 +70,7 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   stack.adopt(new BackgroundJob(saving), (job) => job.stop());
   const jobs = stack.adopt(new Jobs(clock), (each) => each.stop());
   await settlesWithin(view.catchUp(), startWaitMs, { clock });
+  upstream.noteStartEnded();
   const freeBytes = () => budgetBytes - pins.space.takenBytes;
   return {
     store: { ...createEdgeStore({ context, fetcher, freeBytes }), forward: forwardFrom(parts, options) },
@@ -95,7 +96,7 @@ async function* warm(
   options: CallOptions,
 ): ReturnType<Edge['warmEdge']> {
   // The objects may have been uploaded a moment ago. Without the upstream, the view that the edge has must do.
-  if (fetcher.upstream.failure === undefined) await view.catchUp(options).catch(throwIfBug);
+  if (!fetcher.upstream.isDown) await view.catchUp(options).catch(throwIfBug);
   if (action !== 'evict' && view.ageMsOf(pin.bucket) === undefined) {
     const hint = '`copyset status` shows its buckets, and `copyset edge set` at the upstream changes them';
     const message = `This edge forwards the requests for bucket ${pin.bucket}, and caches nothing of it`;

@@ -33,6 +33,7 @@ export class Upstream {
   readonly #client: PeerClient;
   /** This controller is aborted while the upstream is down. */
   #up = new AbortController();
+  #hasAnswered = false;
   #receivedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: UpstreamOptions) {
@@ -58,8 +59,13 @@ export class Upstream {
 
   noteAnswer(): void {
     if (this.failure !== undefined) this.#options.log.info('The upstream answers again.');
-    this.failure = undefined;
+    [this.failure, this.#hasAnswered] = [undefined, true];
     if (this.#up.signal.aborted) this.#up = new AbortController();
+  }
+
+  /** An upstream that has not answered yet is not reported as connected. Requests still wait for the first call. */
+  noteStartEnded(): void {
+    if (!this.#hasAnswered) this.failure ??= new CopysetError('site.unreachable', 'The upstream has not answered yet');
   }
 
   noteFailure(failure: CopysetError): void {
@@ -67,6 +73,10 @@ export class Upstream {
     if (this.#options.clock.monotonicMs() - this.#receivedAtMs < recentMs) return;
     const message = 'The edge needs its upstream for this request, and cannot reach it; try again';
     this.#up.abort(new CopysetError('site.unreachable', message, { details: { what: 'edge' } }));
+  }
+
+  get isDown(): boolean {
+    return this.#up.signal.aborted;
   }
 
   throwIfDown(): void {

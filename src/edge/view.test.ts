@@ -31,7 +31,7 @@ async function contentOf(kv: Kv): Promise<string> {
   return `${entries.length} ${entries.map(({ value }) => hex(value)).join()}`;
 }
 
-test('a write does not wait for the scan of another bucket, and a view ages although the clock is set back', async () => {
+test('a write does not wait for another bucket, and a view ages although the clock is set back', async () => {
   const other = { ...record, id: '00000000000000b2' as BucketId, name: 'endless' };
   const method = answering(syncEdge, async ({ scanBucket }, _, options) => {
     await clock.sleep(1, options);
