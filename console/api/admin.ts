@@ -1,12 +1,13 @@
 /** Calls the admin API with the types of its contract. */
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
-import { useCallback, useEffect, useRef, useState } from 'react';
+import { useCallback, useState } from 'react';
 import type { AdminService, JobProgress } from '../../src/admin/contract.ts';
 import type { InputOf, OperationName } from '../../src/admin/operations.ts';
 import type { Line } from '../../src/admin/wire.ts';
 import { refresh } from './query-client.ts';
 import { ApiError, fromWire, post } from './request.ts';
 import { can } from './session.ts';
+import { useNewSignal } from './signal.ts';
 
 type Reply<Name extends OperationName> = ReturnType<AdminService[Name]>;
 type ItemOf<Name extends OperationName> = Reply<Name> extends AsyncIterable<infer Item> ? Item : never;
@@ -103,28 +104,28 @@ export type FollowedJob<Progress extends JobProgress = JobProgress> = {
 /** Follows a job. The job continues on the server when the user leaves the page. */
 export function useJob<Progress extends JobProgress = JobProgress>(): FollowedJob<Progress> {
   const [{ progress, error }, setState] = useState<{ readonly progress?: Progress; readonly error?: unknown }>({});
-  const following = useRef<AbortController>(undefined);
-  useEffect(() => () => following.current?.abort(), []);
-  const start = useCallback<FollowedJob<Progress>['start']>((open) => {
-    following.current?.abort();
-    following.current = new AbortController();
-    const { signal } = following.current;
-    const started = Promise.withResolvers<void>();
-    let last: Progress | undefined;
-    const follow = async () => {
-      for await (const report of open(signal)) {
-        last = { ...report, findings: [...(last?.findings ?? []), ...(report.findings ?? [])].slice(0, maxItems) };
-        setState({ progress: last });
+  const newSignal = useNewSignal();
+  const start = useCallback<FollowedJob<Progress>['start']>(
+    (open) => {
+      const signal = newSignal();
+      const started = Promise.withResolvers<void>();
+      let last: Progress | undefined;
+      const follow = async () => {
+        for await (const report of open(signal)) {
+          last = { ...report, findings: [...(last?.findings ?? []), ...(report.findings ?? [])].slice(0, maxItems) };
+          setState({ progress: last });
+          started.resolve();
+        }
         started.resolve();
-      }
-      started.resolve();
-      await refresh();
-    };
-    follow().catch((cause: unknown) => {
-      if (last === undefined) started.reject(cause);
-      else if (!signal.aborted) setState({ error: cause });
-    });
-    return started.promise;
-  }, []);
+        await refresh();
+      };
+      follow().catch((cause: unknown) => {
+        if (last === undefined) started.reject(cause);
+        else if (!signal.aborted) setState({ error: cause });
+      });
+      return started.promise;
+    },
+    [newSignal],
+  );
   return { progress, error, start };
 }

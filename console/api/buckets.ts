@@ -93,15 +93,22 @@ export function useDocument<Name extends DocumentName>(
   bucket: string,
   name: Name,
 ): UseQueryResult<Documents[Name] | null> {
-  return useS3({ action: `s3:Get${documents[name].action}`, bucket }, name, async (signal) => {
-    try {
-      const text = await (await s3('GET', { bucket, query: { [name]: '' }, signal })).text();
-      return (name === 'policy' ? text : fromXml(parseXml(text))) as Documents[Name];
-    } catch (error) {
-      if (isMissing(error) && error instanceof ApiError && error.code !== 'NoSuchBucket') return null;
-      throw error;
-    }
-  });
+  const permission = { action: `s3:Get${documents[name].action}`, bucket };
+  return useS3(permission, name, (signal) => getDocument(bucket, name, signal));
+}
+
+export async function getDocument<Name extends DocumentName>(
+  bucket: string,
+  name: Name,
+  signal?: AbortSignal,
+): Promise<Documents[Name] | null> {
+  try {
+    const text = await (await s3('GET', { bucket, query: { [name]: '' }, signal })).text();
+    return (name === 'policy' ? text : fromXml(parseXml(text))) as Documents[Name];
+  } catch (error) {
+    if (isMissing(error) && error instanceof ApiError && error.code !== 'NoSuchBucket') return null;
+    throw error;
+  }
 }
 
 export function printDocument<Name extends DocumentName>(name: Name, value: Documents[Name]): string {

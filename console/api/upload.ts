@@ -18,6 +18,8 @@ export type FileUpload = {
   /** An interrupted upload to continue, if it still exists. */
   readonly uploadId: string | undefined;
   readonly signal: AbortSignal;
+  /** Runs when all parts have arrived. If it rejects, the upload stays open. */
+  readonly beforeCompletion: () => Promise<void>;
   readonly onCreated: (uploadId: string) => void;
   /** Reports how many more bytes have arrived. The number is negative if a request has to be repeated. */
   readonly onProgress: (bytes: number) => void;
@@ -45,6 +47,7 @@ export async function uploadFile(upload: FileUpload): Promise<void> {
   const stored = await storedParts(upload);
   const uploadId = (stored && upload.uploadId) ?? (await createUpload(upload, type));
   const parts = await sendParts(upload, uploadId, stored ?? new Map());
+  await withRetries(signal, upload.beforeCompletion);
   const body = toXml('CompleteMultipartUpload', { Part: parts });
   await withRetries(signal, () => s3Xml('POST', { bucket, key, query: { uploadId }, body, signal }));
 }

@@ -64,6 +64,11 @@ export function Facts({ facts }: { readonly facts: Readonly<Record<string, React
   );
 }
 
+/** A date with its time, in the browser's language and time zone. */
+export function timeOf(time: number | string): string {
+  return new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+}
+
 /** A time relative to now, such as `3 min ago` or `in 2 h 5 min`. Hovering shows the exact time. */
 export function Ago({ ms }: { readonly ms: number }) {
   const [, setTick] = useState(0);
@@ -71,7 +76,7 @@ export function Ago({ ms }: { readonly ms: number }) {
   const agoMs = Date.now() - ms;
   const relative = agoMs > 0 ? `${printDuration(agoMs)} ago` : `in ${printDuration(-agoMs)}`;
   return (
-    <time dateTime={new Date(ms).toISOString()} title={new Date(ms).toLocaleString()} style={{ whiteSpace: 'nowrap' }}>
+    <time dateTime={new Date(ms).toISOString()} title={timeOf(ms)} style={{ whiteSpace: 'nowrap' }}>
       {Math.abs(agoMs) < 3000 ? 'just now' : relative}
     </time>
   );

@@ -4,7 +4,7 @@ import { createContext, type ReactNode, use, useEffect, useState } from 'react';
 import { Dialog } from './action-dialog.tsx';
 import { useParameter } from './actions.tsx';
 
-type Result = { readonly title: string; readonly body: ReactNode };
+type Result = { readonly title: string; readonly body: ReactNode; readonly isWide?: boolean };
 
 const ResultContext = createContext<(result: Result) => void>(() => undefined);
 
@@ -24,7 +24,7 @@ export function Results({ children }: { readonly children: ReactNode }) {
     <ResultContext value={show}>
       {children}
       {result !== undefined && isFree && (
-        <Dialog title={result.title} onClose={close}>
+        <Dialog title={result.title} isWide={result.isWide} onClose={close}>
           <Stack>
             {result.body}
             <Group justify="flex-end">

@@ -275,7 +275,7 @@ describe('object', () => {
       0,
       [
         `b3sum ${'c'.repeat(64)}  from byte 0, 100 B`,
-        '    2 copies, placement hdfs=1, partition 17, each on its own disk; ' +
+        '    2 copies, placement hdfs=1, partition 17, each on its own volume; ' +
           'waits for repair since 1970-01-01T00:00:00.000Z',
         '    present      /disks/a  (disk at s/z/r/n/a: copyset)',
         '    missing      /disks/a  (disk at s/z/r/n/a: copyset)',

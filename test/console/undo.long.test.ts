@@ -24,9 +24,9 @@ describe.skipIf(noBrowser || !isFullRun)(`the undo on the page Sites (only in a 
     const section = visit.section('Undo deletes');
     await section.getByText('100 of 100 objects').waitFor();
     await visit.review('sites-undo');
-    await section.getByRole('button', { name: 'Undo…' }).click();
+    await section.getByRole('button', { name: 'Undo' }).click();
     expect(await page.getByLabel('Prefix').inputValue()).toBe('data/');
-    await page.getByRole('button', { name: 'Preview' }).click();
+    await page.getByRole('button', { name: 'Dry run' }).click();
     await page.getByText('Would restore 100 versions').waitFor();
     await visit.review('sites-undo-dialog');
     await visit.confirm('Undo');
@@ -35,8 +35,8 @@ describe.skipIf(noBrowser || !isFullRun)(`the undo on the page Sites (only in a 
     await page.getByRole('button', { name: 'Done' }).click();
 
     await s3.deleteObjects({ Bucket, Delete: { Objects } });
-    await section.getByRole('button', { name: 'Accept…' }).click();
+    await section.getByRole('button', { name: 'Accept' }).click();
     await visit.confirm('Accept');
-    await section.getByText('None').waitFor();
+    await section.getByText('none').waitFor();
   });
 });

@@ -1,5 +1,5 @@
 /** The section on verification of the page Sites, in a real browser. */
-import { expect, test } from 'vitest';
+import { test } from 'vitest';
 import { present } from '../../src/base/assert.ts';
 import { isFullRun } from '../../tools/long-share.ts';
 import { startJoinedSites } from '../support/joined-sites.ts';
@@ -17,7 +17,7 @@ test.skipIf(noBrowser || !isFullRun)(`the button verifies the sites and shows th
   await section.getByText('not verified yet').waitFor();
   await section.getByRole('button', { name: 'Verify' }).click();
   await visit.confirm('Start');
-  expect(await visit.page.getByRole('dialog').textContent()).toContain('s3://runs, a and b: equal');
+  await visit.page.getByRole('dialog').getByText('s3://runs, a and b: equal').waitFor();
   await visit.review('verification');
   await visit.page.keyboard.press('Escape');
   await section.getByText('equal', { exact: true }).waitFor();

@@ -9,6 +9,7 @@ import { type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';
 import { sh } from '../../ui/command.tsx';
+import { timeOf } from '../../ui/data.tsx';
 import { JobBar } from '../../ui/job-bar.tsx';
 import { Notice } from '../../ui/notice.tsx';
 
@@ -18,8 +19,6 @@ type SnapshotProps = Props & { readonly snapshot: SnapshotStatus };
 const maxListed = 8;
 
 export const shortId = ({ id }: SnapshotStatus) => id.slice(0, 8);
-export const timeOf = (ms: number) =>
-  new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
 
 export function VerifyDialog({ snapshot, job, onClose }: SnapshotProps) {
   const [percent, setPercent] = useInputState('100');

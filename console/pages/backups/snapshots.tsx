@@ -7,14 +7,14 @@ import { counted } from '../../../src/base/counted.ts';
 import { printBytes, printCount } from '../../../src/command/print.ts';
 import { type FollowedJob, useAdmin } from '../../api/admin.ts';
 import { ActionButton, useParameter } from '../../ui/actions.tsx';
-import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Ago, type Column, DataTable, timeOf } from '../../ui/data.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { PruneDialog, RestoreDialog, shortId, timeOf, VerifyDialog } from './dialogs.tsx';
+import { PruneDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
 
 const firstRows = 10;
 

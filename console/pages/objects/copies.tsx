@@ -1,8 +1,8 @@
-/** Where the copies of an object are: on which disks and nodes of this site, and in which other sites. */
+/** Where the copies of an object are: on which volumes and nodes of this site, and in which other sites. */
 import { Button, Group, Stack, Text } from '@mantine/core';
 import { useMutation, useQuery } from '@tanstack/react-query';
 import { ShieldCheck } from 'lucide-react';
-import { useEffect, useRef, useState } from 'react';
+import { useState } from 'react';
 import type { BlockCopies, BlockCopy, CopyState } from '../../../src/admin/object-data.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { printBytes } from '../../../src/command/print.ts';
@@ -10,6 +10,7 @@ import { callAdmin, maxItems, streamAdmin, useStatus } from '../../api/admin.ts'
 import { useBucket } from '../../api/buckets.ts';
 import type { ObjectHead, ObjectRef } from '../../api/objects.ts';
 import { useCan } from '../../api/session.ts';
+import { useNewSignal } from '../../api/signal.ts';
 import { Command, sh } from '../../ui/command.tsx';
 import { type Column, DataTable } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
@@ -20,10 +21,10 @@ import { s3Url } from './address.ts';
 import { versionFlag } from './object-actions.tsx';
 
 /** The copies on one volume. `state` is the worst of them. */
-type Disk = BlockCopy & { readonly bytes: number };
+type VolumeCopies = BlockCopy & { readonly bytes: number };
 
 type Tally = {
-  readonly disks: ReadonlyMap<string, Disk>;
+  readonly volumes: ReadonlyMap<string, VolumeCopies>;
   readonly bytes: number;
   readonly copies: number;
   readonly badCopies: number;
@@ -31,27 +32,30 @@ type Tally = {
   readonly lostBlocks: number;
 };
 
-const nothing: Tally = { disks: new Map(), bytes: 0, copies: 0, badCopies: 0, lostBlocks: 0 };
+const nothing: Tally = { volumes: new Map(), bytes: 0, copies: 0, badCopies: 0, lostBlocks: 0 };
 
 /** From the best state to the worst. */
 const states: Readonly<Record<CopyState, { readonly text: string; readonly tone: Tone }>> = {
-  good: { text: 'Verified', tone: 'good' },
-  present: { text: 'Present', tone: 'accent' },
-  unreachable: { text: 'Unreachable', tone: 'warn' },
-  missing: { text: 'Missing', tone: 'bad' },
-  damaged: { text: 'Damaged', tone: 'bad' },
+  good: { text: 'verified', tone: 'good' },
+  present: { text: 'present', tone: 'accent' },
+  unreachable: { text: 'unreachable', tone: 'warn' },
+  missing: { text: 'missing', tone: 'bad' },
+  damaged: { text: 'damaged', tone: 'bad' },
 };
 
 function add(tally: Tally, { bytes, copies }: BlockCopies): Tally {
   const rank = (state: CopyState) => Object.keys(states).indexOf(state);
-  const disks = new Map(tally.disks);
+  const volumes = new Map(tally.volumes);
   for (const copy of copies) {
-    const before = disks.get(copy.volume) ?? { ...copy, bytes: 0 };
-    disks.set(copy.volume, { ...(rank(copy.state) > rank(before.state) ? copy : before), bytes: before.bytes + bytes });
+    const before = volumes.get(copy.volume) ?? { ...copy, bytes: 0 };
+    volumes.set(copy.volume, {
+      ...(rank(copy.state) > rank(before.state) ? copy : before),
+      bytes: before.bytes + bytes,
+    });
   }
   const bad = copies.filter(({ state }) => rank(state) > rank('present')).length;
   return {
-    disks,
+    volumes,
     bytes: tally.bytes + bytes,
     copies: tally.copies + copies.length,
     badCopies: tally.badCopies + bad,
@@ -70,13 +74,11 @@ export function Copies({ object, head }: { readonly object: ObjectRef; readonly 
     refetchOnWindowFocus: false,
   });
   const [verified, setVerified] = useState<Tally>();
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
+  const newSignal = useNewSignal();
   const verify = useMutation({
     mutationFn: async () => {
-      running.current = new AbortController();
       setVerified(nothing);
-      for await (const block of streamAdmin('verifyObject', object, running.current.signal))
+      for await (const block of streamAdmin('verifyObject', object, newSignal()))
         setVerified((before = nothing) => add(before, block));
     },
   });
@@ -96,9 +98,9 @@ export function Copies({ object, head }: { readonly object: ObjectRef; readonly 
   );
   return (
     <Section title="Copies" description={describeBlocks(located.data)} actions={mayVerify && button} isFlush>
-      {result !== undefined && <Disks tally={result} />}
+      {result !== undefined && <Volumes tally={result} />}
       {result === undefined && mayLocate && (
-        <Loaded query={located}>{(blocks) => <Disks tally={blocks.reduce(add, nothing)} />}</Loaded>
+        <Loaded query={located}>{(blocks) => <Volumes tally={blocks.reduce(add, nothing)} />}</Loaded>
       )}
       {(isReplicated || !verify.isIdle) && (
         <Stack px="lg" pb="lg" pt="xs" gap="sm">
@@ -118,19 +120,21 @@ function describeBlocks(blocks: readonly BlockCopies[] | undefined): string | un
   if (data[0] === undefined) return undefined;
   const { copies, spread } = data[0].placement;
   const count = `${blocks?.length === maxItems ? 'The first ' : ''}${counted(data.length, 'block')}`;
-  return copies === 1 ? `${count} with a single copy` : `${count} in ${copies} copies, each on its own ${spread}`;
+  // By default a volume is its own domain of the level `disk`, even if it shares a device with others.
+  const apart = spread === 'disk' ? 'volume' : spread;
+  return copies === 1 ? `${count} with a single copy` : `${count} in ${copies} copies, each on its own ${apart}`;
 }
 
-function Disks({ tally }: { readonly tally: Tally }) {
+function Volumes({ tally }: { readonly tally: Tally }) {
   const status = useStatus().data;
-  const disks = [...tally.disks.values()].map((disk) => {
-    const { name = '', node = disk.domain.split('/')[3] } = status?.volumes.find(({ id }) => id === disk.volume) ?? {};
-    return { ...disk, name, node };
+  const volumes = [...tally.volumes.values()].map((held) => {
+    const { name = '', node = held.domain.split('/')[3] } = status?.volumes.find(({ id }) => id === held.volume) ?? {};
+    return { ...held, name, node };
   });
-  const rows = disks.toSorted((a, b) =>
+  const rows = volumes.toSorted((a, b) =>
     `${a.node} ${a.path}`.localeCompare(`${b.node} ${b.path}`, 'en', { numeric: true }),
   );
-  const hasNodes = status?.nodes !== undefined || disks.some(({ node }) => node !== disks[0]?.node);
+  const hasNodes = status?.nodes !== undefined || volumes.some(({ node }) => node !== volumes[0]?.node);
   const nodeColumn: Column<(typeof rows)[number]> = {
     head: 'Node',
     cell: ({ node, domain }) => <span title={domain}>{node}</span>,
@@ -138,7 +142,7 @@ function Disks({ tally }: { readonly tally: Tally }) {
   const columns: readonly (typeof nodeColumn)[] = [
     ...(hasNodes ? [nodeColumn] : []),
     {
-      head: 'Disk',
+      head: 'Volume',
       cell: ({ name, path }) => (
         <Text truncate maw={hasNodes ? '14rem' : '21rem'} size="xs" c="dimmed" title={path}>
           {name && (
@@ -153,7 +157,7 @@ function Disks({ tally }: { readonly tally: Tally }) {
     { head: 'Holds', cell: ({ bytes }) => printBytes(bytes), right: true },
     { head: 'State', cell: ({ state }) => <Badge tone={states[state].tone}>{states[state].text}</Badge>, right: true },
   ];
-  return <DataTable label="Disks" columns={columns} rows={rows} keyOf={({ volume }) => volume} />;
+  return <DataTable label="Volumes" columns={columns} rows={rows} keyOf={({ volume }) => volume} />;
 }
 
 function Verdict({ tally: { copies, badCopies, lostBlocks } }: { readonly tally: Tally }) {

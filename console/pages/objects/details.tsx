@@ -6,9 +6,10 @@ import { getTags, type ObjectHead, type ObjectRef, putTags, type Tag } from '../
 import { isDenied } from '../../api/request.ts';
 import { useS3 } from '../../api/s3.ts';
 import { useCan, useSession } from '../../api/session.ts';
+import { useUnchangedCheck } from '../../api/unchanged.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { Command, sh } from '../../ui/command.tsx';
-import { Facts } from '../../ui/data.tsx';
+import { Facts, timeOf } from '../../ui/data.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Section } from '../../ui/page.tsx';
 import { s3Url } from './address.ts';
@@ -18,8 +19,7 @@ const maxTags = 10;
 
 export function Details({ object, head }: { readonly object: ObjectRef; readonly head: ObjectHead }) {
   const { bytes, etag, headers, metadata } = head;
-  const time = (text: string | undefined) =>
-    text && new Date(text).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' });
+  const time = (text: string | undefined) => text && timeOf(text);
   const mode = headers['x-amz-object-lock-mode'];
   const url = s3Url(object);
   const hasFileName = !/(^|\/)\.{0,2}$/.test(object.key);
@@ -98,6 +98,7 @@ export function Tags({ object }: { readonly object: ObjectRef }) {
 
 function EditTags({ object, tags, onClose }: ObjectDialog & { readonly tags: readonly Tag[] }) {
   const { s3Url: endpoint } = useSession();
+  const checkUnchanged = useUnchangedCheck(tags, () => getTags(object));
   const newRow = (tag: Tag = { Key: '', Value: '' }) => ({ ...tag, id: crypto.randomUUID() });
   const [rows, setRows] = useState(() => (tags.length === 0 ? [newRow()] : tags.map((tag) => newRow(tag))));
   const TagSet = rows.filter(({ Key, Value }) => Key + Value !== '').map(({ Key, Value }) => ({ Key, Value }));
@@ -108,7 +109,7 @@ function EditTags({ object, tags, onClose }: ObjectDialog & { readonly tags: rea
       title="Edit tags"
       label="Save"
       command={`aws s3api put-object-tagging ${target}${tagging}`}
-      run={() => putTags(object, TagSet)}
+      run={() => checkUnchanged().then(() => putTags(object, TagSet))}
       onClose={onClose}
     >
       {rows.map((row, at) => (

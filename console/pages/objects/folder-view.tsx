@@ -2,7 +2,7 @@
 import { Button, FileButton, Group, Switch, Text, TextInput } from '@mantine/core';
 import { useDebouncedValue } from '@mantine/hooks';
 import { FolderOpen, FolderPlus, Search, SearchX, Settings, Trash2, Upload } from 'lucide-react';
-import { useEffect, useRef, useState } from 'react';
+import { useRef, useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import type { BucketStatus } from '../../../src/admin/contract.ts';
 import { counted } from '../../../src/base/counted.ts';
@@ -10,6 +10,7 @@ import { printBytes, printLine } from '../../../src/command/print.ts';
 import { useBucket, useDocument } from '../../api/buckets.ts';
 import { deletePrefix } from '../../api/objects.ts';
 import { useCan, useSession } from '../../api/session.ts';
+import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { Empty } from '../../ui/empty.tsx';
@@ -49,7 +50,9 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     <Page
       title={title}
       above={<Breadcrumbs bucket={bucket} folder={folder === '' ? undefined : folderOf(folder.slice(0, -1))} />}
-      description={folder === '' && status !== undefined && describeBucket(status)}
+      description={
+        folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined)
+      }
       actions={
         <>
           {folder === '' && (status !== undefined || versioning.isSuccess) && (
@@ -62,7 +65,8 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
               Settings
             </Button>
           )}
-          {folder !== '' && mayDelete && (
+          {/* During a search, the list shows only a part of what the button would delete. */}
+          {folder !== '' && search === '' && mayDelete && (
             <Button variant="default" leftSection={<Trash2 size={16} />} onClick={() => setDialog('delete')}>
               Delete folder
             </Button>
@@ -146,10 +150,10 @@ function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: C
   );
 }
 
-function describeBucket(bucket: BucketStatus): string {
+function describeBucket(bucket: BucketStatus, hasVersions: boolean): string {
   const { objects = 0, usedBytes = 0, copies, sites } = bucket;
   const facts = [
-    approximate(bucket, counted(objects, 'object')),
+    approximate(bucket, counted(objects, hasVersions ? 'object version' : 'object')),
     approximate(bucket, printBytes(usedBytes)),
     counted(copies, 'copy', 'copies'),
   ];
@@ -185,12 +189,10 @@ function NewFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () 
 function DeleteFolder({ bucket, folder, onClose }: Folder & { readonly onClose: () => void }) {
   const [, navigate] = useLocation();
   const [deleted, setDeleted] = useState(0);
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
+  const newSignal = useNewSignal();
   const run = async () => {
-    running.current = new AbortController();
     const onDeleted = (count: number) => setDeleted((before) => before + count);
-    await deletePrefix({ bucket, prefix: folder }, { signal: running.current.signal, onDeleted });
+    await deletePrefix({ bucket, prefix: folder }, { signal: newSignal(), onDeleted });
     navigate(hrefOf(bucket, { prefix: folderOf(folder.slice(0, -1)) }));
   };
   return (

@@ -10,6 +10,7 @@ import { s3 } from '../../api/s3.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
 import { Command, sh } from '../../ui/command.tsx';
+import { timeOf } from '../../ui/data.tsx';
 import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 
 export type ObjectDialog = { readonly object: ObjectRef; readonly onClose: () => void };
@@ -35,9 +36,7 @@ export function ShareObject({ object, onClose }: ObjectDialog) {
     return (
       <Dialog title={title} onClose={onClose}>
         <Stack>
-          <Text>
-            Anyone with this link can download the object until {new Date(link.expiresAtMs).toLocaleString()}.
-          </Text>
+          <Text>Anyone with this link can download the object until {timeOf(link.expiresAtMs)}.</Text>
           <Command label="link">{link.url}</Command>
         </Stack>
       </Dialog>
@@ -82,7 +81,10 @@ export function DeleteObject({ object, onClose }: ObjectDialog) {
         {versionId === undefined ? (
           <DeleteEffect bucket={bucket} />
         ) : (
-          'This removes the version for good. If it is the newest one, the version before it becomes current.'
+          <>
+            This removes the version <code className="inline-code">{versionId}</code> for good. If it is the newest one,
+            the version before it becomes current.
+          </>
         )}
       </Text>
     </ActionDialog>

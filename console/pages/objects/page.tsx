@@ -16,10 +16,10 @@ export function ObjectsPage() {
     window.scrollTo(0, 0);
   }, [folder, key, version]);
   if (bucket === undefined) return <BucketList />;
-  if (key) return <ObjectView key={`${version}/${key}`} object={{ bucket, key, versionId: version }} />;
+  if (key) return <ObjectView key={`${bucket}/${version}/${key}`} object={{ bucket, key, versionId: version }} />;
   return (
     <FolderView
-      key={folder}
+      key={`${bucket}/${folder}`}
       bucket={bucket}
       folder={folder}
       search={search ?? prefix.slice(folder.length)}

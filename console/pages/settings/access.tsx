@@ -42,6 +42,7 @@ function PublicBadge({ bucket }: BucketProps) {
 
 function EditPolicy({ bucket, current, onClose }: Editor<string>) {
   const [text, setText] = useState(current);
+  const isEmpty = text.trim() === '';
   const isForEverybody = /"Principal"\s*:\s*(\{\s*"AWS"\s*:\s*\[?\s*)?"\*"/.test(text) && text.includes('"Allow"');
   const statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `arn:aws:s3:::${bucket}/*` };
   const publicRead = JSON.stringify({ Version: '2012-10-17', Statement: [statement] }, undefined, 2);
@@ -50,8 +51,8 @@ function EditPolicy({ bucket, current, onClose }: Editor<string>) {
       title="Bucket policy"
       label="Save"
       name="policy"
-      value={text.trim() === '' ? null : text}
-      confirmName={isForEverybody ? bucket : undefined}
+      value={isEmpty ? null : text}
+      confirmName={isForEverybody || (isEmpty && current !== '') ? bucket : undefined}
       isWide
       {...{ bucket, onClose }}
     >

@@ -25,7 +25,7 @@ export function SettingsPage() {
   const [buckets, status, versioning] = [useBuckets(), useBucket(bucket), useDocument(bucket, 'versioning')];
   const isAbsent = isMissing(versioning.error) || (buckets.isSuccess && !buckets.isFetching && status === undefined);
   return (
-    <Page title="Bucket settings" above={<Breadcrumbs bucket={bucket} folder="" />}>
+    <Page key={bucket} title="Bucket settings" above={<Breadcrumbs bucket={bucket} folder="" />}>
       {isAbsent ? (
         <Empty icon={SearchX} title="This bucket does not exist">
           It may have been deleted. Choose another one from the list of buckets.

@@ -22,7 +22,7 @@ export function Placement({ status }: { readonly status: BucketStatus }) {
   return (
     <Setting
       title="Copies"
-      description="Each copy is in another failure domain, such as a disk, a node or a rack."
+      description="Each copy is on another volume, and on another node or rack if there are enough."
       edit={mayChange && ((onClose) => <EditPlacement current={status} {...{ bucket, job, onClose }} />)}
     >
       <div>

@@ -4,26 +4,20 @@ import { useState } from 'react';
 import { Link } from 'wouter';
 import type { BucketStatus } from '../../../src/admin/contract.ts';
 import type { GroupStatus } from '../../../src/admin/group-service.ts';
+import { describeState } from '../../../src/command/describe-links.ts';
 import { callAdmin, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Badge } from '../../ui/state.tsx';
+import { replicationOf, toneOf } from '../sites/links.ts';
 import { type Editor, Setting } from './setting.tsx';
-
-const tones = {
-  'in-sync': 'good',
-  'catching-up': 'accent',
-  scanning: 'accent',
-  unreachable: 'warn',
-  stopped: 'bad',
-} as const;
 
 export function Replication({ status: { name: bucket, sites = [] } }: { readonly status: BucketStatus }) {
   const store = useStatus().data;
   const group = store?.group;
-  const links = store?.replication?.find((each) => each.bucket === bucket)?.links;
+  const links = store && replicationOf(store).find((each) => each.bucket === bucket)?.links;
   const [home = group?.self, ...replicas] = sites;
   const mayChange =
     useCan('admin:replicateBucket', { bucket }) && group !== undefined && group.sites.length > 1 && home === group.self;
@@ -39,10 +33,10 @@ export function Replication({ status: { name: bucket, sites = [] } }: { readonly
         <Group gap={6}>
           <Badge tone="accent">{home} (home)</Badge>
           {replicas.map((site) => {
-            const state = links?.find(({ from, to }) => from === home && to === site)?.state;
+            const link = links?.find(({ from, to }) => from === home && to === site);
             return (
-              <Badge key={site} tone={state ? tones[state] : 'neutral'}>
-                {state ? `${site}: ${state.replace('-', ' ')}` : site}
+              <Badge key={site} tone={link ? toneOf([link]) : 'neutral'}>
+                {link ? `${site}: ${describeState([link])}` : site}
               </Badge>
             );
           })}

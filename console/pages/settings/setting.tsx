@@ -2,9 +2,17 @@
 import { Box, Button, CloseButton, Group, Stack, Text, Title } from '@mantine/core';
 import type { UseQueryResult } from '@tanstack/react-query';
 import { type ComponentProps, type ReactNode, useId, useState } from 'react';
-import { type DocumentName, type Documents, putActionOf, putDocument, useDocument } from '../../api/buckets.ts';
+import {
+  type DocumentName,
+  type Documents,
+  getDocument,
+  putActionOf,
+  putDocument,
+  useDocument,
+} from '../../api/buckets.ts';
 import { isDenied } from '../../api/request.ts';
 import { useCan, useSession } from '../../api/session.ts';
+import { useUnchangedCheck } from '../../api/unchanged.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { ErrorNotice } from '../../ui/notice.tsx';
@@ -90,7 +98,9 @@ export function DocumentDialog<Name extends keyof typeof commands>({
   const json = typeof value === 'string' ? value.replace(/\n\s*/g, '') : JSON.stringify(value);
   const command =
     value === null ? `aws s3api ${remove} ${target}` : `aws s3api ${put} ${target} ${option} ${sh`${json}`}`;
-  return <ActionDialog {...dialog} command={command} run={() => putDocument(bucket, name, value)} />;
+  const checkUnchanged = useUnchangedCheck(useDocument(bucket, name).data, () => getDocument(bucket, name));
+  const run = () => checkUnchanged().then(() => putDocument(bucket, name, value));
+  return <ActionDialog {...dialog} command={command} run={run} />;
 }
 
 type RulesProps<Rule> = {

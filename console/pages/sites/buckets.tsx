@@ -166,8 +166,8 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           onClose={onClose}
         >
           <Text>
-            This site’s replica becomes equal to the bucket in site {home}. What only this site has moves to
-            {bucket}.unreplicated.
+            This site’s replica becomes equal to the bucket in site {home}. What only this site has moves to{' '}
+            <code className="inline-code">{bucket}.unreplicated</code>.
           </Text>
         </ActionDialog>
       ),

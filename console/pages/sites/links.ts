@@ -3,6 +3,7 @@ import type { StoreStatus } from '../../../src/admin/contract.ts';
 import type { GroupSiteStatus } from '../../../src/admin/group-service.ts';
 import type { BucketReplicationStatus, LinkStatus } from '../../../src/admin/replication-status.ts';
 import { printTime } from '../../../src/command/describe-links.ts';
+import { printBytes } from '../../../src/command/print.ts';
 import type { Tone } from '../../ui/state.tsx';
 
 export const siteTones = {
@@ -18,6 +19,10 @@ export function toneOf(links: readonly LinkStatus[]): Tone {
   if (states.has('stopped') || states.has('unreachable')) return 'bad';
   if (states.has('scanning')) return 'warn';
   return states.has('catching-up') ? 'accent' : 'good';
+}
+
+export function describeBandwidth(limitBytesPerSecond: number | undefined): string {
+  return limitBytesPerSecond === undefined ? 'no limit' : `up to ${printBytes(limitBytesPerSecond)}/s`;
 }
 
 /** The oldest watermark holds for all the links. */

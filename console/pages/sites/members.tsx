@@ -5,7 +5,6 @@ import type { StoreStatus } from '../../../src/admin/contract.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../src/admin/group-service.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { printSkew } from '../../../src/command/describe-links.ts';
-import { printBytes } from '../../../src/command/print.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';
@@ -18,7 +17,7 @@ import { useShowResult } from '../../ui/result.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { InviteButton } from './connect.tsx';
 import { FailoverDialog } from './failover.tsx';
-import { siteTones } from './links.ts';
+import { describeBandwidth, siteTones } from './links.ts';
 
 type Props = { readonly store: StoreStatus; readonly group: GroupStatus };
 type Closable = { readonly onClose: () => void };
@@ -31,8 +30,7 @@ export function Members({ store, group }: Props) {
     { head: 'Clock', cell: ({ clockSkewMs: ms }) => ms !== undefined && printSkew(ms) },
     {
       head: 'Bandwidth',
-      cell: ({ name, limitBytesPerSecond: rate }) =>
-        name !== group.self && (rate === undefined ? 'no limit' : `up to ${printBytes(rate)}/s`),
+      cell: ({ name, limitBytesPerSecond: rate }) => name !== group.self && describeBandwidth(rate),
     },
     {
       head: 'Actions',

@@ -37,11 +37,11 @@ export function SitesPage() {
             {group === undefined ? <Alone /> : <Links store={store} group={group} />}
             <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
-            {group && <Verifications replication={store.replication ?? []} self={group.self} />}
-            <Undo kept={store.kept ?? []} />
-            <Targets targets={store.targets ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
+            <Undo kept={store.kept ?? []} />
+            {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             {group && <Members store={store} group={group} />}
+            <Targets targets={store.targets ?? []} />
             <Edges edges={store.edges ?? []} />
           </Results>
         )}

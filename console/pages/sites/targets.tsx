@@ -9,6 +9,7 @@ import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge, type Tone } from '../../ui/state.tsx';
+import { describeBandwidth } from './links.ts';
 
 const states = {
   'in-sync': { text: 'in sync', tone: 'good' },
@@ -43,11 +44,11 @@ const columns: readonly Column<TargetStatus>[] = [
   {
     head: 'Pending',
     cell: ({ pendingObjects: count, pendingBytes }) =>
-      count > 0 && `${counted(count, 'object')} (${printBytes(pendingBytes)})`,
+      count === 0 ? 'none' : `${counted(count, 'object')} (${printBytes(pendingBytes)})`,
   },
   {
     head: 'Bandwidth',
-    cell: ({ limitBytesPerSecond: rate }) => (rate === undefined ? 'no limit' : `up to ${printBytes(rate)}/s`),
+    cell: ({ limitBytesPerSecond: rate }) => describeBandwidth(rate),
   },
 ];
 

@@ -1,12 +1,13 @@
 /** The deleted versions that this site keeps, and the undo of deletes. The section is hidden if there are none. */
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
-import { useEffect, useRef, useState } from 'react';
+import { useState } from 'react';
 import type { KeptVersions, UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { describeUndo } from '../../../src/command/describe-undo.ts';
 import { printBytes, printCount, printDuration } from '../../../src/command/print.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
+import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';
 import { sh } from '../../ui/command.tsx';
@@ -20,11 +21,11 @@ import { Badge } from '../../ui/state.tsx';
 export function Undo({ kept }: { readonly kept: readonly KeptVersions[] }) {
   const [first] = kept;
   if (first === undefined) return null;
-  const time = printDuration(first.windowMs);
+  const time = printDuration(first.windowMs).replace(/ 0 \w+$/, '');
   return (
     <Section
       title="Undo deletes"
-      description={`This site keeps the versions that other sites delete for ${time}, and can write them again.`}
+      description={`When another site deletes a version, this site keeps it for ${time} and can write it again.`}
       isFlush
     >
       <DataTable label="Buckets with deletes" columns={columns} rows={kept} keyOf={({ bucket }) => bucket} />
@@ -44,7 +45,7 @@ const columns: readonly Column<KeptVersions>[] = [
     head: 'Mass deletion',
     cell: ({ massDeletion: found }) =>
       found === undefined ? (
-        'None'
+        'none'
       ) : (
         <Badge tone="bad">
           {printCount(found.objects)} of {counted(found.objectsBefore, 'object')}
@@ -60,7 +61,7 @@ function Actions(kept: KeptVersions) {
     <Group gap="xs" justify="flex-end" wrap="nowrap">
       <ActionButton
         id={`accept:${bucket}`}
-        label="Accept…"
+        label="Accept"
         look="small"
         applies={massDeletion !== undefined}
         needs={{ action: 'admin:acceptDeletion', bucket }}
@@ -78,7 +79,7 @@ function Actions(kept: KeptVersions) {
       />
       <ActionButton
         id={`undo:${bucket}`}
-        label="Undo…"
+        label="Undo"
         look="small"
         needs={{ action: 'admin:undoDeletes', bucket }}
         dialog={(onClose) => <UndoDialog {...kept} onClose={onClose} />}
@@ -95,17 +96,10 @@ function localTime(ms: number): string {
 /** `undo` resolves with the result in words. It is aborted when the component disappears. */
 function useUndo({ bucket, prefix, sinceMs }: UndoRequest) {
   const [progress, setProgress] = useState<UndoProgress>();
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
+  const newSignal = useNewSignal();
   const undo = async (dryRun: boolean) => {
-    running.current?.abort();
-    running.current = new AbortController();
     let text = '';
-    for await (const report of streamAdmin(
-      'undoDeletes',
-      { bucket, prefix, sinceMs, dryRun },
-      running.current.signal,
-    )) {
+    for await (const report of streamAdmin('undoDeletes', { bucket, prefix, sinceMs, dryRun }, newSignal())) {
       if (!dryRun) setProgress(report);
       text = [describeUndo(report, { dryRun }), ...(report.notes ?? [])].join(' ');
     }
@@ -161,7 +155,7 @@ function UndoDialog({ bucket, massDeletion, onClose }: KeptVersions & { readonly
           loading={preview.isPending}
           onClick={() => preview.mutate()}
         >
-          Preview
+          Dry run
         </Button>
       </Group>
       <ErrorNotice error={preview.error} />

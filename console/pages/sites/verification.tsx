@@ -1,21 +1,24 @@
 /** The last verification of each replica, and a dialog that runs a new one. */
-import { Button, Checkbox, Stack, Text } from '@mantine/core';
-import { useEffect, useRef, useState } from 'react';
+import { Checkbox, Stack, Text } from '@mantine/core';
+import { useState } from 'react';
 import type { BucketReplicationStatus } from '../../../src/admin/replication-status.ts';
 import { describeCounts, type LastVerification, type Verification } from '../../../src/admin/verification.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { streamAdmin } from '../../api/admin.ts';
-import { useCan } from '../../api/session.ts';
-import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
+import { useNewSignal } from '../../api/signal.ts';
+import { ActionDialog } from '../../ui/action-dialog.tsx';
+import { ActionButton } from '../../ui/actions.tsx';
 import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
+import { useShowResult } from '../../ui/result.tsx';
 import { Badge } from '../../ui/state.tsx';
 
 type Row = Pick<Verification, 'bucket' | 'home' | 'replica'> & { readonly last: LastVerification | undefined };
 
 const columns: readonly Column<Row>[] = [
-  { head: 'Bucket', cell: ({ bucket }) => bucket },
+  { head: 'Bucket', cell: ({ bucket }) => <Named>{bucket}</Named> },
   { head: 'Sites', cell: ({ home, replica }) => `${home} and ${replica}` },
   { head: 'Result', cell: ({ last }) => <LastResult last={last} /> },
   { head: 'Verified', cell: ({ last }) => last?.endedAtMs !== undefined && <Ago ms={last.endedAtMs} /> },
@@ -24,9 +27,6 @@ const columns: readonly Column<Row>[] = [
 type Props = { readonly replication: readonly BucketReplicationStatus[]; readonly self: string };
 
 export function Verifications({ replication, self }: Props) {
-  const mayVerify = useCan('admin:verifySites');
-  const [isAsking, setAsking] = useState(false);
-  const [results, setResults] = useState<readonly Verification[]>();
   const rows = replication.flatMap(({ bucket, home, sites, verifications = [] }) =>
     (home === self ? sites.slice(1) : [self]).map((replica) => ({
       ...{ bucket, home, replica },
@@ -39,17 +39,16 @@ export function Verifications({ replication, self }: Props) {
       title="Verification"
       description="Each replica is compared with its home on a schedule, by default once a week."
       actions={
-        mayVerify && (
-          <Button variant="default" onClick={() => setAsking(true)}>
-            Verify
-          </Button>
-        )
+        <ActionButton
+          id="verify"
+          label="Verify"
+          needs={{ action: 'admin:verifySites' }}
+          dialog={(onClose) => <VerifyDialog self={self} onClose={onClose} />}
+        />
       }
       isFlush
     >
       <DataTable label="Verifications" columns={columns} rows={rows} keyOf={nameOf} />
-      {isAsking && <VerifyDialog onResults={setResults} onClose={() => setAsking(false)} />}
-      {results && !isAsking && <Results results={results} onClose={() => setResults(undefined)} />}
     </Section>
   );
 }
@@ -66,26 +65,30 @@ function LastResult({ last }: Pick<Row, 'last'>) {
   return <Badge tone="good">{describeCounts(last)}</Badge>;
 }
 
-type DialogProps = { readonly onResults: (results: readonly Verification[]) => void; readonly onClose: () => void };
-
 /** Closing the dialog ends the verification. */
-function VerifyDialog({ onResults, onClose }: DialogProps) {
+function VerifyDialog({ self, onClose }: { readonly self: string; readonly onClose: () => void }) {
   const [repair, setRepair] = useState(false);
   const [progress, setProgress] = useState<Verification>();
-  const running = useRef<AbortController>(undefined);
-  useEffect(() => () => running.current?.abort(), []);
+  const newSignal = useNewSignal();
+  const showResult = useShowResult();
   const run = async () => {
-    running.current = new AbortController();
     const results: Verification[] = [];
-    for await (const update of streamAdmin('verifySites', { repair }, running.current.signal)) {
+    for await (const update of streamAdmin('verifySites', { repair }, newSignal())) {
       if (update.state === 'running') setProgress(update);
       else results.push(update);
     }
-    onResults(results);
+    showResult({ title: 'Result of the verification', body: <Verdicts results={results} />, isWide: true });
   };
   const command = `copyset site verify${repair ? ' --repair' : ''}`;
   return (
-    <ActionDialog title="Verify the sites" label="Start" command={command} run={run} onClose={onClose}>
+    <ActionDialog
+      title="Verify the sites"
+      label="Start"
+      command={command}
+      confirmName={repair ? self : undefined}
+      run={run}
+      onClose={onClose}
+    >
       <Text>
         This compares all versions and settings while clients keep writing. It stops if you close this dialog.
       </Text>
@@ -109,30 +112,26 @@ const differenceColumns: readonly Column<Verification['differences'][number]>[] 
   { head: 'Repaired', cell: ({ isRepaired }) => (isRepaired ? 'yes' : 'no') },
 ];
 
-function Results({ results, onClose }: { readonly results: readonly Verification[]; readonly onClose: () => void }) {
+function Verdicts({ results }: { readonly results: readonly Verification[] }) {
   return (
-    <Dialog title="Result of the verification" onClose={onClose} isWide>
-      <Stack>
-        {results.map((result) => {
-          const { state, found, repaired, differences, error } = result;
-          const verdict = error
-            ? `not verified. ${error}`
-            : describeCounts({ differences: found - repaired, repaired });
-          return (
-            <Stack key={nameOf(result)} gap="xs">
-              <Notice tone={tones[state]}>{`${nameOf(result)}: ${verdict}`}</Notice>
-              {found > 0 && (
-                <DataTable
-                  label={`Differences in ${nameOf(result)}`}
-                  columns={differenceColumns}
-                  rows={differences}
-                  keyOf={(difference) => `${differences.indexOf(difference)}`}
-                />
-              )}
-            </Stack>
-          );
-        })}
-      </Stack>
-    </Dialog>
+    <Stack>
+      {results.map((result) => {
+        const { state, found, repaired, differences, error } = result;
+        const verdict = error ? `not verified. ${error}` : describeCounts({ differences: found - repaired, repaired });
+        return (
+          <Stack key={nameOf(result)} gap="xs">
+            <Notice tone={tones[state]}>{`${nameOf(result)}: ${verdict}`}</Notice>
+            {found > 0 && (
+              <DataTable
+                label={`Differences in ${nameOf(result)}`}
+                columns={differenceColumns}
+                rows={differences}
+                keyOf={(difference) => `${differences.indexOf(difference)}`}
+              />
+            )}
+          </Stack>
+        );
+      })}
+    </Stack>
   );
 }

@@ -67,7 +67,7 @@ export function StoragePage() {
   );
   return (
     <Results>
-      <Page title="Storage" description="The disks that hold the copies of your data." actions={actions}>
+      <Page title="Storage" description="The volumes that hold the copies of your data." actions={actions}>
         <Loaded query={status}>
           {(store) => (
             <>

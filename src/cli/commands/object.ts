@@ -95,7 +95,8 @@ function describe({ digest, holds, fromByte, bytes, placement, copies }: BlockCo
 }
 
 function describePlacement({ rule, copies, partition, spread, movesTo, repairSinceMs }: BlockPlacement): string {
-  const apart = copies === 1 ? '' : `, each on its own ${spread}`;
+  // By default a volume is its own domain of the level `disk`, even if it shares a device with others.
+  const apart = copies === 1 ? '' : `, each on its own ${spread === 'disk' ? 'volume' : spread}`;
   return [
     `${copies} ${copies === 1 ? 'copy' : 'copies'}, placement ${rule}, partition ${partition}${apart}`,
     ...(movesTo === undefined ? [] : [`the object will move to ${movesTo}`]),

@@ -93,6 +93,32 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(await contents()).toEqual(['new', 'dropped', 'new']);
   });
 
+  test('keeps a rule that another client has added in the meantime', async () => {
+    const shared = { Bucket: 'shared' };
+    await s3.createBucket(shared);
+    await using visit = await open('/buckets/shared/settings');
+    const { page } = visit;
+    await visit.section('Lifecycle').getByRole('button', { name: 'Add rule' }).click();
+    const Rules = [{ ID: 'theirs', Status: 'Enabled' as const, Filter: { Prefix: 'tmp/' }, Expiration: { Days: 1 } }];
+    await s3.putBucketLifecycleConfiguration({ ...shared, LifecycleConfiguration: { Rules } });
+    await page.getByLabel('Abort uploads').fill('3');
+    await page.keyboard.press('Enter');
+    await page.getByText('changed elsewhere').waitFor();
+    expect((await s3.getBucketLifecycleConfiguration(shared)).Rules).toEqual(Rules);
+  });
+
+  test('keeps an object that another client has written in the meantime', async () => {
+    await using visit = await open(pathOf(Bucket, { prefix: 'raced/' }));
+    const { page } = visit;
+    await page.route(
+      (url) => targetOf(url).endsWith('?uploads='),
+      (route) => put('raced/large', 'theirs').then(() => route.continue()),
+    );
+    await choose(visit, 'Upload', { name: 'large', mimeType: 'text/plain', buffer: Buffer.alloc(8 * MiB + 1) });
+    await page.getByText('An object with this name exists').waitFor();
+    expect(await contentOf(s3, Bucket, 'raced/large')).toBe('theirs');
+  });
+
   test('continues an upload after a reload, without the parts of another file', async () => {
     await using visit = await open('/objects');
     await sites.paris.client().createBucket({ Bucket: 'resumed' });

@@ -52,6 +52,8 @@ export async function continueUpload(
   // The file keeps its name, size and time.
   await file.write('another file', 2.5 * partBytes);
   await utimes(path, 1e9, 1e9);
+  await choose(visit, 'Select the file', { name: 'other.bin', mimeType: 'text/plain', buffer: Buffer.from('other') });
+  await page.getByText('Select weights.bin, not other.bin, to continue').waitFor();
   const requests = recordRequests(visit);
   await choose(visit, 'Select the file', path);
   await page.getByText('1 of 1 file uploaded').waitFor({ timeout });

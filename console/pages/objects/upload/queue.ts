@@ -23,6 +23,8 @@ export type Upload = Destination & {
   stop?: AbortController;
 };
 
+class ObjectExists extends Error {}
+
 const storagePrefix = 'copyset-upload:';
 const idOf = ({ user, bucket, key }: Destination) => storagePrefix + JSON.stringify([user, bucket, key]);
 
@@ -93,7 +95,9 @@ function startQueued(): void {
   for (const upload of queue.splice(0, maxParallel - sending.size)) {
     upload.state = 'sending';
     const sent: Promise<unknown> = send(upload)
-      .catch((error: unknown) => Object.assign(upload, { state: 'failed', error }))
+      .catch((error: unknown) =>
+        Object.assign(upload, { state: error instanceof ObjectExists ? 'exists' : 'failed', error }),
+      )
       .finally(() => {
         sending.delete(sent);
         startQueued();
@@ -106,12 +110,14 @@ function startQueued(): void {
 async function send(upload: Upload): Promise<void> {
   const { user, bucket, key, bytes, file, uploadId, stop } = upload;
   if (file === undefined || stop === undefined || stop.signal.aborted) return;
-  if (!upload.mayReplace && (await exists(upload, stop.signal))) {
-    upload.state = 'exists';
-    return;
-  }
+  const refuseToReplace = async () => {
+    if (!upload.mayReplace && (await exists(upload, stop.signal))) throw new ObjectExists();
+  };
+  await refuseToReplace();
   await uploadFile({
     ...{ bucket, key, file, uploadId, signal: stop.signal },
+    // The parts may take hours. `If-None-Match` is not used, because it needs the home of a multi-primary bucket.
+    beforeCompletion: refuseToReplace,
     onCreated: (created) => {
       upload.uploadId = created;
       localStorage.setItem(idOf(upload), JSON.stringify({ user, bucket, key, bytes, uploadId: created }));

@@ -1,4 +1,5 @@
 import { Box, Button, CloseButton, FileButton, Group, Stack, Text } from '@mantine/core';
+import { useState } from 'react';
 import { counted } from '../../../../src/base/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/command/print.ts';
 import { useSession } from '../../../api/session.ts';
@@ -54,13 +55,21 @@ export function Uploads({ bucket }: { readonly bucket: string }) {
 function UploadRow({ upload }: { readonly upload: Upload }) {
   const { state, bytes, sentBytes, error } = upload;
   const name = printLine(upload.key);
+  const [wrongName, setWrongName] = useState<string>();
+  const resume = (file: File | null) => {
+    if (file === null) return;
+    if (file.name === upload.key.split('/').at(-1)) addUpload(upload, file);
+    else setWrongName(file.name);
+  };
+  const advice =
+    wrongName === undefined ? 'Select the file again' : `Select ${nameOf(upload.key)}, not ${printLine(wrongName)},`;
   const text = {
     waiting: `${printBytes(bytes)}, waiting`,
     sending: `${printBytes(sentBytes)} of ${printBytes(bytes)}`,
     done: printBytes(bytes),
     failed: error instanceof Error ? sentence(error.message) : '',
     exists: 'An object with this name exists.',
-    interrupted: `This upload of ${printBytes(bytes)} was interrupted. Select the file again to continue.`,
+    interrupted: `This upload of ${printBytes(bytes)} was interrupted. ${advice} to continue.`,
   }[state];
   return (
     <Group wrap="nowrap" gap="sm">
@@ -84,7 +93,7 @@ function UploadRow({ upload }: { readonly upload: Upload }) {
         </Button>
       )}
       {state === 'interrupted' && (
-        <FileButton onChange={(file) => file && addUpload(upload, file)}>
+        <FileButton onChange={resume}>
           {(props) => (
             <Button variant="default" size="xs" {...props}>
               Select the file
