@@ -46,6 +46,7 @@ const lines: Readonly<Record<string, string>> = {
   import: 's3://models s3://models --from-endpoint http://127.0.0.1:1',
   export: 's3://models /dev/null/none',
   failover: 'models',
+  undo: 's3://models --since 1h',
   'cache set': 'models/a /dev/null',
   balancer: 'nginx',
   shards: 's3://models --workers 2',

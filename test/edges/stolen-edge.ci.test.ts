@@ -160,7 +160,7 @@ test('the change log does not show what was deleted before the theft', async () 
 test('an edge that does not read its answers gets only a few of them', async () => {
   const upstream = { parts: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
   const method = serveEdges(upstream).find(({ name }) => name === syncEdge.name);
-  const begin = (name: string) =>
+  const begin = async (name: string) =>
     method?.answer({ name, number: 0 }, syncEdge.request.encode({ report }), {})[Symbol.asyncIterator]().next();
   await expect(Promise.all(Array.from({ length: 20 }, () => begin('thief')))).rejects.toMatchObject({ code: 'busy' });
   expect(await begin('other')).toMatchObject({ done: false });

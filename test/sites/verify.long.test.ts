@@ -113,7 +113,8 @@ test('equal sites exchange little, and ten differences are found and repaired', 
     const { code, last } = await runCommand(['site', 'verify', ...flags, '--dir', site.directory]);
     const [bytes, seconds] = [wireBytes() - before, Math.round((performance.now() - startMs) / 1000)];
     const result = last as Verification;
-    if (isFullRun) console.log(`${result.state}: ${result.versions} versions, ${bytes} bytes, ${seconds} s`);
+    if (isFullRun)
+      console.log(`${result.state}: ${result.versions} versions, ${bytes} bytes, ${seconds} s`, result.error ?? '');
     return { code, bytes, ...result };
   };
   const status = async (site: TestSite) => (await runWithText(['status', '--dir', site.directory])).out;
