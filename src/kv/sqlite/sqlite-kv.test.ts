@@ -45,6 +45,18 @@ kvConformance('sqlite', () => openAt(newPath(), 'full'), {
 stagingConformance('sqlite', openNew, { runs: 30 });
 
 describe('sqlite', () => {
+  test('a long scan lets other work run', async () => {
+    const kv = await openNew();
+    await Promise.all(Array.from({ length: 500 }, (_, at) => kv.commit({ put: [pair(`key ${at}`)] })));
+    let hasRun = false;
+    setImmediate(() => {
+      hasRun = true;
+    });
+    for (let page = 0; page < 4; page++) await kv.range({ from: utf8('key'), limit: 500 });
+    expect(hasRun).toBe(true);
+    await kv.close();
+  });
+
   test('acknowledged commits are in the files without closing the store', async () => {
     const kv = await openAt(newPath(), 'full');
     await Promise.all(Array.from({ length: 300 }, (_, at) => kv.commit({ put: [pair(`key ${at}`)] })));

@@ -64,6 +64,8 @@ const queueLimits: CommitQueueLimits = {
 const cacheLimits: EntryCacheLimits = { maxEntries: 8192, maxBytes: 8 * MiB };
 const maxWaitingWriters = 1024;
 const trimStep = 512;
+/** SQLite reads without waiting, so a long scan must pause after this many entries, or no request would be served. */
+const entriesPerTurn = 500;
 
 /**
  * Opens or creates the file. Rejects damaged files, files of other programs or newer formats, and old SQLite versions.
@@ -110,6 +112,7 @@ export class SqliteKv implements StagingKv {
     gather: () => nextTurn(),
   });
   #status: KvStatus;
+  #entriesSinceTurn = 0;
   #restoring = false;
   /** Why all calls are refused: the store has failed or was closed. */
   #refusal: CopysetError | undefined;
@@ -150,6 +153,10 @@ export class SqliteKv implements StagingKv {
   }
 
   async range(query: RangeQuery, options: CallOptions = {}): Promise<RangeResult> {
+    if (query.limit > 1 && this.#entriesSinceTurn >= entriesPerTurn) {
+      await nextTurn();
+      this.#entriesSinceTurn = 0;
+    }
     this.#admitRead(options);
     checkRange(query);
     const { revision } = this.#status;
@@ -158,6 +165,7 @@ export class SqliteKv implements StagingKv {
     const entries = this.#transactions.read(() => this.#reader.range(query));
     const more = entries.length > query.limit;
     if (more) entries.pop();
+    this.#entriesSinceTurn += entries.length;
     this.#cache.keepFirst(query, { entries, more });
     return { entries, revision, more };
   }
