@@ -9,7 +9,6 @@
  * 3. No newer version has the same content. Otherwise nothing is hidden, or the version has been restored.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import { afterTurn } from '../base/clock.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BucketRecord } from './records/bucket.ts';
 import { siteNumberOf, versionCodec, versionsIn } from './records/version.ts';
@@ -20,8 +19,6 @@ const decoder = versionCodec.only(
   ...(['key', 'stamp', 'site', 'parentStamp', 'parentSite', 'isNull', 'isDeleteMarker', 'modifiedAtMs'] as const),
   ...(['bytes', 'etag', 'contentType', 'metadata'] as const),
 );
-
-const versionsPerTurn = 500;
 
 export type ComparedVersion = ReturnType<typeof decoder.decode>;
 
@@ -45,14 +42,11 @@ export async function* scanForConflicts(
   { prefix, signal }: CallOptions & { readonly prefix?: string | undefined } = {},
 ): AsyncGenerator<VersionConflict | undefined> {
   let newer: NewerVersions | undefined;
-  let count = 0;
   for await (const { record } of scanRecords(kv, decoder, versionsIn(bucket.id, prefix), { signal })) {
     if (newer?.current.key !== record.key) newer = new NewerVersions(record);
     const conflict = newer.findConflict(record);
     newer.add(record);
     yield conflict;
-    // Reads from SQLite never wait, so a long scan would keep requests from being served.
-    if (++count % versionsPerTurn === 0) await new Promise<void>(afterTurn);
   }
 }
 

@@ -5,7 +5,6 @@
 
 import type { CallOptions } from '../../base/async/abort.ts';
 import { compareBytes, successor, utf8 } from '../../base/bytes.ts';
-import { afterTurn } from '../../base/clock.ts';
 import type { Expectation, Kv } from '../../kv/kv.ts';
 import { keepsVersions, stillCurrent } from '../find-version.ts';
 import { protectionOf } from '../object-lock.ts';
@@ -48,14 +47,12 @@ export type DueQuery = CallOptions & {
 /** One version that the scan has read. */
 export type ScanStep = { readonly key: string; readonly due: DueVersion | undefined };
 
-const recordsPerTurn = 500;
 /** A commit has room for this many expectations about newer versions. */
 const maxWitnesses = 32;
 
 /** Yields a step for each version under the prefixes of the rules, in the order of the object keys. */
 export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuery): AsyncGenerator<ScanStep> {
   const start = query.after === undefined ? new Uint8Array(0) : versionsOf(bucket.id, query.after).to;
-  let count = 0;
   for (const prefix of prefixesOf(query.lifecycle.rules.filter(expiresVersions))) {
     const { from, to } = versionsIn(bucket.id, prefix);
     if (compareBytes(start, to) >= 0) continue;
@@ -67,8 +64,6 @@ export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuer
         yield* history?.end() ?? [];
         history = new KeyHistory(bucket, query, version);
       }
-      // Reads from SQLite never wait, so a long scan would keep requests from being served.
-      if (++count % recordsPerTurn === 0) await new Promise<void>(afterTurn);
     }
     yield* history?.end() ?? [];
   }
@@ -76,12 +71,10 @@ export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuer
 
 export async function* findDueUploads(kv: Kv, bucket: BucketRecord, query: DueQuery): AsyncGenerator<DueUpload> {
   const { lifecycle, nowMs, signal } = query;
-  let count = 0;
   for (const prefix of prefixesOf(lifecycle.rules.filter((rule) => rule.abortUploadsAfterDays !== undefined))) {
     for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(bucket.id, prefix), { signal })) {
       const expiration = uploadExpiration(lifecycle, upload.record);
       if (expiration !== undefined && expiration.atMs <= nowMs) yield { ...expiration, upload };
-      if (++count % recordsPerTurn === 0) await new Promise<void>(afterTurn);
     }
   }
 }

@@ -79,16 +79,11 @@ export async function rewrapAll(context: ObjectContext, options: RewrapOptions):
   );
 }
 
-const versionsPerTurn = 500;
-
-async function* encryptedVersions({ kv, clock }: ObjectContext, options: CallOptions) {
-  let count = 0;
+async function* encryptedVersions({ kv }: ObjectContext, options: CallOptions) {
   // The kept versions come last, so that a version that a replica removes meanwhile is not missed.
   for (const range of [allVersions, allKept]) {
     for await (const version of scanRecords(kv, versionCodec, range, options)) {
       if (version.record.encryption !== undefined) yield version;
-      // Reads from SQLite never wait, so a long scan would keep requests from being served.
-      if (++count % versionsPerTurn === 0) await clock.sleep(0, options);
     }
   }
 }

@@ -18,8 +18,8 @@ import {
   versionsOf,
 } from '../../catalog/records/version.ts';
 import { realIdOf } from '../../catalog/stamps.ts';
+import { scanRecords } from '../../catalog/stored.ts';
 import type { SiteParts } from '../parts.ts';
-import { scanPolitely } from './tend-kept.ts';
 
 export type Scope = CallOptions & {
   readonly parts: SiteParts;
@@ -44,14 +44,14 @@ const scannedDecoder = versionCodec.only('key', 'isDeleteMarker', 'modifiedAtMs'
 export async function* planUndo(scope: Scope): AsyncGenerator<Decision> {
   const { parts, bucket, prefix, sinceMs } = scope;
   let lastKey = '';
-  for await (const { record } of scanPolitely(parts, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
+  for await (const { record } of scanRecords(parts.context.kv, scannedDecoder, keptIn(bucket.id, prefix), scope)) {
     if (record.key === lastKey) continue;
     lastKey = record.key;
     yield* planKey(scope, record.key);
   }
   if (!keepsVersions(bucket)) return;
   lastKey = '';
-  for await (const { record } of scanPolitely(parts, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
+  for await (const { record } of scanRecords(parts.context.kv, scannedDecoder, versionsIn(bucket.id, prefix), scope)) {
     const isCurrent = record.key !== lastKey;
     lastKey = record.key;
     if (!isCurrent || !record.isDeleteMarker || record.modifiedAtMs < sinceMs) continue;
@@ -131,7 +131,12 @@ function isUndoneMarker({ isDeleteMarker, modifiedAtMs }: VersionRecord, sinceMs
 async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
   let [current, base, replaceable]: (VersionRecord | undefined)[] = [];
   const originals = new Set<string>();
-  for await (const { record } of scanPolitely(scope.parts, versionCodec, versionsOf(scope.bucket.id, key), scope)) {
+  for await (const { record } of scanRecords(
+    scope.parts.context.kv,
+    versionCodec,
+    versionsOf(scope.bucket.id, key),
+    scope,
+  )) {
     current ??= record;
     if (!isUndoneMarker(record, scope.sinceMs)) base ??= record;
     if (record.isNull && !record.isDeleteMarker) replaceable ??= record;
@@ -142,7 +147,7 @@ async function readStored(scope: Scope, key: string): Promise<StoredVersions> {
 
 /** Yields the versions of the key that were removed in the time of the undo, newest first. */
 async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionRecord> {
-  for await (const { record } of scanPolitely(scope.parts, versionCodec, keptOf(scope.bucket.id, key), scope))
+  for await (const { record } of scanRecords(scope.parts.context.kv, versionCodec, keptOf(scope.bucket.id, key), scope))
     if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
 }
 

@@ -11,7 +11,6 @@ import { versionCodec, versionsIn } from '../../catalog/records/version.ts';
 import {
   collectRecords,
   emptyRange,
-  type KeyRange,
   maxAttempts,
   readRecord,
   type Stored,
@@ -24,7 +23,6 @@ import type { SiteParts } from '../parts.ts';
 import { notableLoss, recentLosses } from './losses.ts';
 
 const deletesPerCommit = 64;
-const recordsPerTurn = 500;
 /** Finding the expired versions reads all kept ones, so they may be this part of the window overdue. */
 const overdueRatio = 1 / 24;
 /** A count of a bucket's objects is trusted for this long. */
@@ -123,25 +121,11 @@ export class KeptVersionsTender {
 
 async function countObjects(parts: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
   let [count, lastKey] = [0, ''];
-  for await (const { record } of scanPolitely(parts, visibleDecoder, versionsIn(id), options)) {
+  for await (const { record } of scanRecords(parts.context.kv, visibleDecoder, versionsIn(id), options)) {
     if (record.key !== lastKey && !record.isDeleteMarker && ++count >= limit) break;
     lastKey = record.key;
   }
   return count;
-}
-
-/** Reads from SQLite never wait, so a long scan without pauses would keep requests from being served. */
-export async function* scanPolitely<R>(
-  { context: { kv, clock } }: SiteParts,
-  decoder: { decode(bytes: Uint8Array): R },
-  range: KeyRange,
-  options: CallOptions,
-): AsyncGenerator<Stored<R>> {
-  let count = 0;
-  for await (const stored of scanRecords(kv, decoder, range, options)) {
-    yield stored;
-    if (++count % recordsPerTurn === 0) await clock.sleep(0, options);
-  }
 }
 
 type Selection = {
@@ -169,7 +153,7 @@ export async function giveUp(parts: SiteParts, { bucketId, prefix, upToMs, dryRu
     if (batch.length > 0 && dryRun !== true)
       await changeTally(parts, bucketId, { update, delete: batch.map(({ key }) => key) }, options);
   };
-  for await (const kept of scanPolitely(parts, keptDecoder, keptIn(bucketId, prefix), options)) {
+  for await (const kept of scanRecords(parts.context.kv, keptDecoder, keptIn(bucketId, prefix), options)) {
     const { removedAtMs = 0 } = kept.record;
     if (removedAtMs > upToMs) result.oldestLeftMs = Math.min(result.oldestLeftMs, removedAtMs);
     else if (due.push(kept) === deletesPerCommit) await flush();

@@ -46,7 +46,7 @@ export class LocalCopy {
 
   /** Yields the first `limit` versions within the bounds, in key order. */
   async *pages({ after, last }: Bounds, limit = Number.POSITIVE_INFINITY): AsyncGenerator<readonly Listed[]> {
-    const { kv, clock } = this.#parts.context;
+    const { kv } = this.#parts.context;
     const all = rangeAfter(versionsIn(this.#bucket), after);
     const to = last === undefined || compareBytes(last, all.to) >= 0 ? all.to : successor(last);
     for (let [from, left] = [all.from, limit]; left > 0 && compareBytes(from, to) < 0; ) {
@@ -55,8 +55,6 @@ export class LocalCopy {
       yield page;
       if (!more) return;
       [from, left] = [successor((page.at(-1) as Listed).key), left - page.length];
-      // Reads from SQLite never wait, so a long scan would keep requests from being served.
-      await clock.sleep(0, this.#call);
     }
   }
 
