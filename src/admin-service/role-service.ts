@@ -90,7 +90,9 @@ async function checkKeys({ storage }: Parts, { accessKeys = [] }: Partial<RoleTr
 }
 
 function changedTrust({ signOn }: Parts, old: RoleTrust, given: Partial<RoleTrust>): RoleTrust {
-  const merged = { ...old, ...given };
+  // The keys of a former issuer must not be able to sign for the new one.
+  const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
+  const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };
   const usesTokens = merged.groups.length + merged.subjects.length > 0;
   const issuer = merged.issuer ?? (usesTokens ? signOn?.issuer : undefined);
   const isForConsole = signOn !== undefined && issuer === signOn.issuer && merged.audiences.length === 0;

@@ -120,6 +120,8 @@ test('a role trusts groups and patterns of its own issuer only, whose keys it ma
   const secret = JSON.stringify({ keys: [key.privateKey.export({ format: 'jwk' })] });
   for (const change of [{ jwks: secret }, { issuer: 'http://cluster.invalid' }, { audiences: [] }])
     await expect(a.admin.setRole({ name: 'team', ...change })).rejects.toMatchObject({ code: 'request.invalid' });
+  await a.admin.setRole({ name: 'team', issuer: 'https://127.0.0.1:1' });
+  expect(await resultOf({ sub: 'pod:ml:any', iss: 'https://127.0.0.1:1' })).not.toBe('200');
 });
 
 test('a new key of the provider is fetched, and its failures are bounded and counted', async () => {
