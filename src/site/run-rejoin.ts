@@ -28,12 +28,12 @@ export async function rejoin(parts: SiteParts, name: string, options: CallOption
     // The replica is left as it is unless its home answers.
     await askAbout({ parts, bucket, site: bucket.sites.home }, readHead, { beginsScan: false }, options);
     await requestRejoin(context, bucket, options);
-    return bucket;
   };
-  const bucket = await withCurrentRoles(parts, name, begin, options);
+  // The settings are read first, because learning of a forced failover starts a rejoin that changes them.
+  const before = new Map(Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record)));
+  await withCurrentRoles(parts, name, begin, options);
   const link = await waitForEnd(context, name, options);
   const { setAside = 0, undoneDeletes = 0 } = link.rejoin ?? {};
-  const before = new Map(Object.entries(sharedSettings(bucket)));
   const changedSettings = Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record))
     .filter(([setting, value]) => JSON.stringify(value) !== JSON.stringify(before.get(setting)))
     .map(([setting]) => setting)
