@@ -24,7 +24,9 @@ export type Key = { readonly accessKeyId: string; readonly secretAccessKey: stri
 
 const executablePath = (process.env.PATH ?? '')
   .split(delimiter)
-  .flatMap((directory) => ['chromium', 'chromium-browser', 'google-chrome'].map((name) => join(directory, name)))
+  .flatMap((directory) =>
+    ['chromium-headless-shell', 'chromium', 'chromium-browser', 'google-chrome'].map((name) => join(directory, name)),
+  )
   .find((path) => existsSync(path));
 
 export const noBrowser = executablePath === undefined;
@@ -42,7 +44,7 @@ export function useBrowser(): ConsoleBrowser {
   let browser: Browser | undefined;
   beforeAll(async () => {
     if (executablePath === undefined) return;
-    [browser] = await Promise.all([chromium.launch({ executablePath }), buildConsole()]);
+    [browser] = await Promise.all([chromium.launch({ executablePath, args: ['--disable-gpu'] }), buildConsole()]);
   });
   afterAll(() => browser?.close());
   return {
