@@ -138,19 +138,21 @@ export async function readDuringChanges({ reads }: { readonly reads: number }): 
     const objects = Array.from({ length: 32 }, (_, number) => new ChangingObject(store, `${number}`));
     // Otherwise all reads could end before the first write, because a read of a missing object is so quick.
     await Promise.all(objects.map((object) => object.change()));
-    let left = reads;
-    let stale = 0;
+    let [done, stale] = [0, 0];
+    // On a busy machine, the first reads may all miss the caches, and would then prove nothing.
+    const hasHit = () => store.served.entries().some(([source, bytes]) => source !== 'volumes' && bytes > 0);
+    const continues = () => done < (hasHit() ? reads : 50 * reads);
     const writing = Promise.all(
       objects.map(async (object) => {
-        while (left > 0) await object.change();
+        while (continues()) await object.change();
       }),
     );
     await inParallel(Array.from({ length: 32 }), 32, async () => {
-      while (left-- > 0) if (await objects[left % objects.length]?.isStale()) stale++;
+      while (continues()) if (await objects[done++ % objects.length]?.isStale()) stale++;
     });
     await writing;
     const all = [...store.served.values()].reduce((sum, bytes) => sum + bytes, 0);
-    return { reads, stale, fromCaches: 1 - (store.served.get('volumes') ?? 0) / all };
+    return { reads: done, stale, fromCaches: 1 - (store.served.get('volumes') ?? 0) / all };
   } finally {
     await redis.stop();
   }

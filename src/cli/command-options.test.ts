@@ -28,7 +28,8 @@ function resolve(name: string, given: Given, environment: Environment = {}, serv
 }
 
 test('every command that takes --dir finds the store with --config, too', async () => {
-  for (const { name, options } of withDirectory) {
+  // An edge is no store, and has a configuration file of its own.
+  for (const { name, options } of withDirectory.filter((each) => each.name !== 'edge serve')) {
     expect(options, name).toContain('config');
     expect((await resolve(name, { config })).values.dir, name).toBe('/var/lib/copyset');
   }
