@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { seededRandom } from '../../src/base/random.ts';
 import { KiB } from '../../src/base/units.ts';
 import { freePorts } from '../../tools/engines/child.ts';
+import { isFullRun } from '../../tools/long-share.ts';
 import { startDevSite } from '../support/dev-site.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
@@ -80,7 +81,7 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     expect(site.log.filter((line) => line.includes('"refused"') && line.includes('admin:'))).toEqual([]);
   });
 
-  test('reports a killed node within ten seconds', async () => {
+  test.runIf(isFullRun)('reports a killed node within ten seconds', async () => {
     await using site = await startDevSite();
     const [first, , last] = site.nodes;
     await first.s3.createBucket('models');
@@ -96,7 +97,7 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await visit.review('overview-node-down');
   });
 
-  test('reports a link that drops all packets within ten seconds, at both ends', async () => {
+  test.runIf(isFullRun)('reports a link that drops all packets within ten seconds, at both ends', async () => {
     await using stack = new AsyncDisposableStack();
     const start = async (name: string) => {
       const [port = 0] = await freePorts(1);

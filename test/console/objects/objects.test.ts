@@ -6,6 +6,7 @@ import type { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { mapBounded } from '../../../src/base/async/promises.ts';
 import { MiB } from '../../../src/base/units.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { policy } from '../../admin/remote-store.ts';
 import { S3Client } from '../../support/client.ts';
 import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
@@ -61,7 +62,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(restored.ServerSideEncryption).toBe('AES256');
   });
 
-  test('changes every setting, and deletes a bucket', async () => {
+  test.runIf(isFullRun)('changes every setting, and deletes a bucket', async () => {
     await using visit = await open('/objects');
     await changeSettings(visit, [sites.paris, sites.oslo], (label, name) => visit.confirm(label, name));
     await visit.review('settings');
@@ -125,7 +126,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     await continueUpload(visit, sites.paris, { parts: 4, timeout: 60_000 });
   });
 
-  test('opens a large bucket with one listing, and loads more on scrolling', async () => {
+  test.runIf(isFullRun)('opens a large bucket with one listing, and loads more on scrolling', async () => {
     await using visit = await open('/objects');
     const { endpoint, credentials } = sites.paris.server;
     using client = new S3Client({ endpoint, ...credentials });
@@ -178,7 +179,7 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     await visit.page.getByRole('cell', { name: 'Damaged' }).waitFor();
   });
 
-  test('opens and downloads objects with odd keys', async () => {
+  test.runIf(isFullRun)('opens and downloads objects with odd keys', async () => {
     const names = ['..', `a+b %2F%zz#?&= line\nbreak 🙂 ${script}`];
     const folder = 'odd/..//';
     for (const name of names) await put(folder + name, `content of ${name}`);
