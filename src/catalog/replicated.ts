@@ -126,3 +126,8 @@ export async function readLinkReports(
     reports.set(report.record.site, report);
   return reports;
 }
+
+/** Whether this site's copy of the bucket may lack versions, because it is being scanned or must rejoin. */
+export function mayLackVersions({ sites }: BucketRecord): boolean {
+  return sites?.isIncomplete === true || sites?.hold === 'restored' || sites?.droppedAt !== undefined;
+}

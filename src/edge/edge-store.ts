@@ -8,9 +8,11 @@
  *
  * What only the upstream can answer rejects with `site.not_home`, and the S3 API forwards the request.
  */
+
 import { present } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
+import { dropOldest } from '../base/recent-ids.ts';
 import { MiB } from '../base/units.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { ContentReader } from '../object/content-reader.ts';
@@ -142,8 +144,7 @@ class Reads {
     if (range.to === version.bytes) return;
     const endAt = (at: number) => `${read.bucket} ${version.stamp} ${version.key} ${at}`;
     const isInOrder = this.#ends.delete(endAt(range.from));
-    const [oldest = ''] = this.#ends.add(endAt(range.to));
-    if (this.#ends.size > maxRememberedReads) this.#ends.delete(oldest);
+    dropOldest(this.#ends.add(endAt(range.to)), maxRememberedReads);
     if (!isInOrder || fetcher.upstream.failure !== undefined) return;
     // The amount grows with the offset, so that a client which reads only a header costs little.
     const next = { from: range.from, to: range.to + Math.min(range.to, this.#aheadBytes()) };

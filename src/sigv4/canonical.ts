@@ -73,8 +73,10 @@ export function stringToSign(amzDate: string, scope: string, canonical: string):
 
 /** A signing key is valid for one day, region and service. */
 export type Scope = {
-  /** `YYYYMMDD`. */ readonly date: string;
-  readonly region: string /** `s3` by default. */;
+  /** The date has the form `YYYYMMDD`. */
+  readonly date: string;
+  readonly region: string;
+  /** The default service is `s3`. */
   readonly service?: string;
 };
 

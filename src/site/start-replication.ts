@@ -42,8 +42,8 @@ import { serveMoves } from './roles/move-home.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
 import { rejoin } from './run-rejoin.ts';
+import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
 import { Restorer } from './undo/restore-versions.ts';
-import { KeptVersionsTender, readKept } from './undo/tend-kept.ts';
 import { undoService } from './undo/undo-deletes.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
 
@@ -162,7 +162,7 @@ function startJobs(parts: Parts) {
     new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
   // A site that is in no group, and has cleaned up since it was, does not read its buckets.
   const state = { mayHaveRecords: true, mayHaveKept: true };
-  const tender = new KeptVersionsTender(parts);
+  const keptMonitor = new KeptVersionsMonitor(parts);
   const whenInUse = (round: (call: CallOptions) => Promise<void>) => async (call: CallOptions) =>
     parts.isCoordinator() && state.mayHaveRecords ? round(call) : undefined;
   const tombstonesMs = Math.min(tombstonePauseMs.max, Math.max(tombstonePauseMs.min, limits.keepTombstonesMs / 4));
@@ -195,7 +195,7 @@ function startJobs(parts: Parts) {
     // Kept versions outlive the replication of their bucket, and the site's membership in a group.
     kept: start('deleted versions', trimPauseMs, async (call) => {
       if (!parts.isCoordinator() || !(state.mayHaveRecords || state.mayHaveKept)) return;
-      state.mayHaveKept = await tender.round(call);
+      state.mayHaveKept = await keptMonitor.round(call);
     }),
     ...(verifyPeriodMs > 0 && {
       verifier: start(

@@ -2,6 +2,7 @@
  * Copies a bucket to one target, until the target's settings change or the signal aborts. The follower finds the keys
  * that may differ, the copier compares and copies them, and this file stores their progress.
  */
+
 import { LinkedAbort } from '../base/async/abort.ts';
 import { bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
 import {
@@ -12,6 +13,7 @@ import {
   targetProgressCodec,
   targetProgressKey,
 } from '../catalog/records/target.ts';
+import { mayLackVersions } from '../catalog/replicated.ts';
 import { readRecord, type Stored } from '../catalog/stored.ts';
 import { Bandwidth } from '../site/wire/bandwidth.ts';
 import { Backlog } from './backlog.ts';
@@ -70,9 +72,7 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   if (isCatalogOld()) return { pause: 'the catalog was restored from an old copy, and the target may have newer data' };
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
   if (bucket?.id !== target.bucketId) return { pause: 'its bucket was deleted; run `copyset target rm`' };
-  const { isIncomplete, hold, droppedAt } = bucket.sites ?? {};
-  if (isIncomplete === true || hold === 'restored' || droppedAt !== undefined)
-    return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
+  if (mayLackVersions(bucket)) return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
   return { bucket };
 }
 

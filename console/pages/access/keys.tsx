@@ -1,6 +1,7 @@
 /** The list of access keys. */
-import { Box, TextInput } from '@mantine/core';
-import { KeyRound, Search } from 'lucide-react';
+
+import { Box } from '@mantine/core';
+import { KeyRound } from 'lucide-react';
 import type { AccessKeyStatus } from '../../../src/admin/contract.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
@@ -10,6 +11,7 @@ import { Empty } from '../../ui/empty.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
+import { SearchInput } from '../../ui/search-input.tsx';
 import { PolicyLink, StateBadge } from './cells.tsx';
 import { CreateDialog, DeleteDialog, PolicyDialog, SwitchDialog } from './key-dialogs.tsx';
 
@@ -87,13 +89,11 @@ function KeyTable({ keys, isAtHome }: ListProps) {
   return (
     <>
       {(keys.length > 10 || search !== '') && (
-        <TextInput
-          type="search"
+        <SearchInput
           aria-label="Find a key"
           placeholder="Find a key by its name or id"
-          leftSection={<Search size={15} aria-hidden />}
           value={search}
-          onChange={({ target }) => setSearch(target.value)}
+          onChange={setSearch}
           maw="22rem"
           mx="lg"
         />

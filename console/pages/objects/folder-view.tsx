@@ -1,7 +1,8 @@
 /** The content of a bucket or of one of its folders, with the actions on it. */
+
 import { Button, FileButton, Group, Switch, Text, TextInput } from '@mantine/core';
 import { useDebouncedValue } from '@mantine/hooks';
-import { FolderOpen, FolderPlus, Search, SearchX, Settings, Trash2, Upload } from 'lucide-react';
+import { FolderOpen, FolderPlus, SearchX, Settings, Trash2, Upload } from 'lucide-react';
 import { useRef, useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import type { BucketStatus } from '../../../src/admin/contract.ts';
@@ -15,6 +16,7 @@ import { ActionDialog, Dialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { Empty } from '../../ui/empty.tsx';
 import { Page } from '../../ui/page.tsx';
+import { SearchInput } from '../../ui/search-input.tsx';
 import { folderOf, hrefOf, nameOf, nameToConfirm, s3Url } from './address.ts';
 import { Breadcrumbs } from './breadcrumbs.tsx';
 import { approximate } from './bucket-size.ts';
@@ -112,14 +114,12 @@ function Content({ bucket, folder, search, searched, withDeleted, mayUpload }: C
   return (
     <div className="card object-card">
       <Group justify="space-between" p="md" px="lg">
-        <TextInput
-          type="search"
+        <SearchInput
           aria-label="Search by prefix"
           placeholder="Search by the start of a name"
-          leftSection={<Search size={15} />}
           w="22rem"
           value={search}
-          onChange={(event) => show({ search: event.currentTarget.value, withDeleted })}
+          onChange={(text) => show({ search: text, withDeleted })}
         />
         {(hasVersions || withDeleted) && (
           <Switch

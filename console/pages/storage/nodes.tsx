@@ -1,10 +1,12 @@
 /** The nodes of a site, grouped by zone and rack. */
-import { Box, Group, Stack, Text, TextInput, Title } from '@mantine/core';
-import { Search, Server, ServerOff } from 'lucide-react';
+
+import { Box, Group, Stack, Text, Title } from '@mantine/core';
+import { Server, ServerOff } from 'lucide-react';
 import type { NodeStatus } from '../../../src/admin/site-status.ts';
 import { printDuration } from '../../../src/command/print.ts';
 import { ActionMenu, useParameter } from '../../ui/actions.tsx';
 import { Notice } from '../../ui/notice.tsx';
+import { SearchInput } from '../../ui/search-input.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { nodeActions } from './node-actions.tsx';
 import { isDiskOf, type StorageProps, Volumes } from './volumes.tsx';
@@ -32,13 +34,11 @@ export function Nodes({ store, job }: StorageProps) {
   return (
     <>
       {(nodes.length > 6 || search !== '') && (
-        <TextInput
-          type="search"
+        <SearchInput
           aria-label="Find a node, rack or zone"
           placeholder="Find a node, rack or zone"
-          leftSection={<Search size={15} aria-hidden />}
           value={search}
-          onChange={({ target }) => setSearch(target.value)}
+          onChange={setSearch}
           maw="22rem"
         />
       )}

@@ -2,6 +2,7 @@
  * The edges of this site. They call the listener for other sites, but are no members of its group: they have their own
  * kind of key and their own methods (serve-edges.ts). docs/decisions/edges.md explains the design.
  */
+
 import { type Credentials, SecretBox } from '../../access/credentials.ts';
 import { edgeOfKey, readerKeyOf, readerOf } from '../../access/edge-keys.ts';
 import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../admin/edge-service.ts';
@@ -9,6 +10,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
+import { dayMs } from '../../base/units.ts';
 import { findBucket } from '../../catalog/buckets.ts';
 import {
   additionKey,
@@ -38,7 +40,7 @@ import { linkKeyOf, printToken } from './token.ts';
 
 const silentMs = 3 * reportEveryMs;
 /** A removed edge that calls within this time is told to delete its data. */
-const keepRemovedMs = 30 * 24 * 60 * 60_000;
+const keepRemovedMs = 30 * dayMs;
 /** Every node keeps all edges in memory, and reads them once a second. */
 const maxEdges = 1_000;
 /** Every answer to an edge has the settings of all its buckets. */

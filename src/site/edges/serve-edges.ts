@@ -15,7 +15,7 @@ import { getOrCreate } from '../../base/memoize.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { type EdgeRecord, type EdgeReport, edgeReportCodec, edgeReportKey } from '../../catalog/records/edge.ts';
 import { versionCodec, versionKey } from '../../catalog/records/version.ts';
-import { isReplicated, sourcesOf } from '../../catalog/replicated.ts';
+import { isReplicated, mayLackVersions, sourcesOf } from '../../catalog/replicated.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
 import { walkWithCachedNodes } from '../../object/content/read-content.ts';
@@ -158,8 +158,8 @@ async function describe({ parts }: Upstream, bucket: BucketRecord, options: Call
     ...{ policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted },
   };
   if (!isReplicated(bucket)) return { record, behindMs: 0, readsLatest: false };
-  const { isIncomplete, hold, droppedAt, readsLatest = false } = bucket.sites;
-  if (isIncomplete === true || hold === 'restored' || droppedAt !== undefined) return { record, readsLatest };
+  const { readsLatest = false } = bucket.sites;
+  if (mayLackVersions(bucket)) return { record, readsLatest };
   const readReport = (source: string) => readOwnReport(parts.context.kv, bucket, source, options);
   const reports = await Promise.all(sourcesOf(bucket.sites).map(readReport));
   const nowMs = parts.clock.wallMs();

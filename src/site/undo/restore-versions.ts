@@ -31,9 +31,9 @@ import { adoptBlock, type Block } from '../link/fetch-content.ts';
 import { bucketFields } from '../link/messages.ts';
 import { decodeMessage, type PeerMethod } from '../peers.ts';
 import { findAgreed } from '../roles/agree.ts';
+import { changeTally } from './kept-monitor.ts';
 import { withNewObjects } from './losses.ts';
 import { originalOf, type Restoration } from './plan-undo.ts';
-import { changeTally } from './tend-kept.ts';
 
 const restorationCodec = defineRecord('restoration', 1, {
   version: required(1, recordField(versionCodec)),

@@ -17,10 +17,9 @@ import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../cat
 import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
+import { acceptDeletion, giveUp } from './kept-monitor.ts';
 import { type Decision, planUndo, type Restoration } from './plan-undo.ts';
 import { type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
-
-import { acceptDeletion, giveUp } from './tend-kept.ts';
 
 type UndoParts = GuardParts & { readonly restorer: Restorer };
 

@@ -38,8 +38,7 @@ export function verificationMethods(parts: SiteParts): PeerMethod[] {
 
 /** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
 export async function verifyWhatIsDue(parts: SiteParts, options: CallOptions): Promise<void> {
-  const readBuckets = async () => (await listBuckets(parts.context.kv, options)).filter(isReplicated);
-  for (const bucket of await readBuckets()) {
+  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
     if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
     await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false });
   }

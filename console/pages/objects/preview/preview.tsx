@@ -1,6 +1,6 @@
-import { Group, Table, Text, TextInput } from '@mantine/core';
+import { Group, Table, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { EyeOff, Search } from 'lucide-react';
+import { EyeOff } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import { counted } from '../../../../src/base/counted.ts';
 import { printBytes, printCount, printLine } from '../../../../src/command/print.ts';
@@ -9,6 +9,7 @@ import { Empty } from '../../../ui/empty.tsx';
 import { Loaded } from '../../../ui/loaded.tsx';
 import { Notice } from '../../../ui/notice.tsx';
 import { Section } from '../../../ui/page.tsx';
+import { SearchInput } from '../../../ui/search-input.tsx';
 import { nameOf } from '../address.ts';
 import { Pairs } from '../details.tsx';
 import { type Content, maxTextBytes, readContent } from './content.ts';
@@ -103,15 +104,13 @@ function Tensors({ tensors, metadata }: SafetensorsPreview) {
     <>
       {metadata.length > 0 && <Pairs pairs={metadata} />}
       <Group justify="space-between">
-        <TextInput
-          type="search"
+        <SearchInput
           size="xs"
           w="16rem"
           aria-label="Filter the tensors"
           placeholder="Filter the tensors"
-          leftSection={<Search size={14} />}
           value={filter}
-          onChange={(event) => setFilter(event.currentTarget.value)}
+          onChange={setFilter}
         />
         {found.length > maxTensors && (
           <Text size="xs" c="dimmed">{`The first ${maxTensors} of ${printCount(found.length)}`}</Text>

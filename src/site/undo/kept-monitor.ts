@@ -31,7 +31,7 @@ const countLastsMs = 10 * 60_000;
 const keptDecoder = versionCodec.only('bytes', 'removedAtMs');
 const visibleDecoder = versionCodec.only('key', 'isDeleteMarker');
 
-export class KeptVersionsTender {
+export class KeptVersionsMonitor {
   readonly #parts: SiteParts;
   /** Up to this many lost objects are known to be too small a part of their bucket. */
   readonly #harmless = new Map<BucketId, { readonly objects: number; readonly untilMs: number }>();
