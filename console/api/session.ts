@@ -1,4 +1,4 @@
-/** Who is signed in, and what that user may do. */
+/** Loads the current session, and checks the permissions of its user. */
 import { queryOptions, useQueries, useQuery } from '@tanstack/react-query';
 import { createContext, use } from 'react';
 import {
@@ -13,7 +13,7 @@ import { errorOf, post, send } from './request.ts';
 
 export const SessionContext = createContext<Session | undefined>(undefined);
 
-/** Pages are shown only while somebody is signed in. */
+/** Pages are shown only to a user who is signed in. */
 export function useSession(): Session {
   return use(SessionContext) as Session;
 }

@@ -1,4 +1,4 @@
-/** Shows the sign-in form, or the pages if somebody is signed in. */
+/** Shows the sign-in form, or the pages if there is a session. */
 import { useMutation, useQuery } from '@tanstack/react-query';
 import { useEffect } from 'react';
 import { sessionEnded } from '../api/request.ts';

@@ -66,7 +66,7 @@ export async function groupHealth(
   };
 }
 
-/** An edge has no data of its own, so its troubles are no problems of this site. */
+/** An edge has no data of its own, so its outage is only a warning for this site. */
 function warnAboutEdge({ name, state }: EdgeStatus): string[] {
   if (state !== 'disconnected') return [];
   const advice = `Check its machine and its link. If it is gone or was stolen, run \`copyset edge remove ${name}\`.`;

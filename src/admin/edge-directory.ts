@@ -1,4 +1,4 @@
-/** Tells the directory of an edge from that of a store. */
+/** Distinguishes an edge's directory from a store's. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 

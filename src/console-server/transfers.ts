@@ -26,7 +26,7 @@ import type { Sessions, User } from './sessions.ts';
 
 /** Half of the listener's connections, so that transfers leave room for the admin API. */
 const maxTransfers = 128;
-/** One user cannot take all of them. */
+/** A single user must not occupy all transfers. */
 const maxTransfersPerOwner = maxTransfers / 2;
 
 const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);

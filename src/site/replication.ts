@@ -112,8 +112,8 @@ export type Replication = {
   rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
   /**
    * Compares replicas with their homes, one after the other, and yields the progress and then the result of each. A
-   * write that is on its way is no difference. A site that is unreachable or whose link has stopped gives the result
-   * `failed`. Rejects with `precondition_failed` if the request selects nothing.
+   * write that is on its way does not count as a difference. A site that is unreachable or whose link has stopped gives
+   * the result `failed`. Rejects with `precondition_failed` if the request selects nothing.
    */
   verify(request: VerifyRequest, options?: CallOptions): AsyncIterable<Verification>;
   /** Resolves when this site has every change that the bucket's home committed before the call. */

@@ -1,4 +1,4 @@
-/** Who may use the store: access keys, and roles for single sign-on. */
+/** This page manages the access keys, and the roles for single sign-on. */
 import { useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { Notice } from '../../ui/notice.tsx';
@@ -16,8 +16,8 @@ export function AccessPage() {
       <Page title="Access" description="Who may use the store, and for what.">
         {!isAtHome && (
           <Notice>
-            Access is managed at the group’s home, site {group?.home}. What you disable here is disabled only at this
-            site.
+            Access is managed at the group’s home, site {group?.home}. A key or role that you disable here is disabled
+            only at this site.
           </Notice>
         )}
         <Keys isAtHome={isAtHome} />

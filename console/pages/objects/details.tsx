@@ -57,7 +57,7 @@ function Id({ children }: { readonly children: string }) {
   );
 }
 
-/** Names and values that somebody else has chosen. */
+/** Shows untrusted names and values, with their control characters escaped. */
 export function Pairs({ pairs }: { readonly pairs: readonly (readonly [string, string])[] }) {
   return (
     <div className="pairs">

@@ -20,7 +20,7 @@ type Props = {
   readonly folder: string;
   readonly prefix: string;
   readonly withDeleted: boolean;
-  /** What to show if there are no entries. */
+  /** The children are shown if the list is empty. */
   readonly children: ReactNode;
 };
 

@@ -59,7 +59,7 @@ function EditVersioning({ bucket, current, onClose }: Editor<boolean>) {
     >
       <Text>
         {wasOn
-          ? 'The existing versions stay. What is written from now on can be replaced or deleted for good.'
+          ? 'The existing versions stay. New objects can be overwritten or deleted permanently.'
           : 'Old versions take space until they are deleted. A lifecycle rule can do that after some days.'}
       </Text>
     </ActionDialog>

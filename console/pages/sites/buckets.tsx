@@ -166,7 +166,7 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           onClose={onClose}
         >
           <Text>
-            This site’s replica becomes equal to the bucket in site {home}. What only this site has moves to{' '}
+            This site’s replica becomes equal to the bucket in site {home}. Versions that exist only here move to{' '}
             <code className="inline-code">{bucket}.unreplicated</code>.
           </Text>
         </ActionDialog>

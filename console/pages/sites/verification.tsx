@@ -94,7 +94,7 @@ function VerifyDialog({ self, onClose }: { readonly self: string; readonly onClo
       </Text>
       <Checkbox
         label="Repair the differences"
-        description="The home's state wins. What only a replica has moves to the bucket NAME.unreplicated there."
+        description="The home's state wins. Versions that only a replica has move to its bucket NAME.unreplicated."
         checked={repair}
         onChange={(event) => setRepair(event.currentTarget.checked)}
       />

@@ -65,7 +65,7 @@ export type HttpServerOptions = {
   readonly sharesBodies: boolean;
   readonly newRequestId: () => RequestId;
   readonly listen: ListenOptions;
-  /** These two decide where a browser is sent that opens the root path. */
+  /** The next two fields decide where the server sends a browser that opens the root path. */
   readonly console?: ConsoleAddress | undefined;
   readonly domains?: readonly string[] | undefined;
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */

@@ -44,7 +44,7 @@ const renamed: Readonly<Partial<Record<S3Code, StsCode>>> = {
   MalformedPolicy: 'MalformedPolicyDocument',
 };
 
-/** The client gets the message. */
+/** Creates an error whose message is sent to the client. */
 export function stsError(code: StsCode, message: string): CopysetError {
   return s3Error(stsCodes[code][1], message, { sts: code });
 }

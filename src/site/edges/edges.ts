@@ -1,5 +1,5 @@
 /**
- * The edges of this site. They call the listener for other sites, but are no members of its group: they have their own
+ * The edges of this site. They call the listener for other sites, but are not members of its group: they have their own
  * kind of key and their own methods (serve-edges.ts). docs/decisions/edges.md explains the design.
  */
 

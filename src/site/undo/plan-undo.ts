@@ -151,7 +151,7 @@ async function* keptVersions(scope: Scope, key: string): AsyncGenerator<VersionR
     if ((record.removedAtMs ?? 0) >= scope.sinceMs && !isUndoneMarker(record, scope.sinceMs)) yield record;
 }
 
-/** Returns the newest kept version, and the newest one that is no delete marker. */
+/** Returns the newest kept version, and the newest one that is not a delete marker. */
 async function newestKept(scope: Scope, key: string): Promise<(VersionRecord | undefined)[]> {
   let newest: VersionRecord | undefined;
   for await (const version of keptVersions(scope, key)) {

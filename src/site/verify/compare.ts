@@ -1,7 +1,7 @@
 /**
  * Finds the differences between a replica and its home while clients keep writing. The replica does the work.
  *
- * 1. *Search*: it cuts its versions into ranges, and sends their digests. A range that the home has otherwise is cut
+ * 1. *Search*: it cuts its versions into ranges, and sends their digests. A range that differs at the home is cut
  *    into smaller ones, until the home lists it. The versions that differ there are *suspects*.
  * 2. *Confirm*: most suspects are writes on their way. The replica reads a suspect in both sites, waits until each site
  *    has everything that the other had, and reads it again. If neither copy has changed, the log will never make them
