@@ -6,6 +6,7 @@ import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
 import type { ObjectContext } from './context.ts';
 import { copyObject, copyPart } from './copies.ts';
+import { getPart } from './get-part.ts';
 import { bucketInfo } from './info.ts';
 import { changeObject, deleteObject, getObject, headObject, putObject } from './objects.ts';
 import type { Charged, ObjectStore } from './store.ts';
@@ -23,7 +24,10 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     findKeyChain: (accessKeyId, options) => findKeyChain(context.kv, accessKeyId, options),
     listBuckets: async (options) => (await listBuckets(context.kv, options)).map(bucketInfo),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),
-    get: (bucket, key, options = {}) => getObject(charging(options), { bucket, key }, options),
+    get: (bucket, key, options = {}) =>
+      options.part === undefined
+        ? getObject(charging(options), { bucket, key }, options)
+        : getPart(charging(options), { bucket, key, ...options.part }, options),
     head: (bucket, key, options = {}) => headObject(context, { bucket, key }, options),
     delete: (bucket, key, options = {}) => deleteObject(context, { bucket, key }, options),
     copy: (from, to, options = {}) => copyObject(charging(options), from, to, options),

@@ -197,6 +197,11 @@ export type RangeRequest =
 /** A range, or one part of a multipart object (any other object has only part 1). */
 export type ReadRange = RangeRequest | { readonly kind: 'part'; readonly number: number };
 
+/** With `part`, a part of an open upload of this key is read as if it were an object. */
+export type GetOptions = VersionOptions &
+  Charged &
+  CustomerKey & { readonly range?: ReadRange | undefined; readonly part?: { id: UploadId; number: number } };
+
 export type ObjectReader = {
   readonly info: ObjectInfo;
   /** The returned range [from, to) of the object. */
@@ -329,11 +334,7 @@ export type ObjectStore = AppLocks & {
     object: NewObject & { readonly body: Body },
     options?: PutOptions,
   ): Promise<ObjectInfo>;
-  get(
-    bucket: string,
-    key: string,
-    options?: VersionOptions & Charged & CustomerKey & { readonly range?: ReadRange | undefined },
-  ): Promise<ObjectReader>;
+  get(bucket: string, key: string, options?: GetOptions): Promise<ObjectReader>;
   head(bucket: string, key: string, options?: VersionOptions & CustomerKey): Promise<ObjectInfo>;
   /** Deletes an object or a version. Deleting something that does not exist is not an error. */
   delete(bucket: string, key: string, options?: WriteOptions & BypassOptions): Promise<Deletion>;

@@ -17,6 +17,7 @@ import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
+import { type HubApi, isHubRequest } from './hub-api.ts';
 import { minHeldBytes, type S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
@@ -34,6 +35,8 @@ export type S3ApiOptions = AuthorizerOptions &
     readonly trustedProxies?: readonly string[] | undefined;
     /** Set if this server is an edge. */
     readonly edge?: EdgeView | undefined;
+    /** Creates the Hugging Face Hub API. It is called for the first request to that API. */
+    readonly openHub?: ((api: S3Api, options: S3ApiOptions) => Promise<HubApi>) | undefined;
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
@@ -64,6 +67,7 @@ export class S3Api {
   readonly #documents: MemoryBudget;
   readonly #options: S3ApiOptions;
   #tokenService: Promise<TokenService> | undefined;
+  #hub: Promise<HubApi> | undefined;
 
   constructor(options: S3ApiOptions) {
     const { store, limits, edge } = options;
@@ -124,6 +128,13 @@ export class S3Api {
   async serveSts(call: StsCall): Promise<Reply> {
     this.#tokenService ??= import('./sts/token-service.ts').then((it) => new it.TokenService(this.#options));
     return await (await this.#tokenService).serve(call);
+  }
+
+  /** Returns undefined unless the request is one for the Hugging Face Hub API. */
+  hubFor(head: RequestHead): Promise<HubApi> | undefined {
+    if (!isHubRequest(head, this.#domains)) return undefined;
+    this.#hub ??= this.#options.openHub?.(this, this.#options);
+    return this.#hub;
   }
 
   /** Sends the request to another site. `head` must be exactly what the client sent. */

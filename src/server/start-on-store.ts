@@ -60,6 +60,7 @@ export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...set
     accountId: () => current.accountId,
     clock: systemClock,
     random: systemRandom,
+    openHub: async (s3Api, options) => new (await import('../hub/hub.ts')).Hub(s3Api, options),
   };
   const setAccount = (account: Account) => {
     current = open(account);

@@ -179,6 +179,7 @@ function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: T
     accountId: () => testAccountId,
     random: seededRandom(1),
     sharesBodies: runsInThread(),
+    openHub: async (s3Api, options) => new (await import('../../src/hub/hub.ts')).Hub(s3Api, options),
     ...bucketRules(parts.store),
     ...choices,
   });

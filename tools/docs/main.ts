@@ -8,7 +8,8 @@ import { operationNames, operationOf } from '../../src/admin/operations.ts';
 import { errorCodes } from '../../src/base/errors.ts';
 import { commands } from '../../src/cli/program.ts';
 import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/config/options.ts';
-import { type Module, modules } from '../layers.ts';
+import { modules } from '../layers.ts';
+import type { Module } from '../lower-layers.ts';
 import { root } from '../process.ts';
 import { printDiagram } from './module-diagram.ts';
 import {

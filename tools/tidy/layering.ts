@@ -1,6 +1,7 @@
 /** Checks that imports follow tools/layers.ts, and that no files import each other in a cycle. */
 import { driverFolders, driverUsers } from '../folder-rules.ts';
-import { type Module, modules } from '../layers.ts';
+import { modules } from '../layers.ts';
+import type { Module } from '../lower-layers.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
 
 const table: Readonly<Record<string, Module>> = modules;

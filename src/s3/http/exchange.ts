@@ -14,9 +14,10 @@ import type { EdgeRoute } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
-import { actionOf, errorReply, type Reply, type ReplyBody } from '../operation.ts';
+import type { SideCall } from '../hub-api.ts';
+import { actionOf, errorReply, type Reply } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
-import type { RequestHead, Target } from '../request.ts';
+import type { RequestHead } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
@@ -26,9 +27,9 @@ import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
-import type { RequestRecord } from './request-record.ts';
+import type { Outcome } from './request-record.ts';
 import { checkFraming, originForm } from './request-syntax.ts';
-import { sendBuffers, sendStream } from './send-body.ts';
+import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
 /** The settings and services that all requests of a server use. */
@@ -37,18 +38,6 @@ export type ExchangeContext = Omit<HttpServerOptions, 'listen'> & {
   readonly work: LoadLimiter;
   /** Whether the server is stopping. Each response is then the last on its connection. */
   readonly isDraining: () => boolean;
-};
-
-type Outcome = {
-  operation?: string | undefined;
-  action?: RequestRecord['action'];
-  target?: Target;
-  versionId?: string | undefined;
-  accessKeyId?: string | undefined;
-  reply?: Reply;
-  forwardedTo?: string;
-  status: number;
-  error?: CopysetError;
 };
 
 /** Responses up to this size do not count against the client's memory quota. */
@@ -148,6 +137,8 @@ export class Exchange {
     const { s3Api } = this.#context;
     const { signal } = this.#transport;
     if (isStsRequest(this.#head)) return await this.#serveSts(outcome);
+    const hub = s3Api.hubFor(this.#head);
+    if (hub !== undefined) return await (await hub).serve(this.#sideCall(outcome));
     const formBucket = s3Api.authorizer.bucketOfForm(this.#head);
     const form = formBucket === undefined ? undefined : await this.#readForm(formBucket, outcome);
     const authorized = await s3Api.authorizer.authorize(this.#head, {
@@ -173,13 +164,26 @@ export class Exchange {
   }
 
   #serveSts(outcome: Outcome): Promise<Reply> {
-    const { clientWait, signal } = this.#transport;
     // Otherwise a slow OpenID provider would count as load, and make this server refuse S3 requests.
+    this.#stopCountingAsLoad();
+    return this.#context.s3Api.serveSts(this.#sideCall(outcome));
+  }
+
+  #sideCall(outcome: Outcome): SideCall {
+    const { clientWait, signal } = this.#transport;
+    const chargeTo = (requester: Requester) => {
+      this.requester = requester;
+      clientWait.work?.chargeTo(requester.key);
+    };
+    const load = { chargeTo, stopCountingAsLoad: () => this.#stopCountingAsLoad() };
+    const source = this.#transport.readBody();
+    return { head: this.#head, client: this.#client, source, requestId: this.#requestId, signal, outcome, ...load };
+  }
+
+  #stopCountingAsLoad(): void {
+    const { clientWait } = this.#transport;
     clientWait.work?.pause();
     clientWait.work = undefined;
-    const source = this.#transport.readBody();
-    const call = { head: this.#head, client: this.#client, source, requestId: this.#requestId, signal, outcome };
-    return this.#context.s3Api.serveSts(call);
   }
 
   async #readForm(bucket: string, outcome: Outcome): Promise<Form> {
@@ -227,11 +231,10 @@ export class Exchange {
     // The other site verifies a form again, so it needs the fields as well as the file.
     const source = this.#form === undefined ? body : this.#form.original();
     if (source === undefined) throw hasMoved(destination.site);
-    const { clientWait, signal } = this.#transport;
+    const { signal } = this.#transport;
     outcome.forwardedTo = destination.site;
     // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.
-    clientWait.work?.pause();
-    clientWait.work = undefined;
+    this.#stopCountingAsLoad();
     const { address: clientAddress, isSecure } = this.#client;
     const origin = { requestId: this.#requestId, clientAddress, isSecure, key: outcome.accessKeyId };
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
@@ -379,14 +382,4 @@ export class Exchange {
 async function refuseAsOverloaded(): Promise<never> {
   await Promise.resolve();
   throw new CopysetError('busy', 'the server has more requests than it can process in time');
-}
-
-function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {
-  if (body.kind === 'none') return 0;
-  return body.kind === 'bytes' ? body.bytes.byteLength : body.bytes;
-}
-
-/** The document without the XML declaration, which has already been sent. */
-function withoutDeclaration({ body }: Reply): Uint8Array {
-  return body.kind === 'bytes' ? body.bytes.subarray(utf8(declaration).byteLength) : new Uint8Array(0);
 }

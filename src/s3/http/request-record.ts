@@ -2,7 +2,7 @@
 
 import type { Action } from '../../access/action.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { ObjectResult } from '../operation.ts';
+import type { ObjectResult, Reply } from '../operation.ts';
 import type { Target } from '../request.ts';
 
 /** The record of a finished request, for logs and metrics. */
@@ -39,6 +39,19 @@ export type RequestRecord = {
   readonly durationMs: number;
   /** The time from the request head to the response head, or undefined if there was no response. */
   readonly firstByteMs: number | undefined;
+};
+
+/** What a running request has found out for its record so far. */
+export type Outcome = {
+  operation?: string | undefined;
+  action?: RequestRecord['action'];
+  target?: Target;
+  versionId?: string | undefined;
+  accessKeyId?: string | undefined;
+  reply?: Reply;
+  forwardedTo?: string;
+  status: number;
+  error?: CopysetError;
 };
 
 export type S3Log = (record: RequestRecord) => void;

@@ -7,8 +7,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from '../../base/assert.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
+import { utf8 } from '../../base/bytes.ts';
 import type { FileRange, Piece, PooledBuffer } from '../../object/store.ts';
-import type { BuffersBody } from '../operation.ts';
+import type { BuffersBody, Reply, ReplyBody } from '../operation.ts';
+import { declaration } from '../xml.ts';
 import type { Transport } from './transport.ts';
 
 /**
@@ -125,4 +127,14 @@ export async function sendInTurns<T extends Piece>(
 
 function bytesOf(piece: Piece): number {
   return 'span' in piece ? piece.span.bytes : piece.bytes.byteLength;
+}
+
+export function bodyBytes(body: Exclude<ReplyBody, { kind: 'late' | 'stream' }>): number {
+  if (body.kind === 'none') return 0;
+  return body.kind === 'bytes' ? body.bytes.byteLength : body.bytes;
+}
+
+/** The document without the XML declaration, which has already been sent. */
+export function withoutDeclaration({ body }: Reply): Uint8Array {
+  return body.kind === 'bytes' ? body.bytes.subarray(utf8(declaration).byteLength) : new Uint8Array(0);
 }

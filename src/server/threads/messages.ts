@@ -127,7 +127,15 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true } },
   get: {
     args: 2,
-    options: { requester: true, versionId: true, acls: true, expectedTags: true, range: true, customerKey: true },
+    options: {
+      requester: true,
+      versionId: true,
+      acls: true,
+      expectedTags: true,
+      range: true,
+      part: true,
+      customerKey: true,
+    },
   },
   head: { args: 2, options: { versionId: true, acls: true, expectedTags: true, customerKey: true } },
   delete: {

@@ -1,0 +1,92 @@
+/**
+ * The two JSON documents that describe a repository. Anyone who may write to the bucket can change them over S3, so
+ * they are validated whenever they are read. Fields that a newer version has added are preserved.
+ */
+import * as v from 'valibot';
+import { CopysetError } from '../base/errors.ts';
+import { isCommitId, isFilePath, isRepositoryId } from './layout.ts';
+
+/** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
+export const maxFiles = 100_000;
+export const maxDocumentBytes = 32 * 2 ** 20;
+
+const commitId = v.pipe(v.string(), v.check(isCommitId));
+const time = v.pipe(v.string(), v.isoTimestamp());
+
+const fileSchema = v.looseObject({
+  path: v.pipe(v.string(), v.check(isFilePath)),
+  size: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
+  /** The id of the Git blob. For a large file, that blob is the Git LFS pointer. */
+  oid: commitId,
+  /** Only large files have this hash. */
+  sha256: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/))),
+});
+
+const commitSchema = v.looseObject({
+  format: v.literal(1),
+  id: commitId,
+  /** Missing in a first commit and in the commits of a mirror. */
+  parent: v.optional(commitId),
+  title: v.string(),
+  description: v.optional(v.string()),
+  author: v.optional(v.string()),
+  createdAt: time,
+  /** Sorted by path. */
+  files: v.pipe(v.array(fileSchema), v.maxLength(maxFiles)),
+});
+
+const refsSchema = v.array(v.object({ name: v.string(), commit: commitId }));
+
+const repositorySchema = v.looseObject({
+  format: v.literal(1),
+  createdAt: time,
+  /** The URL of the hub that this repository mirrors. Clients cannot commit to a mirror. */
+  upstream: v.optional(v.string()),
+  /** Set if the upstream knows this name only as another name of a repository. */
+  aliasOf: v.optional(v.pipe(v.string(), v.check(isRepositoryId))),
+  /** Set if the upstream serves the files only to those who have accepted its terms. */
+  isGated: v.optional(v.boolean()),
+  branches: refsSchema,
+  tags: refsSchema,
+});
+
+export type HubFile = v.InferOutput<typeof fileSchema>;
+export type Commit = v.InferOutput<typeof commitSchema>;
+export type RepositoryDocument = v.InferOutput<typeof repositorySchema>;
+
+/** The hash that clients know as the file's ETag. */
+export function hashOf(file: HubFile): string {
+  return file.sha256 ?? file.oid;
+}
+
+/** Returns the Git LFS pointer of a large file (github.com/git-lfs/git-lfs/blob/main/docs/spec.md). */
+export function lfsPointer({ sha256, size }: { readonly sha256: string; readonly size: number }): string {
+  return `version https://git-lfs.github.com/spec/v1\noid sha256:${sha256}\nsize ${size}\n`;
+}
+
+/** Returns the commit that a branch or a tag names. A commit id is returned as it is, even if it does not exist. */
+export function commitOfRevision({ branches, tags }: RepositoryDocument, revision: string): string | undefined {
+  if (isCommitId(revision)) return revision;
+  const find = (refs: RepositoryDocument['tags'], folder: string) =>
+    refs.find(({ name }) => name === revision || `refs/${folder}/${name}` === revision)?.commit;
+  return find(branches, 'heads') ?? find(tags, 'tags');
+}
+
+/** Throws `format.damaged` with the `key` in its message if the text is not such a document. */
+export function parseRepository(text: string, key: string): RepositoryDocument {
+  return parse(repositorySchema, text, key);
+}
+
+/** Works like `parseRepository`. */
+export function parseCommit(text: string, key: string): Commit {
+  return parse(commitSchema, text, key);
+}
+
+function parse<Schema extends v.GenericSchema>(schema: Schema, text: string, key: string): v.InferOutput<Schema> {
+  try {
+    return v.parse(schema, JSON.parse(text));
+  } catch (cause) {
+    const problem = `${key} is not a document of the hub. It was changed over S3, or written by a newer version`;
+    throw new CopysetError('format.damaged', `${problem}; restore it, or delete the repository`, { cause });
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * The names of repositories, and the keys under which a bucket holds them. See docs/formats/hub.md.
+ *
+ *     models/OWNER/NAME/.hub/repository.json         settings, branches and tags
+ *     models/OWNER/NAME/.hub/commits/COMMIT.json     the files of a commit, with their hashes
+ *     models/OWNER/NAME/.hub/incoming/…              files that were uploaded, but not committed yet
+ *     models/OWNER/NAME/COMMIT/config.json           the files of a commit, under their own names
+ *
+ * Data sets begin with `datasets/`. Private and gated repositories have `private/` in front of that, so that one
+ * policy protects them for the Hub API and for the S3 API alike.
+ */
+
+export const repositoryTypes = ['models', 'datasets'] as const;
+
+export type RepositoryType = (typeof repositoryTypes)[number];
+
+/** `id` is `OWNER/NAME`. Some old repositories of the public Hub are also known by a name without an owner. */
+export type RepositoryName = { readonly type: RepositoryType; readonly id: string };
+
+export type RepositoryPlace = RepositoryName & { readonly isPrivate: boolean };
+
+const segment = /^(?!.*(?:--|\.\.))(?!.*\.git$)\w(?:[\w.-]{0,94}\w)?$/;
+
+/** The rules are those of `validate_repo_id` in huggingface_hub. */
+export function isRepositoryId(id: string): boolean {
+  const segments = id.split('/');
+  return segments.length <= 2 && segments.every((each) => segment.test(each));
+}
+
+export function isCommitId(revision: string): boolean {
+  return /^[0-9a-f]{40}$/.test(revision);
+}
+
+/** Clients join these paths to a local folder, so a path must not be able to leave that folder. */
+export function isFilePath(path: string): boolean {
+  if (!path.isWellFormed() || /[\p{Cc}\\]/u.test(path)) return false;
+  return path.split('/').every((each) => !['', '.', '..', '.git'].includes(each));
+}
+
+/** The folder of names without an owner. No owner can have this name. */
+export const noOwner = '-';
+
+/** The prefix of all keys of the repository. It ends with a slash. */
+export function repositoryPrefix({ type, id, isPrivate }: RepositoryPlace): string {
+  return `${isPrivate ? 'private/' : ''}${type}/${id.includes('/') ? id : `${noOwner}/${id}`}/`;
+}
+
+export function repositoryKey(place: RepositoryPlace): string {
+  return `${repositoryPrefix(place)}.hub/repository.json`;
+}
+
+export function commitKey(place: RepositoryPlace, commit: string): string {
+  return `${repositoryPrefix(place)}.hub/commits/${commit}.json`;
+}
+
+export function incomingPrefix(place: RepositoryPlace): string {
+  return `${repositoryPrefix(place)}.hub/incoming/`;
+}
+
+/** The prefix under which S3 clients read the files of a commit. It ends with a slash. */
+export function revisionPrefix(place: RepositoryPlace, commit: string): string {
+  return `${repositoryPrefix(place)}${commit}/`;
+}
+
+/** The user metadata of a file has its hash under this name. An object without the right hash is not served. */
+export const hashMetadata = 'hub-hash';
+
+/** Returns the value of `HF_ENDPOINT` for a bucket. `endpoint` is the URL of the S3 API. */
+export function hubEndpoint(endpoint: string, bucket: string): string {
+  return `${endpoint.replace(/\/+$/, '')}/_hf/${bucket}`;
+}

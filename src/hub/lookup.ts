@@ -1,0 +1,55 @@
+/** Finds the repository and the revision that a request names, and checks that its sender may read them. */
+import { memoize } from '../base/memoize.ts';
+import { type Commit, commitOfRevision, type HubFile } from '../hub-format/documents.ts';
+import { isRepositoryId, type RepositoryName, type RepositoryType, repositoryKey } from '../hub-format/layout.ts';
+import { tokenAdvice } from './authenticate.ts';
+import { hubError } from './errors.ts';
+import type { Repository } from './hub-bucket.ts';
+import type { HubCall } from './route.ts';
+
+export type Revision = { readonly repository: Repository; readonly commit: Commit };
+
+export function nameOf({ params: { type, id = '' } }: Pick<HubCall, 'params'>): RepositoryName {
+  if (!isRepositoryId(id)) throw hubError('RepoNotFound', `${id} is not a valid name for a repository`);
+  return { type: type as RepositoryType, id };
+}
+
+/** A private repository comes first, so that nobody can hide it behind a public one of the same name. */
+export async function readEither({ bucket }: HubCall, name: RepositoryName): Promise<Repository | undefined> {
+  return (
+    (await bucket.readRepository({ ...name, isPrivate: true })) ??
+    (await bucket.readRepository({ ...name, isPrivate: false }))
+  );
+}
+
+/** As on the Hub, a repository that the sender may not read looks like one that does not exist. */
+export async function findRepository(call: HubCall, name = nameOf(call)): Promise<Repository> {
+  const repository = await readEither(call, name);
+  if (repository !== undefined && (await mayRead(call, repository))) return repository;
+  const advice = call.identity.kind === 'anonymous' ? `. ${tokenAdvice}` : '';
+  if (repository?.document.isGated === true)
+    throw hubError('GatedRepo', `${name.id} is gated, and needs a key that may read it${advice}`);
+  throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${call.bucket.name}, or is private${advice}`);
+}
+
+/** Anonymous clients never get a private repository, even if a policy makes the whole bucket public. */
+export async function mayRead(call: HubCall, repository: Repository): Promise<boolean> {
+  if (repository.isPrivate && call.identity.kind === 'anonymous') return false;
+  return await call.may('s3:GetObject', repositoryKey(repository));
+}
+
+/** Finds the route's parameter `revision`, which is a branch, a tag or a commit id. The default is `main`. */
+export async function findRevision(call: HubCall): Promise<Revision> {
+  const { revision = 'main' } = call.params;
+  const repository = await findRepository(call);
+  const id = commitOfRevision(repository.document, revision);
+  const commit = id === undefined ? undefined : await call.bucket.readCommit(repository, id);
+  if (commit === undefined) throw hubError('RevisionNotFound', `${repository.id} has no revision ${revision}`);
+  return { repository, commit };
+}
+
+const filesByPath = memoize((commit: Commit) => new Map(commit.files.map((file) => [file.path, file])));
+
+export function fileAt(commit: Commit, path: string): HubFile | undefined {
+  return filesByPath(commit).get(path);
+}

@@ -1,0 +1,56 @@
+/**
+ * Every request of the Hub API is served by one `Route`. To add a route, define it in a file in routes/, and add it to
+ * the list at the end of that file. routes.ts joins these lists.
+ */
+import type { Identity } from '../access/credentials.ts';
+import type { Clock } from '../base/clock.ts';
+import type { BucketSitesInfo } from '../object/replication-info.ts';
+import type { SideCall } from '../s3/hub-api.ts';
+import type { Reply } from '../s3/operation.ts';
+import type { HeaderFields } from '../s3/request.ts';
+import type { HubBucket } from './hub-bucket.ts';
+
+export type Route = {
+  /** The name of the operation in logs and metrics. It begins with `Hub`. */
+  readonly name: string;
+  readonly methods: readonly string[];
+  /**
+   * The path below the endpoint. `:type` is `models` or `datasets`, and `:id` is the id of a repository. `:repo` is
+   * such an id, with `datasets/` in front of it for a data set. `:path` is the rest, and `/:path?` is optional. Any
+   * other parameter is one segment.
+   */
+  readonly path: string;
+  /** Set if the request belongs to a change. A replica forwards such a request to the bucket's home. */
+  readonly isWrite?: true;
+  /** The handler must check the permissions. `findRepository` checks the one that every read needs. */
+  handle(call: HubCall): Promise<Reply>;
+};
+
+type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
+
+/** An authenticated request. */
+export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'> & {
+  readonly method: string;
+  readonly headers: HeaderFields;
+  /** The decoded parameters of the route's path. A route with `:repo` gets `type` and `id`. */
+  readonly params: Readonly<Record<string, string | undefined>>;
+  readonly query: URLSearchParams;
+  /** The value of `HF_ENDPOINT` that the client has used. */
+  readonly endpoint: string;
+  readonly identity: Identity;
+  readonly bucket: HubBucket;
+  readonly sites: BucketSitesInfo;
+  readonly clock: Clock;
+  /** Whether the sender may do this to all these keys of the bucket. For `s3:ListBucket`, the keys are prefixes. */
+  may(action: HubAction, ...keys: readonly string[]): Promise<boolean>;
+  /** Rejects with status 403, or 401 for an anonymous sender, unless `may` is true. */
+  require(action: HubAction, ...keys: readonly string[]): Promise<void>;
+  /**
+   * Returns a token of the sender that is valid only for a path below the endpoint, such as `/xet/1234`, and for the
+   * paths below that one. Such a token may also be sent as the query parameter `token`. It is undefined for an
+   * anonymous sender.
+   */
+  scopedToken(scope: string, lifetimeMs: number): string | undefined;
+  /** Returns the reply of the bucket's home, or undefined if this site is the home or must not forward the request. */
+  forwardToHome(): Promise<Reply> | undefined;
+};

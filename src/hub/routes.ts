@@ -1,0 +1,42 @@
+/** The table of all routes of the Hub API. */
+import { hubError } from './errors.ts';
+import type { HubCall, Route } from './route.ts';
+import { downloadRoutes } from './routes/download.ts';
+import { metadataRoutes } from './routes/metadata.ts';
+
+/** The first route that matches applies. An id has one or two segments, so routes that end with `:id` come last. */
+const routes: readonly Route[] = [...metadataRoutes, ...downloadRoutes];
+
+const id = '(?<id>[^/]+(?:/[^/]+)?)';
+
+const parameters: Readonly<Record<string, string>> = {
+  '/:type': '/(?<type>models|datasets)',
+  '/:id': `/${id}`,
+  '/:repo': `/(?!api/)(?:(?<type>datasets)/)?${id}`,
+  '/:path': '/(?<path>.+)',
+  '/:path?': '(?:/(?<path>.*))?',
+};
+
+const table = routes.map((route) => {
+  const expand = (name: string) => parameters[name] ?? `/(?<${name.slice(2)}>[^/]+)`;
+  return { route, pattern: new RegExp(`^${route.path.replaceAll('.', '\\.').replace(/\/:\w+\??/g, expand)}$`) };
+});
+
+/** `path` is the undecoded path below the endpoint. */
+export function findRoute(method: string, path: string): { route: Route; params: HubCall['params'] } {
+  for (const { route, pattern } of table) {
+    const match = route.methods.includes(method) ? pattern.exec(path) : null;
+    if (match === null) continue;
+    const found = Object.entries(match.groups ?? {}).filter(([, text]) => text !== undefined);
+    return { route, params: { type: 'models', ...Object.fromEntries(found.map(decodeParameter)) } };
+  }
+  throw hubError('RouteNotFound', `Copyset does not support ${method} ${path} of the Hugging Face Hub API`);
+}
+
+function decodeParameter([name, text]: [string, string]): [string, string] {
+  try {
+    return [name, decodeURIComponent(text)];
+  } catch {
+    throw hubError('BadRequest', 'The path is not valid percent-encoded UTF-8');
+  }
+}

@@ -1,0 +1,70 @@
+/** Sends the files of a commit. They take the same path from the disks to the client as those of an S3 download. */
+import { type HubFile, hashOf } from '../../hub-format/documents.ts';
+import { hashMetadata, revisionPrefix } from '../../hub-format/layout.ts';
+import { resolveRange } from '../../object/info.ts';
+import type { ObjectInfo, ObjectReader, RangeRequest } from '../../object/store.ts';
+import { emptyReply, type Reply } from '../../s3/operation.ts';
+import { contentRange, parseRange } from '../../s3/operations/objects.ts';
+import { hubError } from '../errors.ts';
+import { orMissing } from '../hub-bucket.ts';
+import { fileAt, findRevision } from '../lookup.ts';
+import type { HubCall, Route } from '../route.ts';
+
+async function resolveFile(call: HubCall): Promise<Reply> {
+  const { repository, commit } = await findRevision(call);
+  const { path = '' } = call.params;
+  const file = fileAt(commit, path);
+  if (file === undefined)
+    throw hubError('EntryNotFound', `${repository.id} has no file ${path} in this revision`, { commit: commit.id });
+  const key = revisionPrefix(repository, commit.id) + path;
+  await call.require('s3:GetObject', key);
+  const asked = file.size === 0 ? undefined : parseRange(call.headers.get('range'));
+  const range = resolveRange(asked, file.size);
+  const bytes = range.to - range.from;
+  const status = asked === undefined ? 200 : 206;
+  const headers = {
+    ...fileHeaders(file),
+    'x-repo-commit': commit.id,
+    'content-length': String(bytes),
+    ...(asked !== undefined && { 'content-range': contentRange(range, file.size) }),
+  };
+  if (call.method === 'HEAD') return emptyReply(status, headers);
+  const reader = await openFile(call, { key, file, range: asked });
+  if (reader === undefined) {
+    const problem = `s3://${call.bucket.name}/${key} was deleted or replaced over S3`;
+    throw hubError('FileDamaged', `${problem}. Restore that object, or upload the file in a new commit`);
+  }
+  return { status, headers, body: { kind: 'buffers', bytes, reader } };
+}
+
+function fileHeaders(file: HubFile): Record<string, string> {
+  const etag = `"${hashOf(file)}"`;
+  return {
+    etag,
+    'accept-ranges': 'bytes',
+    'content-type': 'application/octet-stream',
+    ...(file.sha256 !== undefined && { 'x-linked-etag': etag, 'x-linked-size': String(file.size) }),
+    // The JavaScript client learns the size from a range request, and fails if an empty file gets status 416.
+    ...(file.size === 0 && { 'content-range': 'bytes */0' }),
+  };
+}
+
+type StoredFile = { readonly key: string; readonly file: HubFile; readonly range?: RangeRequest | undefined };
+
+/** Resolves with undefined if the object is missing, or is not the file that the commit names. */
+export async function openFile({ bucket }: HubCall, stored: StoredFile): Promise<ObjectReader | undefined> {
+  const { key, file, range } = stored;
+  const reader = await orMissing(bucket.store.get(bucket.name, key, { ...bucket.options, range }));
+  if (reader === undefined || holdsFile(reader.info, file)) return reader;
+  await reader.buffers[Symbol.asyncIterator]().return?.();
+  return undefined;
+}
+
+/** The Python client does not verify what it downloads, so the server must notice an object that was replaced. */
+export function holdsFile({ bytes, headers }: ObjectInfo, file: HubFile): boolean {
+  return bytes === file.size && headers.metadata[hashMetadata] === hashOf(file);
+}
+
+export const downloadRoutes: readonly Route[] = [
+  { name: 'HubDownload', methods: ['GET', 'HEAD'], path: '/:repo/resolve/:revision/:path', handle: resolveFile },
+];

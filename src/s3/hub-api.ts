@@ -1,0 +1,37 @@
+/**
+ * The contract for the Hugging Face Hub API, which shares the port of the S3 API and therefore its TLS, limits, logs
+ * and load balancers. The module `hub` implements it.
+ */
+import type { Requester } from '../base/async/fair-shares.ts';
+import type { BodySource } from '../object/store.ts';
+import type { Outcome } from './http/request-record.ts';
+import type { Reply } from './operation.ts';
+import { bucketOfHost, type RequestHead } from './request.ts';
+import type { Client } from './trusted-proxies.ts';
+
+/** A request to the S3 port that is not an S3 request. Nobody has authenticated it yet. */
+export type SideCall = {
+  readonly head: RequestHead;
+  readonly client: Client;
+  readonly source: BodySource;
+  readonly requestId: string;
+  /** Aborts when the client disconnects. */
+  readonly signal: AbortSignal;
+  /** Gets what the logs and metrics need, as soon as it is known. */
+  readonly outcome: Outcome;
+  /** Charges the request to the fair share of its sender. */
+  chargeTo(requester: Requester): void;
+  /** Call this before waiting for another server. That wait would otherwise make this server refuse requests. */
+  stopCountingAsLoad(): void;
+};
+
+export type HubApi = {
+  /** Never rejects: a failure becomes an error response, and is reported in the call's `outcome`. */
+  serve(call: SideCall): Promise<Reply>;
+};
+
+/** A bucket name cannot contain an underscore. In a virtual-hosted request, however, the path is a key. */
+export function isHubRequest({ target, headers, forwarded }: RequestHead, ownDomains: readonly string[]): boolean {
+  if (!target.startsWith('/_hf/')) return false;
+  return bucketOfHost(headers.all('host'), forwarded?.domains ?? ownDomains) === undefined;
+}
