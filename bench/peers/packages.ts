@@ -1,10 +1,12 @@
-/** Builds other servers from their public packages, once, in the user's cache folder. */
+/** Installs other servers once: from conda-forge, or by building their public packages in the user's cache folder. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
+import { programsOf } from '../../test/deploy/conda.ts';
+import { garage, minio, seaweedfs } from '../../tools/engines/s3-services.ts';
 
 export type Built = { readonly program: string } | { readonly missing: string };
 
@@ -55,4 +57,21 @@ export async function build({ name, version, command, env = {}, program }: Recip
 
 export function isBuilt({ program }: Recipe): boolean {
   return existsSync(program);
+}
+
+const condaPeers = {
+  minio: { condaPackage: minio.condaPackage, program: 'minio' },
+  garage: { condaPackage: garage.condaPackage, program: 'garage' },
+  seaweedfs: { condaPackage: seaweedfs.condaPackage, program: 'weed' },
+  rclone: { condaPackage: 'rclone=1.73.3', program: 'rclone' },
+} as const;
+
+export type Installed = { readonly program: string; readonly version: string } | { readonly missing: string };
+
+/** Installs a server from conda-forge, once. Call it before entering a private network. */
+export async function installPeer(name: keyof typeof condaPeers): Promise<Installed> {
+  const { condaPackage, program } = condaPeers[name];
+  const programs = await programsOf(name, [condaPackage]);
+  if ('missing' in programs) return { missing: programs.missing };
+  return { program: join(programs.bin, program), version: condaPackage.split('=')[1] ?? '' };
 }
