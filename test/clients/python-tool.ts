@@ -18,6 +18,11 @@ export function pythonToolOnDebian(name: string, packages: readonly string[]): P
   return makeEnvironment(name, ['--system-site-packages', '--python=/usr/bin/python3'], ['--no-deps', ...packages]);
 }
 
+/** Returns an environment with these packages, which also sees the packages of `base`. */
+export function pythonToolOn(base: PythonTool, name: string, packages: readonly string[]) {
+  return makeEnvironment(name, ['--system-site-packages', `--python=${base.python}`], packages);
+}
+
 async function makeEnvironment(
   name: string,
   options: readonly string[],
