@@ -230,7 +230,7 @@ export const modules = {
     purpose: ['The capacity planner, a workspace beside `src/`.', 'The command line loads it for `copyset plan`.'],
   },
   console: {
-    imports: ['admin', 'command'],
+    imports: ['admin', 'command', 'hub-format'],
     purpose: [
       'The web console, a workspace beside `src/`.',
       'It runs in the browser, and calls the admin API and the S3 API.',
@@ -253,6 +253,7 @@ export const modules = {
       'transfer',
       'observe',
       'scheduling',
+      'hub-format',
       'command',
       'planner',
     ],

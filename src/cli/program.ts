@@ -23,6 +23,7 @@ import { edgeCommands } from './commands/edges.ts';
 import { encryptionCommands } from './commands/encryption.ts';
 import { exportCommand } from './commands/export.ts';
 import { failover } from './commands/failover.ts';
+import { hubCommands } from './commands/hub.ts';
 import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
 import { lifecycleExplain } from './commands/lifecycle.ts';
@@ -56,6 +57,7 @@ export const commands: readonly Command[] = [
   ...roleCommands,
   ...s3Commands,
   wait,
+  ...hubCommands,
   ...lockCommands,
   warmup,
   ...schedulingCommands,
@@ -83,6 +85,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   config: 'show the configuration',
   bucket: 'create buckets and change their settings',
   lifecycle: 'check the rules that expire old data',
+  hub: 'use a bucket as a Hugging Face Hub for models and data sets',
   target: 'copy buckets continuously to other S3 services, HDFS or directories',
   backup: 'create, verify and restore backups',
   cache: 'keep values with a lifetime in a bucket',

@@ -11,6 +11,7 @@ import { consoleOptions } from './console-options.ts';
 import { edgeOptions } from './edge-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
+import { hubCommandOptions } from './hub-command-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
 import { roleOptions } from './role-options.ts';
@@ -340,6 +341,7 @@ export const options = {
     oneOf('on', 'off'),
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
+  ...hubCommandOptions,
   ...schedulingOptions,
   ...siteOptions,
   ...edgeOptions,

@@ -1,0 +1,13 @@
+/** Derives the settings of Hugging Face clients from the endpoint and the access key that the S3 commands use. */
+import type { CommandContext } from '../../command/command.ts';
+import { hubEndpoint } from '../../hub-format/layout.ts';
+import { makeToken } from '../../hub-format/tokens.ts';
+import { type EndpointCall, endpointOf } from '../connect-s3.ts';
+import { missingKeys } from '../environment-key.ts';
+
+/** Returns the values of HF_ENDPOINT and HF_TOKEN. The server is not asked whether the key or the bucket exists. */
+export async function hubAccessOf(call: EndpointCall, context: CommandContext, bucket: string) {
+  const { endpoint, credentials = missingKeys(endpoint) } = await endpointOf(call, context);
+  const { secretAccessKey, ...claim } = credentials;
+  return { endpoint: hubEndpoint(endpoint, bucket), token: makeToken(claim, secretAccessKey, bucket) };
+}

@@ -1,0 +1,8 @@
+/** The part of the table of options (options.ts) for the commands that work with the repositories of a hub. */
+import { option } from './option.ts';
+import { anyText, switchValue } from './value.ts';
+
+export const hubCommandOptions = {
+  repositoryBucket: { ...option(anyText('BUCKET'), 'hub', 'the bucket that holds the repositories'), flag: 'bucket' },
+  export: option(switchValue, false, 'print a line for the shell that sets HF_ENDPOINT and HF_TOKEN'),
+} as const;
