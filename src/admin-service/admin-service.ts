@@ -38,6 +38,7 @@ import { replicationService } from './replication-service.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { sharingService } from './sharing-service.ts';
 import { nodeStatuses } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
@@ -83,6 +84,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...conflictService(parts),
     ...lifecycleService(storage.context),
     ...localityService(parts),
+    ...sharingService(storage.context),
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...roleService(parts),

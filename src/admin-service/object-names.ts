@@ -12,7 +12,13 @@ import type { AccessOf } from '../s3/bucket-policies.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
 
-const listings: readonly OperationName[] = ['locateObjects', 'explainLifecycle', 'undoDeletes', 'forgetDeleted'];
+const listings: readonly OperationName[] = [
+  'locateObjects',
+  'measureSharing',
+  'explainLifecycle',
+  'undoDeletes',
+  'forgetDeleted',
+];
 const lookups: readonly OperationName[] = ['objectLocations', 'verifyObject', 'cachedObject'];
 
 /** Returns the S3 permission that the call also needs, if the viewer lacks it. */

@@ -1,8 +1,9 @@
 /** The parts of a running server that the admin service uses. */
 
 import type { AccessKey, Account } from '../access/credentials.ts';
+import type { CatalogService } from '../admin/catalog-service.ts';
 import type { ConsoleService } from '../admin/console-service.ts';
-import type { CatalogService, CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
+import type { CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
 import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
 import type { Backups } from '../backup/service/backups.ts';

@@ -13,6 +13,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import type { ObjectLockSetting } from '../base/object-lock.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
+import type { CatalogService } from './catalog-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { ConsoleService } from './console-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
@@ -28,6 +29,7 @@ import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-cat
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { RoleService } from './role-service.ts';
+import type { SharingService } from './sharing-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
 import type { TargetService, TargetStatus } from './target-service.ts';
 import type { KeptVersions } from './undo-service.ts';
@@ -328,14 +330,6 @@ export type AccessKeyService = {
   removeKey(input: { readonly accessKeyId: string }, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
 };
 
-/** Operations on the catalog. They also work while the server is stopped. */
-export type CatalogService = {
-  /** Reads and compares the whole catalog and all journals. Ends with `failed` if they are damaged. */
-  verifyCatalog(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
-  /** Rebuilds the catalog database from the journals. Rejects while a server is running. */
-  rebuildCatalog(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
-};
-
 export type AdminService = CatalogService &
   BackupService &
   BucketService &
@@ -350,6 +344,7 @@ export type AdminService = CatalogService &
   GroupService &
   ReplicationService &
   RoleService &
+  SharingService &
   TargetService &
   AccessKeyService & {
     status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;

@@ -124,6 +124,11 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'List objects with their bytes on each node and in each zone; also needs s3:ListBucket',
     input: { bucket, prefix: text, after: maybeText, limit: whole(1, maxPageVersions) },
   },
+  measureSharing: {
+    ...read,
+    summary: 'Compare the size of the objects under a prefix with their distinct bytes; also needs s3:ListBucket',
+    input: { bucket, prefix: text, countAtMost: whole(1) },
+  },
   objectLocations: { ...list, summary: 'Show where the copies of an object are', input: version },
   verifyObject: { ...list, summary: 'Read and verify every copy of an object', input: version },
 

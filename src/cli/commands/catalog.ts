@@ -1,5 +1,5 @@
 import { resolve } from 'node:path';
-import type { CatalogService } from '../../admin/contract.ts';
+import type { CatalogService } from '../../admin/catalog-service.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { printCount } from '../../command/print.ts';

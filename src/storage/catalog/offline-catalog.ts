@@ -1,7 +1,8 @@
 /** Verifies or rebuilds the catalog while no server is running. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { CatalogService, JobKind, JobProgress } from '../../admin/contract.ts';
+import type { CatalogService } from '../../admin/catalog-service.ts';
+import type { JobKind, JobProgress } from '../../admin/contract.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';

@@ -3,7 +3,8 @@
  * A lost or damaged database is rebuilt from the journals before requests are served. If too few journals are
  * available, the start reports the missing ones and waits for them.
  */
-import type { CatalogService, CatalogStatus, Finding } from '../../admin/contract.ts';
+import type { CatalogService } from '../../admin/catalog-service.ts';
+import type { CatalogStatus, Finding } from '../../admin/contract.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../base/async/gather.ts';
 import type { Clock } from '../../base/clock.ts';
