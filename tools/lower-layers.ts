@@ -107,6 +107,13 @@ export const lowerModules = {
       'The server, the commands and the console share this code.',
     ],
   },
+  'hub-client': {
+    imports: ['hub-format'],
+    purpose: [
+      'A client that reads repositories from huggingface.co, or from any other server of its API.',
+      'The mirror and the commands use it.',
+    ],
+  },
   admin: {
     imports: ['observe', 'sigv4'],
     purpose: [

@@ -81,6 +81,7 @@ export const errorCodes = {
   },
   'node.failed': { kind: 'retry', hint: 'another node could not handle the call; its log shows why' },
   'openid.unreachable': { kind: 'wait', hint: 'check the URL of the issuer, its certificate and the network' },
+  'hub.unreachable': { kind: 'wait', hint: 'check the URL of the hub, its token, and the network or proxy' },
   'site.unreachable': { kind: 'wait', hint: 'another site does not answer; `copyset status` shows the links' },
   'site.refused': { kind: 'repair', hint: 'the two sites cannot work together; the message says what to change' },
   'site.not_home': { kind: 'wait', hint: 'send the request to the home site that the message names' },
