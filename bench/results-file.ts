@@ -23,6 +23,7 @@ export type ResultSection =
   | 'lifecycle'
   | 'shards'
   | 'locks'
+  | 'limits'
   | 'baseline'
   | 'start';
 

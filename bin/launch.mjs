@@ -24,6 +24,7 @@ const programs = {
   'bench:lifecycle': ['bench/lifecycle/main.ts'],
   'bench:shards': ['bench/shards/main.ts'],
   'bench:locks': ['bench/locks/main.ts'],
+  'bench:limits': ['bench/limits/main.ts'],
   'bench:start': ['bench/start/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],

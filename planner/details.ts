@@ -11,7 +11,7 @@ import { onceIn } from './summary.ts';
 import { plural, printBitRate, printBytes, printCount, printShare, printTime, printUsd } from './units.ts';
 
 export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays>): string {
-  const { design, failures, limits, peakLoad, catalog } = plan;
+  const { design, failures, limits, siteLimits, peakLoad, catalog } = plan;
   const { copies, risks } = design;
   const latency = latencyOf(design.sites[0].values, copies, delays);
   const section = (title: string, text: string) => `\n${title}\n${text}`;
@@ -32,6 +32,7 @@ export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays
       ].join('\n'),
     ),
     section('Limits', printTable(limitColumns, limits)),
+    ...(siteLimits.length === 0 ? [] : [section('Use at peak load', printTable(siteLimitColumns, siteLimits))]),
     section(
       'Designs',
       printTable(
@@ -92,6 +93,11 @@ const limitColumns: readonly Column<Plan['limits'][number]>[] = [
     cell: ({ reachedInSec }) => (Number.isFinite(reachedInSec) ? printTime(reachedInSec) : 'never'),
     right: true,
   },
+];
+
+const siteLimitColumns: readonly Column<Plan['siteLimits'][number]>[] = [
+  { head: 'USED', cell: ({ share }) => printShare(share), right: true },
+  { head: 'OF', cell: ({ what }) => what },
 ];
 
 const designColumns: readonly Column<Design>[] = [

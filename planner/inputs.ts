@@ -48,6 +48,7 @@ export const inputs = {
   detection: { unit: 'time', usual: '10min', text: 'until a lost disk is replaced by others' },
   diskLatency: { unit: 'time', usual: '10ms', text: 'mean time of a small read or durable write' },
   commitLatency: { unit: 'time', usual: '5ms', text: 'mean time of a catalog commit' },
+  catalogCores: { unit: 'number', usual: '16', text: "cores of the catalog's database server", positive: true },
   objectSize: { unit: 'bytes', usual: '64MB', text: 'mean size of an object', positive: true },
   link: { unit: 'rate', usual: '10Gbit/s', text: 'link between two sites, each way', positive: true },
   roundTrip: { unit: 'time', usual: '50ms', text: 'round trip between two sites' },

@@ -22,6 +22,7 @@ import { type InputName, inputs, type KnownInputs } from './inputs.ts';
 import { type Links, linkShortcomings, linksOf, writtenRateOf } from './links.ts';
 import { loadOf } from './load.ts';
 import { sumOf } from './model/math.ts';
+import { maxServersInSite, type SiteLimit, siteLimitsOf } from './site-limits.ts';
 import { monthSec, plural, printBytes, printCount, printShare, type Unit } from './units.ts';
 
 export type Question = {
@@ -57,6 +58,8 @@ export type Plan = {
   readonly failures: readonly Failure[];
   readonly peakLoad: number;
   readonly catalog: 'SQLite' | 'etcd' | 'PostgreSQL';
+  /** The limits of the largest site that more servers do not raise. */
+  readonly siteLimits: readonly SiteLimit[];
   /** Why the existing hardware, or any hardware, is not sufficient. */
   readonly shortcomings: readonly string[];
   /** Undefined for a single site. */
@@ -82,6 +85,8 @@ export function planFor(question: Question): Plan {
   const data = dataAtEnd(sites);
   const [site] = sites;
   const links = linksOf(sites);
+  const largest = sites.reduce((left, right) => (serversOf(right) > serversOf(left) ? right : left));
+  const siteLimits = siteLimitsOf(largest, catalogOf(largest, data), data);
   const fills = sites.map((each) => {
     const perData = fillOf(each, copies, 'disk').partitions / partitionCount / usableDiskBytes(each.values);
     return { today: each.values.data * perData, atEnd: data * perData };
@@ -95,12 +100,14 @@ export function planFor(question: Question): Plan {
     failures: failuresOf(design, data),
     peakLoad: Math.max(...sites.map((each) => loadOf(each, copies))),
     catalog: catalogOf(site, data),
+    siteLimits,
     shortcomings: [
       ...requests.flatMap((request) => {
         const found = shortcomingsOf(request, copies, question.survive);
         return requests.length === 1 ? found : found.map((each) => `${request.name}: ${each}`);
       }),
       ...tooManyObjects(site, data),
+      ...exceededLimits(largest, siteLimits),
       ...(links === undefined ? [] : linkShortcomings(links)),
     ],
     links,
@@ -240,6 +247,16 @@ function tooManyObjects(site: Site, data: number): string[] {
   if (objects <= most) return [];
   const count = printCount(Number(objects.toPrecision(2)));
   return [`${count} objects are too many for one catalog, which holds ${printCount(most)}`];
+}
+
+function exceededLimits(site: Site, limits: readonly SiteLimit[]): string[] {
+  const tooMany = `${plural(serversOf(site), 'server')} are too many, because a site has at most ${maxServersInSite}`;
+  return [
+    ...(serversOf(site) > maxServersInSite ? [`${tooMany}; use larger servers, or several stores`] : []),
+    ...limits
+      .filter(({ share }) => share > busyLimit)
+      .map(({ what, share, remedy }) => `the site needs ${printShare(share)} of ${what}; ${remedy}`),
+  ];
 }
 
 function limitsOf({ sites, copies }: Design, { known, survive }: Question): Limit[] {

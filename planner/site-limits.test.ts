@@ -1,0 +1,36 @@
+import { readFile } from 'node:fs/promises';
+import { expect, test } from 'vitest';
+import { maxNodes } from '../src/catalog/nodes.ts';
+import { inRacks } from './capacity.ts';
+import { planFor } from './plan.ts';
+import { questionFrom, type RawInputs } from './question.ts';
+import { maxServersInSite, siteLimitsOf } from './site-limits.ts';
+
+function shortcomingsOf(raw: RawInputs): string {
+  return planFor(questionFrom([[raw, 'given']])).shortcomings.join('. ');
+}
+
+test('a site that needs more nodes than Copyset allows is reported', () => {
+  expect(maxServersInSite).toBe(maxNodes);
+  expect(shortcomingsOf({ data: '5PB', 'disks-per-server': 2 })).toContain('a site has at most 256');
+});
+
+test('many small writes overload the catalog, although disks and networks are idle', () => {
+  const load = { data: '50TB', write: '1GB/s' };
+  expect(shortcomingsOf(load)).toBe('');
+  expect(shortcomingsOf({ ...load, 'object-size': '64KB' })).toContain('of the lock for commits');
+});
+
+test('the decision record has the numbers that the planner calculates', async () => {
+  const text = await readFile(new URL('../docs/decisions/large-sites.md', import.meta.url), 'utf8');
+  const limitsAt = (nodes: number) => {
+    const raw = { data: `${50 * nodes}TB`, read: `${nodes}GB/s`, write: `${250 * nodes}MB/s`, 'commit-latency': '2ms' };
+    const [{ values }] = questionFrom([[raw, 'given']]).sites;
+    return siteLimitsOf({ name: '', values, racks: inRacks(nodes, nodes / 10) }, 'PostgreSQL', values.data);
+  };
+  const sites = [10, 100, 1000].map(limitsAt);
+  for (const [at, { what }] of limitsAt(10).entries()) {
+    const cells = sites.map((limits) => `${(100 * (limits[at]?.share ?? 0)).toFixed(1)} %`);
+    expect.soft(text.replaceAll('*', '')).toContain(`| ${what} | ${cells.join(' | ')} |`);
+  }
+});
