@@ -3,6 +3,7 @@ import type { Credential } from '../access/credentials.ts';
 import type { CredentialFinder } from '../access/temporary-credentials.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { equalBytes, utf8 } from '../base/bytes.ts';
+import { isCopysetError } from '../base/errors.ts';
 import { sha256 } from '../base/hash.ts';
 import { claimOf, makeToken, type TokenClaim, tokenPrefix } from '../hub-format/tokens.ts';
 import type { HeaderFields } from '../s3/request.ts';
@@ -27,14 +28,14 @@ export const tokenAdvice = 'Set HF_TOKEN to the output of `copyset hub token BUC
  */
 export async function authenticate(
   finder: CredentialFinder,
-  { bucket, path, headers, query, nowMs }: Request,
+  request: Request,
   options: CallOptions,
 ): Promise<TokenHolder | undefined> {
-  const inQuery = query.get('token');
-  const token = inQuery ?? /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1];
-  if (token === undefined || !token.startsWith(tokenPrefix)) return undefined;
+  const { bucket, path, query, nowMs } = request;
+  const token = tokenOf(request);
+  if (token === undefined) return undefined;
   const claim = claimOf(token);
-  const credential = claim && (await finder.find(claim, options));
+  const credential = claim && (await finder.find(claim, options).catch(refuseSession));
   if (!claim || !credential || !isSame(token, makeToken(claim, credential.secretAccessKey, bucket))) {
     const problem = `The token is not valid for bucket ${bucket}, or its access key was disabled or removed`;
     throw hubError('InvalidToken', `${problem}. ${tokenAdvice}`);
@@ -42,9 +43,33 @@ export async function authenticate(
   const { scope, expiresAtMs = Number.POSITIVE_INFINITY } = claim;
   if (nowMs >= expiresAtMs) throw hubError('InvalidToken', `The token has expired. ${tokenAdvice}`);
   // URLs end up in logs, so they must not contain a token that is valid for everything.
-  const isInScope = scope === undefined ? inQuery === null : `${path}/`.startsWith(`${scope}/`);
+  const isInScope = scope === undefined ? !query.has('token') : `${path}/`.startsWith(`${scope}/`);
   if (!isInScope) throw hubError('InvalidToken', 'The token is not valid for this request');
   return { credential, claim };
+}
+
+function tokenOf({ headers, query }: Request): string | undefined {
+  const token = query.get('token') ?? /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1];
+  return token?.startsWith(tokenPrefix) ? token : undefined;
+}
+
+/** Returns the id of the access key that the request names, without verifying it. */
+export function claimedKeyOf(request: Request): string | undefined {
+  const token = tokenOf(request);
+  return token && /^[\w-]{1,128}$/.exec(claimOf(token)?.accessKeyId ?? '')?.[0];
+}
+
+function refuseSession(error: unknown): never {
+  throw isCopysetError(error, 'access.denied') ? hubError('InvalidToken', `${error.message}. ${tokenAdvice}`) : error;
+}
+
+type Scope = { readonly bucket: string; readonly scope: string; readonly expiresAtMs: number };
+
+/** See `HubCall.scopedToken`. The new token does not outlive the one that the user has. */
+export function scopedToken({ claim, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): string {
+  const limitMs = (claim.scope === undefined && claim.expiresAtMs) || Number.POSITIVE_INFINITY;
+  const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, limitMs));
+  return makeToken({ ...claim, scope, expiresAtMs }, credential.secretAccessKey, bucket);
 }
 
 /** Compares hashes, so that the time reveals nothing about the right token. */

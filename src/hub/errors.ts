@@ -12,7 +12,7 @@ const hubErrors = {
   RepoNotFound: { status: 404, code: 'not_found' },
   RevisionNotFound: { status: 404, code: 'not_found' },
   EntryNotFound: { status: 404, code: 'not_found' },
-  RouteNotFound: { status: 404, code: 'unsupported' },
+  RouteNotFound: { status: 404, code: 'not_found' },
   Conflict: { status: 409, code: 'already_exists' },
   StaleParent: { status: 412, code: 'precondition_failed' },
   TooLarge: { status: 413, code: 'request.too_large' },
@@ -37,6 +37,7 @@ export function errorReply(error: CopysetError): Reply {
   const message = name === undefined ? failure.message : error.message;
   const headers = {
     ...(name === undefined ? failure.headers : { 'x-error-code': name }),
+    ...(failure.code === 'InvalidRange' && { 'content-range': `bytes */${error.details.bytes}` }),
     ...(commit !== undefined && { 'x-repo-commit': commit }),
     'x-error-message': message.replace(/[^ -~]/g, '?').slice(0, 1000),
   };

@@ -109,11 +109,12 @@ const maxCachedBytes = maxDocumentBytes;
 export class CommitCache {
   /** The most recently used entry comes last. */
   readonly #entries = new Map<string, { readonly commit: Commit; readonly bytes: number }>();
+  readonly #loading = new Map<string, Promise<Commit | undefined>>();
   #bytes = 0;
 
   async read({ bucket, info }: { bucket: string; info: ObjectInfo }, load: () => Promise<Commit | undefined>) {
     const name = `${bucket}/${info.key} ${info.etag}`;
-    const commit = this.#entries.get(name)?.commit ?? (await load());
+    const commit = this.#entries.get(name)?.commit ?? (await this.#loadOnce(name, load));
     if (commit === undefined) return undefined;
     if (!this.#entries.delete(name)) this.#bytes += info.bytes;
     this.#entries.set(name, { commit, bytes: info.bytes });
@@ -123,6 +124,15 @@ export class CommitCache {
       this.#bytes -= bytes;
     }
     return commit;
+  }
+
+  /** Parallel requests share one copy of a large document. If the first request fails, the others read it themselves. */
+  async #loadOnce(name: string, load: () => Promise<Commit | undefined>): Promise<Commit | undefined> {
+    const running = this.#loading.get(name);
+    if (running !== undefined) return await running.catch(load);
+    const loading = load().finally(() => this.#loading.delete(name));
+    this.#loading.set(name, loading);
+    return await loading;
   }
 }
 

@@ -4,28 +4,23 @@
  */
 import { anonymous } from '../access/credentials.ts';
 import { CredentialFinder } from '../access/temporary-credentials.ts';
-import { isCopysetError, toCopysetError } from '../base/errors.ts';
+import type { Requester } from '../base/async/fair-shares.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
 import { hubEndpoint } from '../hub-format/layout.ts';
-import { makeToken } from '../hub-format/tokens.ts';
 import { checkBucketName } from '../object/names.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
-import { limitToEdge } from '../s3/edge-requests.ts';
+import { limitToEdge, needsOwnCopy } from '../s3/edge-requests.ts';
 import { hasMoved } from '../s3/forwarding.ts';
-import type { HubApi, SideCall } from '../s3/hub-api.ts';
+import { type HubApi, parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import type { Reply } from '../s3/operation.ts';
-import { HeaderFields } from '../s3/request.ts';
 import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
-import type { Sender } from '../s3/sender-context.ts';
-import { splitTarget } from '../sigv4/canonical.ts';
-import { authenticate, type TokenHolder, tokenAdvice } from './authenticate.ts';
-import { errorReply, hubError } from './errors.ts';
-import { CommitCache, HubBucket } from './hub-bucket.ts';
-import type { HubCall, Route } from './route.ts';
+import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
+import { errorReply, hubError, isHubError } from './errors.ts';
+import { CommitCache, HubBucket, readBytes } from './hub-bucket.ts';
+import { Permissions } from './permissions.ts';
+import type { Route } from './route.ts';
 import { findRoute } from './routes.ts';
-
-/** Policies may test these headers. The others could satisfy conditions that are meant for signed S3 requests. */
-const policyHeaders = ['authorization', 'referer', 'user-agent'];
 
 export class Hub implements HubApi {
   readonly #api: S3Api;
@@ -43,40 +38,83 @@ export class Hub implements HubApi {
     try {
       return await this.#serve(request);
     } catch (thrown) {
-      request.outcome.error = toCopysetError(thrown);
-      return errorReply(request.outcome.error);
+      const error = toCopysetError(thrown);
+      if (this.#options.edge !== undefined && isForUpstream(error)) throw needsUpstream();
+      request.outcome.error ??= error;
+      return errorReply(error);
     }
   }
 
   async #serve(request: SideCall): Promise<Reply> {
     const { head, client, signal, source, outcome, stopCountingAsLoad } = request;
     const { method, headers } = head;
-    const { clock, store } = this.#options;
-    const { name, path, query } = parseTarget(head.target);
-    const { route, params } = findRoute(method, path);
-    outcome.target = { level: 'bucket', bucket: name };
-    outcome.action = route.isWrite ? 's3:PutObject' : 's3:GetObject';
-    const claimed = { bucket: name, path, headers, query, nowMs: clock.wallMs() };
-    const holder = await authenticate(this.#credentials, claimed, { signal });
+    const { clock, store, accountId } = this.#options;
+    const { name, path, query, route, params, holder, isEdgesOwn } = await this.#admit(request);
     const identity = holder?.credential.identity ?? anonymous;
-    if (identity.kind !== 'anonymous') outcome.accessKeyId = identity.accessKeyId;
-    outcome.operation = route.name;
-    limitToEdge(head, outcome.target, identity);
     const requester = { key: outcome.accessKeyId ?? '', address: client.address };
     request.chargeTo(requester);
     const sites = await this.#findSites(name, request);
-    const forwardToHome = () => this.#forward(request, { route, name, sites });
+    const forwardToHome = () => this.#forward(request, { route, name, sites, isEdgesOwn });
     const { replicaOf } = sites;
     if (replicaOf !== undefined && (route.isWrite || replicaOf.isIncomplete))
       return await (forwardToHome() ?? Promise.reject(hasMoved(replicaOf.home)));
     const sender = { principal: requester.key || 'Anonymous', address: plainAddress(client.address) };
     const origin = { ...sender, operation: route.name, requestId: request.requestId };
-    return await route.handle({
-      ...{ method, headers, params, query, identity, sites, clock, source, signal, stopCountingAsLoad, forwardToHome },
-      ...this.#permissions(request, name, holder),
-      endpoint: hubEndpoint(`${client.isSecure ? 'https' : 'http'}://${headers.required('host')}`, name),
-      bucket: new HubBucket({ store, name, commits: this.#commits }, { signal, requester, origin }),
-    });
+    const facts = { bucket: name, holder, nowMs: clock.wallMs(), accountId: accountId() };
+    const permissions = new Permissions(request, { ...facts, authorizer: this.#api.authorizer });
+    using held = new DisposableStack();
+    try {
+      return await route.handle({
+        ...{ method, path, headers, params, query, identity, sites, clock },
+        ...{ source, signal, stopCountingAsLoad, forwardToHome },
+        may: (action, ...keys) => permissions.may(action, keys),
+        require: (action, ...keys) => permissions.require(action, keys),
+        scopedToken: (scope, lifetimeMs) =>
+          holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),
+        readBody: () => this.#readBody(request, requester, held),
+        endpoint: endpointOf(request, name),
+        bucket: new HubBucket({ store, name, commits: this.#commits }, { signal, requester, origin }),
+      });
+    } catch (error) {
+      // The client is told that the repository does not exist, but the audit log must show the refusal.
+      if (permissions.lastRefusal && isHubError(error, 'RepoNotFound')) outcome.error = permissions.lastRefusal();
+      throw error;
+    }
+  }
+
+  /** Finds the route and the sender. */
+  async #admit({ head, signal, outcome }: SideCall) {
+    const { clock, edge } = this.#options;
+    // Clients probe for routes that are optional. With an operation, the audit log does not count that as a refusal.
+    outcome.operation = 'HubUnsupported';
+    outcome.action = 's3:GetObject';
+    const { bucket: name, path, query } = parseHubTarget(head.target);
+    checkBucketName(name);
+    const { route, params } = findRoute(head.method, path);
+    outcome.operation = undefined;
+    if (route.isWrite) outcome.action = 's3:PutObject';
+    const claimed = { bucket: name, path, headers: head.headers, query, nowMs: clock.wallMs() };
+    outcome.accessKeyId = claimedKeyOf(claimed);
+    const isForeignKey = outcome.accessKeyId !== undefined && outcome.accessKeyId !== edge?.accessKeyId;
+    if (edge !== undefined && (route.isWrite || isForeignKey)) throw needsUpstream();
+    const holder = await authenticate(this.#credentials, claimed, { signal });
+    const identity = holder?.credential.identity ?? anonymous;
+    if (identity.kind !== 'anonymous') outcome.accessKeyId = identity.accessKeyId;
+    // In this API, the method does not say whether a request is a read.
+    const asS3 = { ...head, method: route.isWrite ? 'PUT' : 'GET' };
+    const isEdgesOwn = limitToEdge(asS3, { level: 'bucket', bucket: name }, identity);
+    outcome.operation = route.name;
+    return { name, path, query, route, params, holder, isEdgesOwn };
+  }
+
+  async #readBody({ head, source, signal }: SideCall, requester: Requester, held: DisposableStack): Promise<Buffer> {
+    const { maxDocumentBytes } = this.#options.limits;
+    const bytes = head.headers.has('transfer-encoding')
+      ? maxDocumentBytes
+      : Number(head.headers.get('content-length') ?? 0);
+    if (bytes > maxDocumentBytes) throw hubError('TooLarge', `The body is larger than ${maxDocumentBytes} bytes`);
+    held.use(await this.#api.holdDocument(bytes, { requester, signal }));
+    return await readBytes(source, bytes, 'The body');
   }
 
   async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketSitesInfo> {
@@ -89,54 +127,34 @@ export class Hub implements HubApi {
     return info;
   }
 
-  #forward(request: SideCall, { route, name, sites }: { route: Route; name: string; sites: BucketSitesInfo }) {
+  #forward(request: SideCall, { route, name, sites, isEdgesOwn }: Forwarding) {
+    if (this.#options.edge !== undefined) return Promise.reject(needsUpstream());
     const { head, client, source, requestId, signal, outcome } = request;
     const site = sites.replicaOf?.home;
     // A request from another site is never forwarded a second time.
     if (site === undefined || (head.forwarded !== undefined && head.forwarded.edge === undefined)) return undefined;
+    if (isEdgesOwn) return Promise.reject(needsOwnCopy(site));
     request.stopCountingAsLoad();
     outcome.forwardedTo = site;
     const destination = { site, isHome: true, changes: route.isWrite ? name : undefined };
     const origin = { requestId, clientAddress: client.address, isSecure: client.isSecure, key: outcome.accessKeyId };
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
-
-  #permissions({ head, client, signal }: SideCall, bucket: string, holder: TokenHolder | undefined) {
-    const { clock, accountId } = this.#options;
-    const visible = policyHeaders.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
-    const sender: Sender = {
-      ...{ head: { ...head, headers: new HeaderFields(visible) }, query: new Map(), client },
-      ...{ identity: holder?.credential.identity ?? anonymous, mode: { kind: 'unsigned' }, seed: undefined },
-      ...{ nowMs: clock.wallMs(), accountId: accountId() },
-    };
-    const findRefused = async (action: Parameters<HubCall['may']>[0], keys: readonly string[]) => {
-      const permissions = keys.map((key) =>
-        action === 's3:ListBucket'
-          ? { action, resource: { bucket }, values: { 's3:prefix': key } }
-          : { action, resource: { bucket, key }, values: {} },
-      );
-      return keys[(await this.#api.authorizer.allows(sender, permissions, { signal })).indexOf(false)];
-    };
-    return {
-      may: async (action, ...keys) => (await findRefused(action, keys)) === undefined,
-      require: async (action, ...keys) => {
-        const key = await findRefused(action, keys);
-        if (key === undefined) return;
-        const need = `This request needs ${action} for s3://${bucket}/${key}`;
-        throw holder ? hubError('Forbidden', need) : hubError('InvalidToken', `${need}. ${tokenAdvice}`);
-      },
-      scopedToken: (scope, lifetimeMs) => {
-        if (holder === undefined) return undefined;
-        const expiresAtMs = Math.floor(clock.wallMs() + lifetimeMs);
-        return makeToken({ ...holder.claim, scope, expiresAtMs }, holder.credential.secretAccessKey, bucket);
-      },
-    } satisfies Partial<HubCall>;
-  }
 }
 
-function parseTarget(target: string) {
-  const { path, query } = splitTarget(target);
-  const [, , name = '', ...rest] = path.split('/');
-  checkBucketName(name);
-  return { name, path: `/${rest.join('/')}`, query: new URLSearchParams(query) };
+type Forwarding = { route: Route; name: string; sites: BucketSitesInfo; isEdgesOwn: boolean };
+
+/** An edge also asks its upstream for whatever it lacks, because the upstream may be a mirror that can fetch it. */
+function isForUpstream(error: CopysetError): boolean {
+  return error.code === 'site.not_home' || isHubError(error, 'RepoNotFound', 'RevisionNotFound', 'FileDamaged');
+}
+
+function needsUpstream(): CopysetError {
+  return new CopysetError('site.not_home', "Only the edge's upstream can serve this request");
+}
+
+/** The endpoint appears only in links for this client, so the proxy that reports HTTPS need not be a trusted one. */
+function endpointOf({ client, head: { headers } }: SideCall, bucket: string): string {
+  const isSecure = client.isSecure || headers.all('x-forwarded-proto').includes('https');
+  return hubEndpoint(`${isSecure ? 'https' : 'http'}://${headers.required('host')}`, bucket);
 }

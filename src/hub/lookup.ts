@@ -32,9 +32,7 @@ export async function findRepository(call: HubCall, name = nameOf(call)): Promis
   throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${call.bucket.name}, or is private${advice}`);
 }
 
-/** Anonymous clients never get a private repository, even if a policy makes the whole bucket public. */
 export async function mayRead(call: HubCall, repository: Repository): Promise<boolean> {
-  if (repository.isPrivate && call.identity.kind === 'anonymous') return false;
   return await call.may('s3:GetObject', repositoryKey(repository));
 }
 

@@ -26,11 +26,13 @@ export type Route = {
   handle(call: HubCall): Promise<Reply>;
 };
 
-type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
+export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
 
 /** An authenticated request. */
 export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'> & {
   readonly method: string;
+  /** The undecoded path below the endpoint. */
+  readonly path: string;
   readonly headers: HeaderFields;
   /** The decoded parameters of the route's path. A route with `:repo` gets `type` and `id`. */
   readonly params: Readonly<Record<string, string | undefined>>;
@@ -41,7 +43,15 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'>
   readonly bucket: HubBucket;
   readonly sites: BucketSitesInfo;
   readonly clock: Clock;
-  /** Whether the sender may do this to all these keys of the bucket. For `s3:ListBucket`, the keys are prefixes. */
+  /**
+   * Collects a body of at most 4 MiB, instead of `source`. It counts against the sender's share of the memory for
+   * documents until the handler returns. request-body.ts parses it.
+   */
+  readBody(): Promise<Buffer>;
+  /**
+   * Whether the sender may do this to all these keys of the bucket. For `s3:ListBucket`, the keys are prefixes.
+   * Anonymous clients may do nothing below `private/`, even if a policy makes the whole bucket public.
+   */
   may(action: HubAction, ...keys: readonly string[]): Promise<boolean>;
   /** Rejects with status 403, or 401 for an anonymous sender, unless `may` is true. */
   require(action: HubAction, ...keys: readonly string[]): Promise<void>;

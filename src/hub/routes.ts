@@ -1,11 +1,20 @@
 /** The table of all routes of the Hub API. */
 import { hubError } from './errors.ts';
 import type { HubCall, Route } from './route.ts';
+import { accessRoutes } from './routes/access.ts';
 import { downloadRoutes } from './routes/download.ts';
+import { historyRoutes } from './routes/history.ts';
 import { metadataRoutes } from './routes/metadata.ts';
+import { searchRoutes } from './routes/search.ts';
 
 /** The first route that matches applies. An id has one or two segments, so routes that end with `:id` come last. */
-const routes: readonly Route[] = [...metadataRoutes, ...downloadRoutes];
+const routes: readonly Route[] = [
+  ...accessRoutes,
+  ...historyRoutes,
+  ...searchRoutes,
+  ...metadataRoutes,
+  ...downloadRoutes,
+];
 
 const id = '(?<id>[^/]+(?:/[^/]+)?)';
 

@@ -5,7 +5,9 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
+import { checkBucketName } from '../object/names.ts';
 import { s3Error } from './errors.ts';
+import { isHubRequest, parseHubTarget } from './hub-api.ts';
 import { emptyReply, type Reply } from './operation.ts';
 import { type HeaderFields, parseHead, type RequestHead } from './request.ts';
 import { readXml, type XmlElement } from './xml.ts';
@@ -197,6 +199,11 @@ export class CrossOrigin {
   }
 
   async #rules(head: RequestHead, options: CallOptions): Promise<readonly CorsRule[] | undefined> {
+    if (isHubRequest(head, this.#domains)) {
+      const { bucket } = parseHubTarget(head.target);
+      checkBucketName(bucket);
+      return await this.#corsOf(bucket, options);
+    }
     const { target } = parseHead(head, this.#domains);
     return target.level === 'service' ? undefined : await this.#corsOf(target.bucket, options);
   }

@@ -9,6 +9,7 @@ import type { ForwardedRequest } from '../object/forwarded-request.ts';
 import { splitTarget } from '../sigv4/canonical.ts';
 import { s3Error } from './errors.ts';
 import type { Destination } from './forwarding.ts';
+import { isHubRequest, parseHubTarget } from './hub-api.ts';
 import { parseHead, type RequestHead, type Target } from './request.ts';
 import { claimedAccessKeyId } from './signature/authenticate.ts';
 
@@ -31,7 +32,9 @@ function isRead({ method }: RequestHead): boolean {
 }
 
 export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
-  const { bucket, isUpload } = describe(head, domains);
+  const isHub = isHubRequest(head, domains);
+  // Every PUT of the Hub API belongs to an upload that is not committed yet.
+  const { bucket, isUpload } = isHub ? { ...parseHubTarget(head.target), isUpload: true } : describe(head, domains);
   const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
   // The edge may begin to serve the bucket while a write is under way.
   const isVisibleChange = !isRead(head) && !(isUpload && head.method === 'PUT');
@@ -45,7 +48,8 @@ export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly
   const isOwnKey = claimed === edge.accessKeyId;
   // The upstream does not know which buckets the edge's key may list.
   if (bucket === undefined) return { headers: isOwnKey && isRead(head) ? {} : undefined, destination };
-  const isLocal = isRead(head) && (isOwnKey || claimed === undefined) && !isUpload;
+  // Only the hub knows its routes and tokens. It rejects what must be forwarded.
+  const isLocal = isHub || (isRead(head) && (isOwnKey || claimed === undefined) && !isUpload);
   if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
   return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
 }

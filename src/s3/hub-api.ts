@@ -4,6 +4,7 @@
  */
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { BodySource } from '../object/store.ts';
+import { splitTarget } from '../sigv4/canonical.ts';
 import type { Outcome } from './http/request-record.ts';
 import type { Reply } from './operation.ts';
 import { bucketOfHost, type RequestHead } from './request.ts';
@@ -26,7 +27,10 @@ export type SideCall = {
 };
 
 export type HubApi = {
-  /** Never rejects: a failure becomes an error response, and is reported in the call's `outcome`. */
+  /**
+   * A failure becomes an error response, and is reported in the call's `outcome`. The call rejects only at an edge,
+   * with `site.not_home`, if the upstream must serve the request.
+   */
   serve(call: SideCall): Promise<Reply>;
 };
 
@@ -34,4 +38,11 @@ export type HubApi = {
 export function isHubRequest({ target, headers, forwarded }: RequestHead, ownDomains: readonly string[]): boolean {
   if (!target.startsWith('/_hf/')) return false;
   return bucketOfHost(headers.all('host'), forwarded?.domains ?? ownDomains) === undefined;
+}
+
+/** Splits `/_hf/BUCKET/PATH?QUERY`. The name of the bucket may be invalid, and the path is not decoded. */
+export function parseHubTarget(target: string) {
+  const { path, query } = splitTarget(target);
+  const [, , bucket = '', ...rest] = path.split('/');
+  return { bucket, path: `/${rest.join('/')}`, query: new URLSearchParams(query) };
 }

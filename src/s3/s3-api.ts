@@ -144,10 +144,14 @@ export class S3Api {
 
   async #serveDocument(authorized: AuthorizedRequest, call: Call<Target>): Promise<Reply> {
     using held = new DisposableStack();
-    const bytes = Math.max(1, call.body.declaredBytes ?? this.#limits.maxDocumentBytes);
-    held.use(await this.#documents.forRequester(call.requester).acquire(bytes, call));
+    held.use(await this.holdDocument(call.body.declaredBytes ?? this.#limits.maxDocumentBytes, call));
     const reply = await handle(authorized, call);
     return reply.body.kind === 'late' ? lateReply(releaseAfter(reply.body.reply, held.move())) : reply;
+  }
+
+  /** Charges a request body that is kept in memory to the requester's share. Rejects with `busy` after a wait. */
+  holdDocument(bytes: number, { requester, signal }: Pick<IncomingBody, 'requester' | 'signal'>): Promise<Permit> {
+    return this.#documents.forRequester(requester).acquire(Math.max(1, bytes), { signal });
   }
 
   /**

@@ -35,6 +35,7 @@ import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { defineAtEdge } from './monitoring/edge-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
+import { openHub } from './start-on-store.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
@@ -154,6 +155,7 @@ async function serveReads(
     ...{ ...own, ...bucketRules(store), store, listen, region, trustedProxies, domains, tls },
     ...{ credentials: { find }, accountId: () => view.accountId, clock: systemClock, random: systemRandom },
     edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket) },
+    openHub,
     log: (record) => monitoring.record(record),
   });
   stack.defer(() => server.drain(options.drainTimeoutMs));

@@ -45,6 +45,10 @@ export async function startOnStore(
   return Object.assign(await startS3({ ...api, ...threadOptions }), { setAccount });
 }
 
+/** Loads the code of the hub, which most stores never need. */
+export const openHub: S3Options['openHub'] = async (s3Api, options) =>
+  new (await import('../hub/hub.ts')).Hub(s3Api, options);
+
 /** Returns the options of an S3 API on the store, and the function that changes its root key and account id. */
 export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...settings }: S3Settings) {
   const open = ({ key: root, accountId }: Account) => ({
@@ -60,7 +64,7 @@ export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...set
     accountId: () => current.accountId,
     clock: systemClock,
     random: systemRandom,
-    openHub: async (s3Api, options) => new (await import('../hub/hub.ts')).Hub(s3Api, options),
+    openHub,
   };
   const setAccount = (account: Account) => {
     current = open(account);

@@ -9,6 +9,7 @@ import type { Address } from '../../src/s3/http/http-server.ts';
 import type { RequestRecord } from '../../src/s3/http/request-record.ts';
 import { defaultRegion } from '../../src/s3/operation.ts';
 import { type S3Options, type S3Server, startS3 } from '../../src/s3/server.ts';
+import { openHub } from '../../src/server/start-on-store.ts';
 import { startS3Threads } from '../../src/server/threads/s3-threads.ts';
 import { amzDate } from '../../src/sigv4/canonical.ts';
 import { newAccessKey } from '../../src/storage/directory/root-key.ts';
@@ -179,7 +180,7 @@ function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: T
     accountId: () => testAccountId,
     random: seededRandom(1),
     sharesBodies: runsInThread(),
-    openHub: async (s3Api, options) => new (await import('../../src/hub/hub.ts')).Hub(s3Api, options),
+    openHub,
     ...bucketRules(parts.store),
     ...choices,
   });

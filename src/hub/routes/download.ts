@@ -1,16 +1,18 @@
 /** Sends the files of a commit. They take the same path from the disks to the client as those of an S3 download. */
-import { type HubFile, hashOf } from '../../hub-format/documents.ts';
+import { type HubFile, hashOf, lfsPointer } from '../../hub-format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../hub-format/layout.ts';
 import { resolveRange } from '../../object/info.ts';
 import type { ObjectInfo, ObjectReader, RangeRequest } from '../../object/store.ts';
-import { emptyReply, type Reply } from '../../s3/operation.ts';
+import { checkReadConditions, isRangeOutdated } from '../../s3/fields/conditions.ts';
+import { emptyReply, type Reply, textReply } from '../../s3/operation.ts';
 import { contentRange, parseRange } from '../../s3/operations/objects.ts';
 import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
 import { fileAt, findRevision } from '../lookup.ts';
 import type { HubCall, Route } from '../route.ts';
 
-async function resolveFile(call: HubCall): Promise<Reply> {
+/** Finds the file that the route's parameters name, and checks that the sender may read it. */
+async function findFile(call: HubCall) {
   const { repository, commit } = await findRevision(call);
   const { path = '' } = call.params;
   const file = fileAt(commit, path);
@@ -18,7 +20,29 @@ async function resolveFile(call: HubCall): Promise<Reply> {
     throw hubError('EntryNotFound', `${repository.id} has no file ${path} in this revision`, { commit: commit.id });
   const key = revisionPrefix(repository, commit.id) + path;
   await call.require('s3:GetObject', key);
-  const asked = file.size === 0 ? undefined : parseRange(call.headers.get('range'));
+  return { repository, commit, file, key };
+}
+
+/** As in Git, the raw content of a large file is its pointer. */
+async function rawFile(call: HubCall): Promise<Reply> {
+  const found = await findFile(call);
+  const { sha256, size, oid } = found.file;
+  if (sha256 === undefined) return await sendFile(call, found);
+  const reply = textReply('text/plain', lfsPointer({ sha256, size }));
+  return { ...reply, headers: { ...reply.headers, etag: `"${oid}"`, 'x-repo-commit': found.commit.id } };
+}
+
+async function resolveFile(call: HubCall): Promise<Reply> {
+  return await sendFile(call, await findFile(call));
+}
+
+async function sendFile(call: HubCall, { commit, file, key }: Awaited<ReturnType<typeof findFile>>): Promise<Reply> {
+  // A branch can be moved to an older commit, so no date proves that a file is unchanged.
+  const validators = { etag: hashOf(file), modifiedAtMs: Number.POSITIVE_INFINITY };
+  if (checkReadConditions(call.headers, validators) === 'not-modified')
+    return emptyReply(304, { etag: `"${validators.etag}"`, 'x-repo-commit': commit.id });
+  const isWhole = file.size === 0 || isRangeOutdated(call.headers, validators);
+  const asked = isWhole ? undefined : parseRange(call.headers.get('range'));
   const range = resolveRange(asked, file.size);
   const bytes = range.to - range.from;
   const status = asked === undefined ? 200 : 206;
@@ -67,4 +91,5 @@ export function holdsFile({ bytes, headers }: ObjectInfo, file: HubFile): boolea
 
 export const downloadRoutes: readonly Route[] = [
   { name: 'HubDownload', methods: ['GET', 'HEAD'], path: '/:repo/resolve/:revision/:path', handle: resolveFile },
+  { name: 'HubDownload', methods: ['GET', 'HEAD'], path: '/:repo/raw/:revision/:path', handle: rawFile },
 ];

@@ -11,6 +11,8 @@ import { fenceHeader, readFence } from './fence.ts';
 import { unquoteEtag } from './object-headers.ts';
 import { parseHttpTime } from './values.ts';
 
+type Validators = Pick<ObjectInfo, 'etag' | 'modifiedAtMs'>;
+
 export const readConditions = ['if-match', 'if-none-match', 'if-modified-since', 'if-unmodified-since'] as const;
 export const sourceConditions = readConditions.map((name) => `x-amz-copy-source-${name}`);
 export const writeConditions = ['if-match', 'if-none-match', fenceHeader] as const;
@@ -21,7 +23,7 @@ export const writeConditions = ['if-match', 'if-none-match', fenceHeader] as con
  */
 export function checkReadConditions(
   headers: HeaderFields,
-  info: ObjectInfo,
+  info: Validators,
   names: readonly string[] = readConditions,
 ): 'send' | 'not-modified' {
   if (!headers.hasAny(names)) return 'send';
@@ -68,12 +70,12 @@ function strongTags(list: string | undefined): readonly string[] | '*' | undefin
     .map(unquoteEtag);
 }
 
-function matchesStrongly(list: string, info: ObjectInfo): boolean {
+function matchesStrongly(list: string, info: Validators): boolean {
   const tags = strongTags(list);
   return tags === '*' || tags?.includes(info.etag) === true;
 }
 
-function matchesWeakly(list: string, info: ObjectInfo): boolean {
+function matchesWeakly(list: string, info: Validators): boolean {
   return list.trim() === '*' || tagsOf(list).some((tag) => unquoteEtag(tag.replace(/^W\//, '')) === info.etag);
 }
 
@@ -95,7 +97,7 @@ function preconditionFailed(names: readonly string[], condition: (typeof readCon
  * Whether the object was modified after the time in the header, compared in whole seconds. Returns undefined if the
  * header is missing or invalid.
  */
-function isLater(info: ObjectInfo, header: string | undefined): boolean | undefined {
+function isLater(info: Validators, header: string | undefined): boolean | undefined {
   const timeMs = header === undefined ? undefined : parseHttpTime(header);
   return timeMs === undefined ? undefined : Math.floor(info.modifiedAtMs / 1000) * 1000 > timeMs;
 }
@@ -105,7 +107,7 @@ function isLater(info: ObjectInfo, header: string | undefined): boolean | undefi
  * object instead of a range (RFC 9110, section 13.1.5). Clients send a date in If-Range only if they have no ETag, so a
  * date is never treated as a match.
  */
-export function isRangeOutdated(headers: HeaderFields, info: ObjectInfo): boolean {
+export function isRangeOutdated(headers: HeaderFields, info: Validators): boolean {
   const etag = headers.get('if-range');
   return etag !== undefined && headers.has('range') && !matchesStrongly(etag, info);
 }

@@ -311,7 +311,8 @@ export class Exchange {
   #sendWhole(reply: Reply): Promise<void> | undefined {
     if (reply.body.kind === 'stream') return sendStream(this.#transport, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && this.#head.method !== 'HEAD' ? reply.body.bytes : undefined;
-    const isLargeListing = bytes !== undefined && bytes.byteLength > uncountedBytes && this.#head.method === 'GET';
+    const isRead = this.#head.method === 'GET' || reply.isRead === true;
+    const isLargeListing = bytes !== undefined && bytes.byteLength > uncountedBytes && isRead;
     if (isLargeListing && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
     this.#begin(reply);
     return bytes && this.#transport.send(bytes);

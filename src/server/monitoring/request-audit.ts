@@ -30,7 +30,8 @@ export function auditEntries(record: RequestRecord, includesWrites: boolean): re
   if (record.forwardedTo !== undefined && code === undefined) return [];
   // A client that waits for a lock asks for it several times a second.
   if (code === 'LockHeld') return [];
-  const isChange = operation !== undefined && !readMethods.includes(method);
+  // The Hub API also reads with POST.
+  const isChange = operation !== undefined && !readMethods.includes(method) && action !== 's3:GetObject';
   const recordsAll = isChange && (includesWrites || !dataActions.has(action));
   if (!recordsAll && code === undefined && objects === undefined) return [];
   const resource = resourceOf(record);

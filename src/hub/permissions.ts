@@ -1,0 +1,81 @@
+/** Decides what the sender of a request may do. These are the S3 permissions for the keys that the request uses. */
+import { anonymous } from '../access/credentials.ts';
+import type { CopysetError } from '../base/errors.ts';
+import type { Authorizer } from '../s3/authorizer.ts';
+import type { SideCall } from '../s3/hub-api.ts';
+import { HeaderFields } from '../s3/request.ts';
+import type { Sender } from '../s3/sender-context.ts';
+import { type TokenHolder, tokenAdvice } from './authenticate.ts';
+import { hubError } from './errors.ts';
+import type { HubAction } from './route.ts';
+
+/** Policies may test these headers. The others could satisfy conditions that are meant for signed S3 requests. */
+const policyHeaders = ['authorization', 'referer', 'user-agent'];
+
+type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
+  readonly authorizer: Authorizer;
+  readonly bucket: string;
+  readonly holder: TokenHolder | undefined;
+};
+
+export class Permissions {
+  /** The error for the last permission that was checked, if that one was refused. */
+  lastRefusal: (() => CopysetError) | undefined;
+  readonly #request: SideCall;
+  readonly #parts: Parts;
+  readonly #sender: Sender;
+
+  constructor(request: SideCall, parts: Parts) {
+    const { head, client } = request;
+    const { holder, nowMs, accountId } = parts;
+    const visible = policyHeaders.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
+    this.#request = request;
+    this.#parts = parts;
+    this.#sender = {
+      ...{ head: { ...head, headers: new HeaderFields(visible) }, query: new Map(), client, nowMs, accountId },
+      ...{ identity: holder?.credential.identity ?? anonymous, mode: { kind: 'unsigned' }, seed: undefined },
+    };
+  }
+
+  /** See `HubCall.may`. */
+  async may(action: HubAction, keys: readonly string[]): Promise<boolean> {
+    return (await this.#check(action, keys)) === undefined;
+  }
+
+  /** See `HubCall.require`. */
+  async require(action: HubAction, keys: readonly string[]): Promise<void> {
+    const refusal = await this.#check(action, keys);
+    if (refusal !== undefined) throw refusal();
+  }
+
+  async #check(action: HubAction, keys: readonly string[]): Promise<(() => CopysetError) | undefined> {
+    const { bucket, holder } = this.#parts;
+    const refused = await this.#findRefused(action, keys);
+    this.#record(action, refused ?? keys[0]);
+    const need = `This request needs ${action} for s3://${bucket}/${refused}`;
+    const refuse = () => (holder ? hubError('Forbidden', need) : hubError('InvalidToken', `${need}. ${tokenAdvice}`));
+    this.lastRefusal = refused === undefined ? undefined : refuse;
+    return this.lastRefusal;
+  }
+
+  async #findRefused(action: HubAction, keys: readonly string[]): Promise<string | undefined> {
+    const { authorizer, bucket, holder } = this.#parts;
+    const hidden = holder === undefined ? keys.find((key) => key.startsWith('private/')) : undefined;
+    if (hidden !== undefined) return hidden;
+    const permissions = keys.map((key) =>
+      action === 's3:ListBucket'
+        ? { action, resource: { bucket }, values: { 's3:prefix': key } }
+        : { action, resource: { bucket, key }, values: {} },
+    );
+    const { signal } = this.#request;
+    return keys[(await authorizer.allows(this.#sender, permissions, { signal })).indexOf(false)];
+  }
+
+  /** The audit log names the key that was checked last, and the last action that changes something. */
+  #record(action: HubAction, key: string | undefined): void {
+    const { outcome } = this.#request;
+    if (key === undefined) return;
+    if (action === 's3:PutObject' || action === 's3:DeleteObject') outcome.action = action;
+    outcome.target = { level: 'object', bucket: this.#parts.bucket, key };
+  }
+}

@@ -1,0 +1,36 @@
+/** Lists the branches, tags and commits of a repository. */
+import { type Commit, maxFiles, type RepositoryDocument } from '../../hub-format/documents.ts';
+import type { Reply } from '../../s3/operation.ts';
+import { findRepository, findRevision } from '../lookup.ts';
+import { jsonReply, pageReply, pageSize } from '../replies.ts';
+import type { HubCall, Route } from '../route.ts';
+
+const maxCommits = 50;
+
+async function listRefs(call: HubCall): Promise<Reply> {
+  const { branches, tags } = (await findRepository(call)).document;
+  const describe = (refs: RepositoryDocument['tags'], folder: string) =>
+    refs.map(({ name, commit }) => ({ name, ref: `refs/${folder}/${name}`, targetCommit: commit }));
+  const unsupported = { converts: [], pullRequests: [] };
+  return jsonReply({ branches: describe(branches, 'heads'), tags: describe(tags, 'tags'), ...unsupported });
+}
+
+/** Each commit lists all its files, so a page of large commits ends early. History ends at a deleted commit. */
+async function listCommits(call: HubCall): Promise<Reply> {
+  const { repository, commit: newest } = await findRevision(call);
+  const limit = pageSize(call, maxCommits);
+  const entries: object[] = [];
+  let commit: Commit | undefined = newest;
+  for (let files = 0; commit !== undefined && entries.length < limit && files < maxFiles; ) {
+    const { id, title, description = '', author, createdAt, parent }: Commit = commit;
+    entries.push({ id, title, message: description, authors: author ? [{ user: author }] : [], date: createdAt });
+    files += commit.files.length;
+    commit = parent === undefined ? undefined : await call.bucket.readCommit(repository, parent);
+  }
+  return pageReply(call, entries, commit && { path: `/api/${repository.type}/${repository.id}/commits/${commit.id}` });
+}
+
+export const historyRoutes: readonly Route[] = [
+  { name: 'HubListRefs', methods: ['GET'], path: '/api/:type/:id/refs', handle: listRefs },
+  { name: 'HubListCommits', methods: ['GET'], path: '/api/:type/:id/commits/:revision', handle: listCommits },
+];
