@@ -126,7 +126,7 @@ export class CommitCache {
     return commit;
   }
 
-  /** Parallel requests share one copy of a large document. If the first request fails, the others read it themselves. */
+  /** Parallel requests share one copy of a large document. If the first one fails, the others read it again. */
   async #loadOnce(name: string, load: () => Promise<Commit | undefined>): Promise<Commit | undefined> {
     const running = this.#loading.get(name);
     if (running !== undefined) return await running.catch(load);

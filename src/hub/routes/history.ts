@@ -2,7 +2,8 @@
 import { type Commit, maxFiles, type RepositoryDocument } from '../../hub-format/documents.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { findRepository, findRevision } from '../lookup.ts';
-import { jsonReply, pageReply, pageSize } from '../replies.ts';
+import { pageReply, pageSize } from '../pages.ts';
+import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 
 const maxCommits = 50;

@@ -5,7 +5,8 @@ import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { fileAt, findRevision } from '../lookup.ts';
-import { jsonReply, pageReply, pageSize } from '../replies.ts';
+import { pageReply, pageSize } from '../pages.ts';
+import { jsonReply } from '../replies.ts';
 import { checked, readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
 

@@ -6,7 +6,7 @@ import { type RepositoryPlace, type RepositoryType, repositoryKey, repositoryPre
 import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
-import { pageReply, pageSize } from '../replies.ts';
+import { pageReply, pageSize } from '../pages.ts';
 import type { HubCall, Route } from '../route.ts';
 import { repositoryEntry } from './metadata.ts';
 
