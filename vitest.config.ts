@@ -13,7 +13,10 @@ const onlyInCi = [
 /** The default of one second is too short on a busy machine. */
 const expect = { poll: { timeout: 20_000 } };
 
-const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000, expect } as const;
+/** Node loads the code as it does in production. Vite's module runner would make every call between files slower. */
+const experimental = { viteModuleRunner: false, nodeLoader: false };
+
+const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000, expect, experimental } as const;
 
 /**
  * `unit`: fast tests that share one process. `process`: tests that start processes, each file in its own process. `ci`:
@@ -32,6 +35,7 @@ export default defineConfig({
           isolate: false,
           testTimeout: 60_000,
           expect,
+          experimental,
         },
       },
       {
@@ -53,6 +57,7 @@ export default defineConfig({
           testTimeout: 3_600_000,
           hookTimeout: 600_000,
           expect,
+          experimental,
         },
       },
     ],
