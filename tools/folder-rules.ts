@@ -36,6 +36,7 @@ export const ioFolders: readonly string[] = [
   'sigv4',
   's3-client',
   'webhdfs',
+  'hub/git-ignore.ts',
   'transfer',
   'admin',
   'balancer',

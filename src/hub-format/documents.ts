@@ -31,6 +31,8 @@ const commitSchema = v.looseObject({
   description: v.optional(v.string()),
   author: v.optional(v.string()),
   createdAt: time,
+  /** A digest of the request that made the commit. It identifies a repetition of that request. */
+  request: v.optional(v.string()),
   /** Sorted by path. */
   files: v.pipe(v.array(fileSchema), v.maxLength(maxFiles)),
 });
@@ -48,6 +50,10 @@ const repositorySchema = v.looseObject({
   isGated: v.optional(v.boolean()),
   branches: refsSchema,
   tags: refsSchema,
+  /** Commits that are still being written, or that are discarded and being removed. No ref may name them. */
+  unlisted: v.optional(v.array(v.object({ commit: commitId, since: time, isDiscarded: v.optional(v.boolean()) }))),
+  /** Counts the changes of this document. */
+  changes: v.optional(v.number()),
 });
 
 export type HubFile = v.InferOutput<typeof fileSchema>;

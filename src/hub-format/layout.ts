@@ -49,8 +49,12 @@ export function repositoryKey(place: RepositoryPlace): string {
   return `${repositoryPrefix(place)}.hub/repository.json`;
 }
 
+export function commitsPrefix(place: RepositoryPlace): string {
+  return `${repositoryPrefix(place)}.hub/commits/`;
+}
+
 export function commitKey(place: RepositoryPlace, commit: string): string {
-  return `${repositoryPrefix(place)}.hub/commits/${commit}.json`;
+  return `${commitsPrefix(place)}${commit}.json`;
 }
 
 export function incomingPrefix(place: RepositoryPlace): string {

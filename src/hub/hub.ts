@@ -5,8 +5,10 @@
 import { anonymous } from '../access/credentials.ts';
 import { CredentialFinder } from '../access/temporary-credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
+import type { BodyMemory } from '../base/async/memory-budget.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
+import { systemRandom } from '../base/random.ts';
 import { hubEndpoint } from '../hub-format/layout.ts';
 import { checkBucketName } from '../object/names.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
@@ -19,6 +21,7 @@ import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { CommitCache, HubBucket, readBytes } from './hub-bucket.ts';
 import { Permissions } from './permissions.ts';
+import { newStreamBudget } from './request-lines.ts';
 import type { Route } from './route.ts';
 import { findRoute } from './routes.ts';
 
@@ -26,10 +29,12 @@ export class Hub implements HubApi {
   readonly #api: S3Api;
   readonly #options: S3ApiOptions;
   readonly #credentials: CredentialFinder;
+  readonly #memory: BodyMemory;
   readonly #commits = new CommitCache();
 
   constructor(api: S3Api, options: S3ApiOptions) {
     this.#api = api;
+    this.#memory = newStreamBudget(options.clock, options.limits.maxHoldWaitMs);
     this.#options = options;
     this.#credentials = new CredentialFinder(options);
   }
@@ -72,6 +77,8 @@ export class Hub implements HubApi {
         scopedToken: (scope, lifetimeMs) =>
           holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),
         readBody: () => this.#readBody(request, requester, held),
+        random: systemRandom,
+        memory: this.#memory.forRequester(requester),
         endpoint: endpointOf(request, name),
         bucket: new HubBucket({ store, name, commits: this.#commits }, { signal, requester, origin }),
       });

@@ -5,8 +5,12 @@ import type { HubCall } from './route.ts';
 
 /** Rejects with status 400 unless the body is JSON that matches the schema. An empty body counts as `{}`. */
 export async function readJson<Schema extends v.GenericSchema>(call: HubCall, schema: Schema) {
-  const text = (await call.readBody()).toString();
-  return checked(schema, checked(v.pipe(v.string(), v.parseJson()), text || '{}'));
+  return parseJson(schema, (await call.readBody()).toString() || '{}');
+}
+
+/** Works like `readJson` for a text. */
+export function parseJson<Schema extends v.GenericSchema>(schema: Schema, text: string): v.InferOutput<Schema> {
+  return checked(schema, checked(v.pipe(v.string(), v.parseJson()), text));
 }
 
 /** Rejects with status 400 unless the value from a request matches the schema. */

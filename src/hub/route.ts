@@ -3,7 +3,9 @@
  * the list at the end of that file. routes.ts joins these lists.
  */
 import type { Identity } from '../access/credentials.ts';
+import type { BodyMemory } from '../base/async/memory-budget.ts';
 import type { Clock } from '../base/clock.ts';
+import type { Random } from '../base/random.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { SideCall } from '../s3/hub-api.ts';
 import type { Reply } from '../s3/operation.ts';
@@ -43,6 +45,9 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'>
   readonly bucket: HubBucket;
   readonly sites: BucketSitesInfo;
   readonly clock: Clock;
+  readonly random: Random;
+  /** The sender's share of the memory for bodies that are too large or too slow for `readBody`. */
+  readonly memory: BodyMemory;
   /**
    * Collects a body of at most 4 MiB, instead of `source`. It counts against the sender's share of the memory for
    * documents until the handler returns. request-body.ts parses it.

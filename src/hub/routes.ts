@@ -2,14 +2,18 @@
 import { hubError } from './errors.ts';
 import type { HubCall, Route } from './route.ts';
 import { accessRoutes } from './routes/access.ts';
+import { commitRoutes } from './routes/commit.ts';
 import { downloadRoutes } from './routes/download.ts';
 import { historyRoutes } from './routes/history.ts';
 import { metadataRoutes } from './routes/metadata.ts';
+import { repositoryRoutes } from './routes/repositories.ts';
 import { searchRoutes } from './routes/search.ts';
 
 /** The first route that matches applies. An id has one or two segments, so routes that end with `:id` come last. */
 const routes: readonly Route[] = [
   ...accessRoutes,
+  ...repositoryRoutes,
+  ...commitRoutes,
   ...historyRoutes,
   ...searchRoutes,
   ...metadataRoutes,

@@ -1,5 +1,5 @@
 /** Tells clients whose token they have, and what it may do. */
-import type { Identity } from '../../access/credentials.ts';
+
 import { repositoryKey } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { tokenAdvice } from '../authenticate.ts';
@@ -7,17 +7,14 @@ import { hubError } from '../errors.ts';
 import { findRepository } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
+import { userName } from '../user-name.ts';
 
 /** Clients only show the role. The permissions of a key may differ for each repository. */
 async function whoAmI({ identity }: HubCall): Promise<Reply> {
   if (identity.kind === 'anonymous') throw hubError('InvalidToken', `This is not a token of Copyset. ${tokenAdvice}`);
-  const name = nameOfSender(identity);
+  const name = userName(identity);
   const auth = { type: 'access_token', accessToken: { displayName: `copyset-${name}`, role: 'fineGrained' } };
   return jsonReply({ type: 'user', id: identity.accessKeyId, name, fullname: name, orgs: [], auth });
-}
-
-function nameOfSender(identity: Identity): string {
-  return identity.session?.name ?? (identity.kind === 'user' ? identity.users[0].name : 'root');
 }
 
 async function checkRead(call: HubCall): Promise<Reply> {

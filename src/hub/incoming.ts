@@ -1,0 +1,153 @@
+/**
+ * Clients upload large files before the commit that names them. Such a file waits in the repository's folder
+ * `incoming/`, under its SHA-256. It becomes an object only after that hash has been verified.
+ */
+import { throwIfBug } from '../base/errors.ts';
+import { startHash } from '../base/hash.ts';
+import { memoize } from '../base/memoize.ts';
+import { MiB } from '../base/units.ts';
+import type { Commit } from '../hub-format/documents.ts';
+import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../hub-format/layout.ts';
+import type { Body, CompletedPart, ObjectHeaders, PooledBuffer } from '../object/store.ts';
+import { hubError } from './errors.ts';
+import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';
+import { commitIds } from './listings.ts';
+import type { HubCall } from './route.ts';
+
+/** `sha256` has 64 hex digits in lower case, and `size` is in bytes. */
+export type LargeFile = { readonly sha256: string; readonly size: number };
+
+type Buffers = AsyncIterable<PooledBuffer>;
+
+/** Larger files are stored in parts, because the store limits the size and the duration of one write. */
+const defaultPartBytes = 1024 * MiB;
+
+export function incomingKey(place: RepositoryPlace, sha256: string): string {
+  return incomingPrefix(place) + sha256;
+}
+
+export function headersWithHash(hash: string): ObjectHeaders {
+  return { metadata: { [hashMetadata]: hash } };
+}
+
+/**
+ * Stores a file of any size in `incoming/`, if the sender may write there. Rejects with status 400, and stores nothing,
+ * if the bytes do not have this hash and size. Every buffer that is read is released.
+ */
+export async function storeIncoming(
+  call: Pick<HubCall, 'bucket' | 'require'>,
+  place: RepositoryPlace,
+  file: LargeFile & { readonly partBytes?: number },
+  buffers: Buffers,
+): Promise<void> {
+  const { store, name, options } = call.bucket;
+  const { sha256, size, partBytes = defaultPartBytes } = file;
+  const key = incomingKey(place, sha256);
+  await call.require('s3:PutObject', key);
+  const headers = headersWithHash(sha256);
+  const source = verified(buffers, file);
+  if (size <= partBytes)
+    return void (await store.put(name, key, { body: streamedBody(source, size), headers }, options));
+  const upload = { bucket: name, key, id: await store.createUpload(name, key, { ...options, headers }) };
+  try {
+    const parts: CompletedPart[] = [];
+    const take = cutter(source);
+    for (let from = 0; from < size; from += partBytes) {
+      const bytes = Math.min(partBytes, size - from);
+      const { number, etag } = await store.putPart(upload, parts.length + 1, streamedBody(take(bytes), bytes), options);
+      parts.push({ number, etag });
+    }
+    // The source checks the hash when it is read past its last buffer.
+    await source.next();
+    await store.completeUpload(upload, { parts, bytes: size }, options);
+  } catch (error) {
+    await source.return();
+    // If the abort fails too, the upload is removed as a leftover.
+    await store.abortUpload(upload).catch(throwIfBug);
+    throw error;
+  }
+}
+
+/** The store rejects the body unless it has exactly `declaredBytes`. */
+export function streamedBody(buffers: Body['buffers'], declaredBytes: number): Body {
+  return { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
+}
+
+/** Passes on the buffers that are not empty, and throws instead of ending if they are not the file. */
+export async function* verified(buffers: Buffers, { sha256, size }: LargeFile): AsyncGenerator<PooledBuffer, void> {
+  const hash = startHash('sha256');
+  let bytes = 0;
+  for await (const buffer of buffers) {
+    bytes += buffer.bytes.byteLength;
+    hash.update(buffer.bytes);
+    if (bytes <= size && buffer.bytes.byteLength > 0) yield buffer;
+    else buffer.release();
+    if (bytes > size) break;
+  }
+  if (bytes === size && hash.digest('hex') === sha256) return;
+  const problem = `The uploaded file does not have the announced size of ${size} bytes and SHA-256 ${sha256}`;
+  throw hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
+}
+
+/** Returns a function that yields the next so many bytes of the source. */
+function cutter(source: AsyncIterator<PooledBuffer, void>): (bytes: number) => Buffers {
+  let rest: PooledBuffer | undefined;
+  return async function* take(bytes) {
+    for (let left = bytes; left > 0; ) {
+      const buffer = rest ?? (await source.next()).value;
+      if (buffer === undefined) return;
+      const isCut = buffer.bytes.byteLength > left;
+      rest = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(left)), release: () => undefined } : undefined;
+      const piece = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(0, left)), release: () => undefined } : buffer;
+      if (isCut) buffer.release();
+      left -= piece.bytes.byteLength;
+      yield piece;
+    }
+  };
+}
+
+/** An object that holds the content of a large file. */
+export type Content = { readonly key: string; readonly size: number };
+
+type ContentQuery = {
+  readonly sha256: string;
+  /** If set, content of another size is not found. */
+  readonly size?: number | undefined;
+  /** Whether to search all commits, which is slow. Otherwise only those of the first branches and tags are searched. */
+  readonly inAllCommits?: boolean;
+};
+
+const maxSearchedRefs = 8;
+
+const pathsByHash = memoize((commit: Commit) => new Map(commit.files.map(({ sha256, path }) => [sha256, path])));
+
+/**
+ * Finds an object with this hash that the sender may read, in `incoming/` or in a commit of the repository. Other
+ * repositories are never searched, because knowing a hash must not give access to the content.
+ */
+export async function findContent(
+  call: Pick<HubCall, 'bucket' | 'may'>,
+  repository: Repository,
+  query: ContentQuery,
+): Promise<Content | undefined> {
+  const { store, name, options } = call.bucket;
+  for await (const key of candidates(call.bucket, repository, query)) {
+    const info = await orMissing(store.head(name, key, options));
+    if (info?.headers.metadata[hashMetadata] !== query.sha256 || info.bytes !== (query.size ?? info.bytes)) continue;
+    if (await call.may('s3:GetObject', key)) return { key, size: info.bytes };
+  }
+  return undefined;
+}
+
+async function* candidates(bucket: HubBucket, repository: Repository, { sha256, inAllCommits }: ContentQuery) {
+  yield incomingKey(repository, sha256);
+  const { branches, tags, unlisted = [] } = repository.document;
+  const ofRefs = [...new Set([...branches, ...tags].map(({ commit }) => commit))].slice(0, maxSearchedRefs);
+  for (const ids of inAllCommits === true ? [ofRefs, commitIds(bucket, repository)] : [ofRefs]) {
+    for await (const id of ids) {
+      const commit = unlisted.some((each) => each.commit === id) ? undefined : await bucket.readCommit(repository, id);
+      const path = commit && pathsByHash(commit).get(sha256);
+      if (path !== undefined) yield revisionPrefix(repository, id) + path;
+    }
+  }
+}

@@ -1,0 +1,31 @@
+/** Keeps the connection of a slow request busy, because proxies close one that is silent for a minute. */
+import { utf8 } from '../base/bytes.ts';
+import { settlesWithin } from '../base/clock.ts';
+import type { PooledBuffer } from '../object/store.ts';
+import type { Reply } from '../s3/operation.ts';
+import { jsonReply } from './replies.ts';
+import type { HubCall } from './route.ts';
+
+const patienceMs = 20_000;
+
+/**
+ * Replies with the JSON value that `work` yields. If that takes long, status 200 and white space are sent ahead of it.
+ * A failure then cuts the connection, because some clients would take an error document for a success. Work that reads
+ * the request's body passes `received`, which settles when it has done so.
+ */
+export async function slowJsonReply(
+  call: Pick<HubCall, 'clock' | 'signal' | 'stopCountingAsLoad'>,
+  work: Promise<unknown>,
+  received?: Promise<void>,
+): Promise<Reply> {
+  if (received !== undefined) await Promise.race([received, work]);
+  call.stopCountingAsLoad();
+  if (await settlesWithin(work, patienceMs, call)) return jsonReply(await work);
+  const bufferOf = (text: string): PooledBuffer => ({ bytes: utf8(text), release: () => undefined });
+  async function* buffers() {
+    do yield bufferOf(' ');
+    while (!(await settlesWithin(work, patienceMs, call)));
+    yield bufferOf(JSON.stringify(await work));
+  }
+  return { status: 200, headers: { 'content-type': 'application/json' }, body: { kind: 'stream', buffers: buffers() } };
+}
