@@ -254,6 +254,7 @@ export const modules = {
       'observe',
       'scheduling',
       'hub-format',
+      'hub-client',
       'command',
       'planner',
     ],

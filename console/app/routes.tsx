@@ -1,5 +1,5 @@
 /** The pages of the console. Each one except the first is loaded when it is opened. */
-import { Archive, FolderOpen, Gauge, Globe, HardDrive, KeyRound, MapPinOff } from 'lucide-react';
+import { Archive, Boxes, FolderOpen, Gauge, Globe, HardDrive, KeyRound, MapPinOff } from 'lucide-react';
 import { type ComponentType, lazy } from 'react';
 import { Redirect, Route, Switch } from 'wouter';
 import { useCan } from '../api/session.ts';
@@ -11,9 +11,10 @@ import { Page } from '../ui/page.tsx';
 export const menu = [
   { path: '/', label: 'Overview', icon: Gauge, needs: 'admin:status' },
   { path: '/objects', label: 'Objects', icon: FolderOpen, needs: undefined },
+  { path: '/models', label: 'Models', icon: Boxes, needs: undefined },
   { path: '/storage', label: 'Storage', icon: HardDrive, needs: 'admin:status' },
   { path: '/sites', label: 'Sites', icon: Globe, needs: 'admin:status' },
-  { path: '/backups', label: 'Backups', icon: Archive, needs: 'admin:listBackups' },
+  { path: '/backups', label: 'Backups', icon: Archive, Boxes, needs: 'admin:listBackups' },
   { path: '/access', label: 'Access', icon: KeyRound, needs: 'admin:listKeys' },
 ] as const;
 
@@ -21,6 +22,7 @@ const page = (load: () => Promise<ComponentType>) => lazy(async () => ({ default
 
 const pages = {
   '/objects/:bucket?': page(async () => (await import('../pages/objects/page.tsx')).ObjectsPage),
+  '/models/:bucket?': page(async () => (await import('../pages/models/page.tsx')).ModelsPage),
   '/buckets/:bucket/settings': page(async () => (await import('../pages/settings/page.tsx')).SettingsPage),
   '/storage': page(async () => (await import('../pages/storage/page.tsx')).StoragePage),
   '/sites': page(async () => (await import('../pages/sites/page.tsx')).SitesPage),

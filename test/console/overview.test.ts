@@ -77,6 +77,7 @@ describe.skipIf(noBrowser)(`the Overview${needsBrowser}`, () => {
     await limited.page.waitForURL('**/objects');
     expect(await limited.page.getByRole('navigation', { name: 'Pages' }).getByRole('link').allTextContents()).toEqual([
       'Objects',
+      'Models',
     ]);
     expect(site.log.filter((line) => line.includes('"refused"') && line.includes('admin:'))).toEqual([]);
   });

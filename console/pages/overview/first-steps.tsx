@@ -1,9 +1,10 @@
-import { Button, Tabs } from '@mantine/core';
+import { Button } from '@mantine/core';
 import { Link } from 'wouter';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan, useSession } from '../../api/session.ts';
-import { Command, sh } from '../../ui/command.tsx';
+import { sh } from '../../ui/command.tsx';
 import { Section } from '../../ui/page.tsx';
+import { Snippets } from '../../ui/snippets.tsx';
 
 /** Shows how to store the first object, for as long as the store has no bucket. */
 export function FirstSteps() {
@@ -32,20 +33,7 @@ export function FirstSteps() {
         )
       }
     >
-      <Tabs defaultValue="0">
-        <Tabs.List mb="sm">
-          {Object.keys(snippets).map((client, at) => (
-            <Tabs.Tab key={client} value={String(at)}>
-              {client}
-            </Tabs.Tab>
-          ))}
-        </Tabs.List>
-        {Object.entries(snippets).map(([client, text], at) => (
-          <Tabs.Panel key={client} value={String(at)}>
-            <Command label="example">{text}</Command>
-          </Tabs.Panel>
-        ))}
-      </Tabs>
+      <Snippets snippets={snippets} />
     </Section>
   );
 }

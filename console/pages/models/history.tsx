@@ -1,0 +1,55 @@
+/** The commits that led to a revision, with their branches and tags. */
+import { Anchor, Button, Group } from '@mantine/core';
+import { useState } from 'react';
+import { Link } from 'wouter';
+import { printBytes, printLine } from '../../../src/command/print.ts';
+import { printName, refsTo, totalBytes } from '../../../src/hub-format/browse.ts';
+import type { Commit } from '../../../src/hub-format/documents.ts';
+import { Ago, type Column, DataTable } from '../../ui/data.tsx';
+import { Loaded } from '../../ui/loaded.tsx';
+import { Named } from '../../ui/named.tsx';
+import { Section } from '../../ui/page.tsx';
+import { Badge } from '../../ui/state.tsx';
+import { hrefOf } from './address.ts';
+import { type Revision, useHistory } from './data.ts';
+
+export function History(revision: Revision) {
+  const { bucket, repository } = revision;
+  const [count, setCount] = useState(10);
+  const history = useHistory(revision, count);
+  const title = (commit: Commit) => (
+    <Named detail={printLine([commit.id.slice(0, 8), commit.author].filter(Boolean).join(' by '))}>
+      <Anchor component={Link} href={hrefOf(bucket, { repository: printName(repository), revision: commit.id })}>
+        {printLine(commit.title) || 'No title'}
+      </Anchor>
+    </Named>
+  );
+  const refs = ({ id }: Commit) => (
+    <Group gap={4}>
+      {[...new Set(refsTo(repository.document, id))].map((name) => (
+        <Badge key={name} tone="accent">
+          {printLine(name)}
+        </Badge>
+      ))}
+    </Group>
+  );
+  const columns: readonly Column<Commit>[] = [
+    { head: 'Commit', cell: title },
+    { head: 'Branches and tags', cell: refs },
+    { head: 'Size', cell: ({ files }) => printBytes(totalBytes(files)), right: true },
+    { head: 'Created', cell: ({ createdAt }) => <Ago ms={Date.parse(createdAt)} />, right: true },
+  ];
+  const more = history.data?.hasMore && (
+    <Button variant="default" size="xs" onClick={() => setCount(2 * count)}>
+      Show older commits
+    </Button>
+  );
+  const description = repository.document.upstream && 'A mirror has only the commits that clients have asked for.';
+  return (
+    <Section title="History" description={description} actions={more} isFlush>
+      <Loaded query={history}>
+        {({ commits }) => <DataTable label="Commits" columns={columns} rows={commits} keyOf={({ id }) => id} />}
+      </Loaded>
+    </Section>
+  );
+}

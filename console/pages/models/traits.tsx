@@ -1,0 +1,17 @@
+import { Group } from '@mantine/core';
+import { type StoredRepository, traitsOf } from '../../../src/hub-format/browse.ts';
+import { Badge, type Tone } from '../../ui/state.tsx';
+
+const tones: Readonly<Record<string, Tone>> = { mirror: 'accent', private: 'warn', gated: 'warn' };
+
+export function Traits({ repository }: { readonly repository: StoredRepository }) {
+  return (
+    <Group gap={4}>
+      {traitsOf(repository).map((trait) => (
+        <Badge key={trait} tone={tones[trait] ?? 'neutral'}>
+          {trait}
+        </Badge>
+      ))}
+    </Group>
+  );
+}

@@ -1,0 +1,146 @@
+/**
+ * Reads repositories as an S3 client, for the commands and the console. Nothing here makes a mirror fetch anything, so
+ * the results describe what the bucket holds. An access key sees only the repositories that it may read.
+ */
+import { type Commit, type HubFile, parseCommit, parseRepository, type RepositoryDocument } from './documents.ts';
+import {
+  commitKey,
+  isCommitId,
+  isRepositoryId,
+  noOwner,
+  type RepositoryName,
+  type RepositoryPlace,
+  repositoryKey,
+  repositoryPrefix,
+  repositoryTypes,
+  revisionPrefix,
+} from './layout.ts';
+
+type Listed = { readonly key: string; readonly bytes: number; readonly modifiedAtMs: number };
+export type ListedPage = { readonly folders: readonly string[]; readonly objects: readonly Listed[] };
+
+export type BucketReader = {
+  /** Lists what is directly below the prefix, or everything if `isDeep`. Yields no page if the key may not list it. */
+  list(prefix: string, isDeep: boolean): AsyncIterable<ListedPage>;
+  /** Resolves with undefined if the object is missing or the key may not read it. */
+  readText(key: string): Promise<string | undefined>;
+  /** The sites that are known to have the object. There are none if the bucket is not replicated. */
+  sitesWith(key: string): Promise<readonly string[]>;
+};
+
+export type StoredRepository = RepositoryPlace & { readonly document: RepositoryDocument };
+
+/** Returns `OWNER/NAME` for a model and `datasets/OWNER/NAME` for a data set, as in the URLs of the Hub. */
+export function printName({ type, id }: RepositoryName): string {
+  return type === 'models' ? id : `${type}/${id}`;
+}
+
+/** Reverses `printName`. Returns undefined for an invalid name. */
+export function parseName(text: string): RepositoryName | undefined {
+  const [, type = 'models', id = ''] = /^(?:(datasets)\/)?(.*)$/s.exec(text) ?? [];
+  return isRepositoryId(id) ? { type: type as RepositoryName['type'], id } : undefined;
+}
+
+/** The four folders that hold repositories. */
+export const repositoryRoots = repositoryTypes.flatMap((type) =>
+  [false, true].map((isPrivate) => ({ type, isPrivate, root: `${isPrivate ? 'private/' : ''}${type}/` })),
+);
+
+/** Yields the folders that may hold a repository, below a prefix of the bucket or around it. */
+export async function* findPlaces(reader: BucketReader, prefix: string): AsyncGenerator<RepositoryPlace> {
+  for (const { root, ...kind } of repositoryRoots) {
+    if (!root.startsWith(prefix) && !prefix.startsWith(root)) continue;
+    for await (const id of idsBelow(reader, root, prefix.slice(root.length)))
+      if (isRepositoryId(id)) yield { ...kind, id };
+  }
+}
+
+async function* idsBelow(reader: BucketReader, root: string, path: string): AsyncGenerator<string> {
+  const [owner, name = '', ...rest] = path.split('/');
+  if (rest.length > 0) return yield owner === noOwner ? name : `${owner}/${name}`;
+  for await (const { folders } of reader.list(root + path, false))
+    for (const folder of folders) yield* idsBelow(reader, root, folder.slice(root.length));
+}
+
+export async function readRepository(
+  reader: BucketReader,
+  place: RepositoryPlace,
+): Promise<StoredRepository | undefined> {
+  const key = repositoryKey(place);
+  const text = await reader.readText(key);
+  return text === undefined ? undefined : { ...place, document: parseRepository(text, key) };
+}
+
+/** Finds the repository that the Hub API serves under this name: a private one comes first, and aliases count. */
+export async function findRepository(reader: BucketReader, name: RepositoryName) {
+  const readEither = async (id: string) =>
+    (await readRepository(reader, { type: name.type, id, isPrivate: true })) ??
+    (await readRepository(reader, { type: name.type, id, isPrivate: false }));
+  const found = await readEither(name.id);
+  return found?.document.aliasOf === undefined ? found : await readEither(found.document.aliasOf);
+}
+
+export async function readCommit(reader: BucketReader, place: RepositoryPlace, id: string) {
+  const key = commitKey(place, id);
+  const text = await reader.readText(key);
+  return text === undefined ? undefined : parseCommit(text, key);
+}
+
+/** Returns the ids of all stored commits, newest first. The commits of a mirror have no parents that lead to them. */
+export async function listCommits(reader: BucketReader, place: RepositoryPlace): Promise<string[]> {
+  const pages = await Array.fromAsync(reader.list(`${repositoryPrefix(place)}.hub/commits/`, false));
+  return newestFirst(pages.flatMap(({ objects }) => objects))
+    .map(({ key }) => key.slice(key.lastIndexOf('/') + 1, -'.json'.length))
+    .filter(isCommitId);
+}
+
+/** Returns the id of the commit to show by default. A mirror has no `main` if clients have asked only for commits. */
+export async function defaultCommit(reader: BucketReader, repository: StoredRepository): Promise<string | undefined> {
+  const { branches, tags } = repository.document;
+  const ref = branches.find(({ name }) => name === 'main') ?? branches[0] ?? tags[0];
+  return ref?.commit ?? (await listCommits(reader, repository))[0];
+}
+
+export function totalBytes(files: readonly HubFile[]): number {
+  return files.reduce((sum, { size }) => sum + size, 0);
+}
+
+export type Presence = {
+  /** The files that the bucket lacks. It is undefined if the access key may not list them. */
+  readonly missing: readonly HubFile[] | undefined;
+  /** The sites that have the commit and all its stored files. There are none if the bucket is not replicated. */
+  readonly sites: readonly string[];
+};
+
+/** Changes reach other sites in order, so the last write decides. Several are checked, because times can be equal. */
+const checkedWrites = 4;
+
+export async function presenceOf(reader: BucketReader, place: RepositoryPlace, commit: Commit): Promise<Presence> {
+  const prefix = revisionPrefix(place, commit.id);
+  const pages = await Array.fromAsync(reader.list(prefix, true));
+  const objects = newestFirst(pages.flatMap((page) => page.objects));
+  const sizes = new Map(objects.map(({ key, bytes }) => [key, bytes]));
+  const missing = commit.files.filter(({ path, size }) => sizes.get(prefix + path) !== size);
+  const keys = [commitKey(place, commit.id), ...objects.slice(0, checkedWrites).map(({ key }) => key)];
+  const answers = await Promise.all(keys.map((key) => reader.sitesWith(key)));
+  const sites = answers.reduce((common, each) => common.filter((site) => each.includes(site)));
+  return { missing: pages.length === 0 ? undefined : missing, sites };
+}
+
+function newestFirst(objects: readonly Listed[]): Listed[] {
+  return objects.toSorted((left, right) => right.modifiedAtMs - left.modifiedAtMs);
+}
+
+/** Returns the words that describe a repository, such as `model`, `mirror` and `gated`. */
+export function traitsOf({ type, isPrivate, document }: StoredRepository): string[] {
+  return [
+    type === 'models' ? 'model' : 'data set',
+    ...(document.upstream === undefined ? [] : ['mirror']),
+    ...(isPrivate ? [document.isGated === true ? 'gated' : 'private'] : []),
+  ];
+}
+
+/** The names of the branches and tags that point to a commit. */
+export function refsTo({ branches, tags }: RepositoryDocument, id: string): string[] {
+  return [...branches, ...tags].filter(({ commit }) => commit === id).map(({ name }) => name);
+}
