@@ -15,6 +15,11 @@ const bucketNamePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{1,253}[A-Za-z0-9]$/;
 /** Parses an argument of `cp` or `mv`. Text without `s3://` is a local path. An empty key means the whole bucket. */
 export function parseLocation(text: string): Location {
   if (text.startsWith(scheme)) return parseS3Location(text);
+  if (text.startsWith('hf://'))
+    throw new CopysetError(
+      'request.invalid',
+      `${text} can only be the source of \`copyset cp\`; \`hf upload\` writes there`,
+    );
   if (text === '' || text.includes('\0'))
     throw new CopysetError('request.invalid', 'a path must not be empty or contain NUL');
   return { kind: 'local', path: text };

@@ -5,6 +5,7 @@
  *     for (const file of await client.listFiles({ type: 'models', id }, commit))
  *       await save(file.path, verified(file, client.download({ type: 'models', id }, commit, file)));
  */
+import type { Dispatcher } from 'undici';
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import { pauseAfter, type RetryPolicy, retry } from '../base/async/retry.ts';
 import type { Clock } from '../base/clock.ts';
@@ -25,6 +26,8 @@ export type HubClientOptions = {
   readonly retries?: RetryPolicy | undefined;
   /** An attempt fails if the hub sends nothing for this long. The default is 30 seconds. */
   readonly silenceMs?: number | undefined;
+  /** Makes the connections instead of the default agent, for example with other TLS settings. `close` destroys it. */
+  readonly agent?: Dispatcher | undefined;
   /** Is called after each attempt, with its error if it has failed. */
   readonly onAttempt?: ((error: unknown) => void) | undefined;
 };
@@ -46,7 +49,7 @@ export class HubClient {
       throw new CopysetError('request.invalid', `${endpoint} is not the URL of a hub, such as https://huggingface.co`);
     this.endpoint = url.origin + url.pathname.replace(/\/+$/, '');
     this.#options = options;
-    this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs });
+    this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs }, options.agent);
   }
 
   /** Resolves a branch, a tag or a commit id. */

@@ -23,8 +23,9 @@ export class Requests {
   /** The HTTP client is loaded on first use. It follows `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. */
   #agent: Promise<Dispatcher> | undefined;
 
-  constructor(settings: Settings) {
+  constructor(settings: Settings, agent?: Dispatcher) {
     this.#settings = settings;
+    this.#agent = agent && Promise.resolve(agent);
   }
 
   /** Resolves with a response that has a status of 2xx. */

@@ -25,11 +25,15 @@ export function withFence(version: string, fence: string | undefined): string {
   return fence === undefined ? version : `${version} ${fence}`;
 }
 
+export function defaultStateDirectory(): string {
+  return join(homedir(), '.local/state/copyset');
+}
+
 export class UploadStates {
   readonly #directory: string;
 
   constructor(directory: string | undefined) {
-    this.#directory = directory ?? join(homedir(), '.local/state/copyset/uploads');
+    this.#directory = directory ?? join(defaultStateDirectory(), 'uploads');
   }
 
   /** Returns the state of an interrupted upload, or undefined if there is no such upload or its state is corrupt. */

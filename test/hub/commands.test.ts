@@ -1,9 +1,17 @@
+import { randomBytes } from 'node:crypto';
+import { readdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
+import { parseHubLocation } from '../../src/cli/hub/hub-location.ts';
+import { hashOf } from '../../src/hub-format/documents.ts';
+import { hashMetadata, revisionPrefix } from '../../src/hub-format/layout.ts';
 import { CommandSandbox } from '../support/command-sandbox.ts';
-import { runWithText } from '../support/run-command.ts';
+import { runCommand, runWithText } from '../support/run-command.ts';
 import { storeRepository } from './stored-repository.ts';
+import { Uploader } from './uploader.ts';
 
 const model = { type: 'models', id: 'team/model', isPrivate: true } as const;
+const weights = randomBytes(3 * 2 ** 20).toString('hex');
+const contents = { 'config.json': '{}', empty: '', 'onnx/weights': weights };
 
 test('hub token prints what a client needs, also into a pipe', async () => {
   await using sandbox = await CommandSandbox.start();
@@ -15,4 +23,107 @@ test('hub token prints what a client needs, also into a pipe', async () => {
   expect(await print('--export')).toBe(`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}\n`);
   const headers = { authorization: `Bearer ${token}` };
   expect(await (await fetch(`${endpoint}/team/model/resolve/main/config.json`, { headers })).text()).toBe('{}');
+});
+
+test('hub ls and hub path describe what the bucket holds and the key may read', async () => {
+  await using sandbox = await CommandSandbox.start();
+  const { store } = sandbox.api.storage;
+  const { id } = await storeRepository(store, model, { a: '1', b: '22' });
+  await storeRepository(store, { type: 'datasets', id: 'texts', isPrivate: false }, { a: '1' });
+  await sandbox.client.put({ bucket: 'bucket', key: 'models/x/y/.hub/repository.json' }, Buffer.from('damaged'));
+  const environment = () => ({ ...sandbox.environment, COPYSET_BUCKET: 'bucket' });
+  const hub = (...args: string[]) => runCommand(['hub', ...args], environment());
+  const path = (name: string) => runWithText(['hub', 'path', name], environment(), false);
+
+  expect(await hub('ls')).toMatchObject({
+    err: expect.stringContaining('models/x/y/.hub/repository.json is not a document'),
+    lines: [
+      { repository: 'team/model', traits: ['model', 'private'], commit: id, bytes: 3, missingFiles: 0 },
+      { repository: 'datasets/texts', traits: ['data set'] },
+    ],
+  });
+  expect(await path('team/model@main')).toEqual({
+    code: 0,
+    out: `s3://bucket/private/models/team/model/${id}/\n`,
+    err: '',
+  });
+  expect(await path('team/model@v9')).toMatchObject({
+    code: 2,
+    out: '',
+    err: expect.stringContaining('no revision v9'),
+  });
+
+  await sandbox.client.delete({ bucket: 'bucket', key: `${revisionPrefix(model, id)}b` });
+  expect((await path('team/model')).err).toContain('lacks 1 of 2 files');
+  expect((await hub('ls', 'team/model')).last.entries).toMatchObject([{ isHere: true }, { isHere: false }]);
+
+  const Condition = { StringLike: { 's3:prefix': 'private/models/team/*' } };
+  await sandbox.usePolicy([
+    { Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/private/models/team/*' },
+    { Effect: 'Allow', Action: 's3:ListBucket', Resource: 'arn:aws:s3:::bucket', Condition },
+  ]);
+  expect((await hub('ls', 'team/')).lines).toMatchObject([{ repository: 'team/model' }]);
+  expect((await path('datasets/texts')).code).toBe(2);
+});
+
+test.for([
+  ['hf://gpt2', { type: 'models', id: 'gpt2', revision: undefined, path: '' }],
+  ['hf://gpt2@main/a/b', { id: 'gpt2', revision: 'main', path: 'a/b' }],
+  ['hf://a/b/c@d', { id: 'a/b', revision: undefined, path: 'c@d' }],
+  ['hf://datasets/a/b@x%2Fy/', { type: 'datasets', id: 'a/b', revision: 'x/y', path: '' }],
+  ['hf://datasets/a/b@refs/convert/parquet/c', { revision: 'refs/convert/parquet', path: 'c' }],
+] as const)('parses %s', ([text, expected]) => expect(parseHubLocation(text)).toMatchObject(expected));
+
+/** The source is a second store, so that its requests can be told from those to the target. */
+async function startSource(target: CommandSandbox) {
+  const source = await CommandSandbox.start();
+  const commit = await storeRepository(source.api.storage.store, model, contents);
+  const variables = { HF_ENDPOINT: `${source.proxy.endpoint}/_hf/bucket`, HF_TOKEN: Uploader.of(source.api).token };
+  const cp = (...args: string[]) =>
+    runCommand(['cp', '--part-bytes', '5MiB', ...args], { ...target.environment, ...variables });
+  const downloads = () => source.proxy.asked.filter((each) => each.target.includes('/resolve/')).length;
+  return Object.assign(source, { commit, cp, downloads });
+}
+
+test('cp copies from a hub to a bucket, continues after a failure, and skips what is there', async () => {
+  await using target = await CommandSandbox.start();
+  await using source = await startSource(target);
+  target.proxy.next(1, 'deny', (asked) => asked.target.includes('partNumber=2'));
+  expect((await source.cp('-r', 'hf://team/model', target.url('m'))).last).toMatchObject({ objects: 2, failed: 1 });
+  const again = await source.cp('-r', 'hf://team/model', target.url('m'));
+  expect(again.last).toMatchObject({ objects: 1, unchanged: 2, failed: 0 });
+  expect(source.downloads()).toBe(2);
+  expect(await target.objects()).toEqual({ 'm/config.json': '{}', 'm/empty': '', 'm/onnx/weights': weights });
+  expect(await readdir(`${target.environment.COPYSET_STATE_DIR}/from-hub`)).toEqual([]);
+
+  await target.putObjects({ 'm/config.json': '[]' });
+  expect((await source.cp('-r', 'hf://team/model', target.url('m'))).last).toMatchObject({ objects: 1, unchanged: 2 });
+});
+
+test('cp copies a folder or one file of a hub to local paths', async () => {
+  await using target = await CommandSandbox.start();
+  await using source = await startSource(target);
+  source.proxy.next(1, 'cut', (asked) => asked.target.endsWith('/weights'));
+  await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'));
+  await source.cp('hf://team/model/config.json', target.path('b/'));
+  await source.cp('-r', 'hf://team/model', target.path('c'), '--exclude', '*n*');
+  expect(await target.files()).toEqual({ 'a/weights': weights, 'b/config.json': '{}', 'c/empty': '' });
+  expect((await source.cp('-r', 'hf://team/model/onnx', target.path('a'))).last).toMatchObject({ unchanged: 1 });
+  expect((await source.cp('hf://team/model', target.path())).err).toContain('use -r');
+  expect((await source.cp('-r', 'hf://team/other', target.path())).err).toContain('HF_TOKEN');
+  expect((await target.run('mv', 'hf://team/model/empty', target.url())).err).toContain('only be the source');
+});
+
+test('cp stores nothing that does not match the hash of the hub', async () => {
+  await using target = await CommandSandbox.start();
+  await using source = await startSource(target);
+  for (const file of source.commit.files.filter(({ size }) => size > 0)) {
+    const object = { bucket: 'bucket', key: revisionPrefix(model, source.commit.id) + file.path };
+    await source.client.put(object, Buffer.alloc(file.size), {
+      headers: { metadata: { [hashMetadata]: hashOf(file) } },
+    });
+  }
+  for (const to of [target.url(), target.path()])
+    expect(await source.cp('-r', 'hf://team/model', to)).toMatchObject({ code: 3, last: { failed: 2 } });
+  expect([await target.objects(), await target.files()]).toEqual([{ empty: '' }, { empty: '' }]);
 });

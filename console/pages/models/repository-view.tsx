@@ -50,7 +50,9 @@ export function RepositoryView(props: Props) {
   const shown = repository && commit && { bucket, repository, commit };
   const above = (
     <Group gap="sm">
-      <Anchor component={Link} href={hrefOf(bucket)} c="dimmed">All repositories</Anchor>
+      <Anchor component={Link} href={hrefOf(bucket)} c="dimmed">
+        All repositories
+      </Anchor>
       {repository && <Traits repository={repository} />}
     </Group>
   );
@@ -130,7 +132,8 @@ function Summary(revision: Revision) {
         <Notice tone="accent">
           <Stack gap="xs">
             <div>
-              The mirror still lacks {lack}. Hugging Face clients make it fetch what they need, but S3 clients do not. This command completes the revision:
+              The mirror still lacks {lack}. Hugging Face clients make it fetch what they need, but S3 clients do not.
+              This command completes the revision:
             </div>
             <Command>{pull}</Command>
           </Stack>

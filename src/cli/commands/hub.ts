@@ -1,9 +1,15 @@
 /** The commands for a bucket that is used as a Hugging Face Hub. They need the same access key as the S3 commands. */
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { counted } from '../../base/counted.ts';
+import { type Call, type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { shellWord } from '../../command/print.ts';
-import { endpointOptionNames } from '../connect-s3.ts';
+import { presenceOf, printName } from '../../hub-format/browse.ts';
+import { revisionPrefix } from '../../hub-format/layout.ts';
+import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
-import { parseBucket } from '../s3-location.ts';
+import { revisionForm } from '../hub/hub-location.ts';
+import { listRepositories, listRevision } from '../hub/list-repositories.ts';
+import { readerOf, requireRevision } from '../hub/stored-hub.ts';
+import { parseBucket, printS3Location } from '../s3-location.ts';
 
 const token = defineCommand({
   name: 'hub token',
@@ -13,10 +19,63 @@ const token = defineCommand({
   run: async (call, context) => {
     const { endpoint, token } = await hubAccessOf(call, context, parseBucket(call.args[0] ?? ''));
     const text = call.options.export ? `export HF_ENDPOINT=${shellWord(endpoint)} HF_TOKEN=${token}` : token;
-    // A pipe gets text, too, so that `$(copyset hub token BUCKET)` works.
-    context.terminal.out(`${call.options.json ? JSON.stringify({ endpoint, token }) : text}\n`);
+    printForShell(text, { endpoint, token }, call, context);
     return exitCodes.ok;
   },
 });
 
-export const hubCommands: readonly Command[] = [token];
+const hubOptionNames = ['repositoryBucket', ...endpointOptionNames] as const;
+const revisionArgument = { name: 'repository', text: `${revisionForm}; the default revision is main` };
+
+const ls = defineCommand({
+  name: 'hub ls',
+  text: 'list the repositories, or the branches, tags and files of one',
+  arguments: [{ name: 'repository', text: `${revisionForm}, or OWNER/ to list only those`, optional: true }],
+  options: hubOptionNames,
+  run: async (call, context) => {
+    const name = (call.args[0] ?? '').replace(/^hf:\/\//, '');
+    using client = await connectS3(call, context);
+    const list = name === '' || name.endsWith('/') ? listRepositories : listRevision;
+    await list(readerOf(client, parseBucket(call.options.repositoryBucket)), name, context.output);
+    return exitCodes.ok;
+  },
+});
+
+const path = defineCommand({
+  name: 'hub path',
+  text: 'print the s3:// prefix under which S3 clients read the files of a revision',
+  arguments: [revisionArgument],
+  options: hubOptionNames,
+  run: async (call, context) => {
+    const bucket = parseBucket(call.options.repositoryBucket);
+    using client = await connectS3(call, context);
+    const reader = readerOf(client, bucket);
+    const { repository, commit } = await requireRevision(reader, call.args[0] ?? '');
+    const { missing } = await presenceOf(reader, repository, commit);
+    if (missing !== undefined && missing.length > 0) {
+      const pull = `\`copyset hub pull ${printName(repository)}@${commit.id} --bucket ${bucket}\` fetches them`;
+      const advice = repository.document.upstream === undefined ? 'they were deleted or replaced over S3' : pull;
+      context.output.note(
+        `warning: the prefix lacks ${missing.length} of ${counted(commit.files.length, 'file')}; ${advice}`,
+      );
+    }
+    const prefix = printS3Location({ bucket, key: revisionPrefix(repository, commit.id) });
+    printForShell(prefix, { prefix, commit: commit.id, missingFiles: missing?.length }, call, context);
+    return exitCodes.ok;
+  },
+});
+
+const rm = defineCommand({
+  name: 'hub rm',
+  text: 'show what a repository holds, and delete it with all its revisions if --yes is given',
+  arguments: [{ name: 'repository', text: '[datasets/]OWNER/NAME' }],
+  options: ['yes', ...hubOptionNames],
+  run: async (call, context) => (await import('../hub/clean-up.ts')).removeRepository(call, context),
+});
+
+/** A pipe gets text, too, so that `$(copyset hub …)` works. Only --json prints JSON. */
+function printForShell(text: string, value: object, { options }: Call<'json'>, { terminal }: CommandContext): void {
+  terminal.out(`${options.json ? JSON.stringify(value) : text}\n`);
+}
+
+export const hubCommands: readonly Command[] = [token, ls, path, rm];

@@ -138,9 +138,15 @@ const fromAndTo = [
 const cp = defineCommand({
   name: 'cp',
   text: 'copy files to a bucket, objects to files, or objects to other objects; -r copies only what changed',
-  arguments: fromAndTo,
+  arguments: [
+    { name: 'from', text: `hf://[datasets/]OWNER/NAME[@REVISION][/PATH], ${fromAndTo[0].text}` },
+    fromAndTo[1],
+  ],
   options: [...transferOptionNames, 'versionId', 'force', 'dryRun', 'exclude', 'include'],
-  run: (call, context) => runTransfers(call, context, call.options),
+  run: async (call, context) =>
+    call.args[0]?.startsWith('hf://')
+      ? (await import('../hub/copy-from-hub.ts')).copyFromHub(call, context)
+      : runTransfers(call, context, call.options),
 });
 
 const sync = defineCommand({

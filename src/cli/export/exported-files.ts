@@ -3,10 +3,10 @@
  * other program has changed them. If the record is lost, the export reports outdated files instead of replacing them.
  */
 import { mkdirSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { CopysetError } from '../../base/errors.ts';
+import { defaultStateDirectory } from '../../transfer/upload-states.ts';
 
 export type FileState = { readonly bytes: number; readonly modifiedAtMs: number };
 
@@ -20,7 +20,7 @@ const schema = `
 export class ExportedFiles implements Disposable {
   readonly #database: DatabaseSync;
 
-  constructor(stateDirectory = join(homedir(), '.local/state/copyset')) {
+  constructor(stateDirectory = defaultStateDirectory()) {
     const path = join(stateDirectory, 'exported-files.sqlite');
     try {
       mkdirSync(stateDirectory, { recursive: true, mode: 0o700 });

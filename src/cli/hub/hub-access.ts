@@ -5,9 +5,10 @@ import { makeToken } from '../../hub-format/tokens.ts';
 import { type EndpointCall, endpointOf } from '../connect-s3.ts';
 import { missingKeys } from '../environment-key.ts';
 
-/** Returns the values of HF_ENDPOINT and HF_TOKEN. The server is not asked whether the key or the bucket exists. */
+/** Returns the values of HF_ENDPOINT and HF_TOKEN. They are computed here, without a call of the Hub API. */
 export async function hubAccessOf(call: EndpointCall, context: CommandContext, bucket: string) {
-  const { endpoint, credentials = missingKeys(endpoint) } = await endpointOf(call, context);
+  const { endpoint, credentials = missingKeys(endpoint), ...rest } = await endpointOf(call, context);
+  const tls = { ...rest.clientCertificate, rejectUnauthorized: rest.trustsAnyCertificate !== true };
   const { secretAccessKey, ...claim } = credentials;
-  return { endpoint: hubEndpoint(endpoint, bucket), token: makeToken(claim, secretAccessKey, bucket) };
+  return { endpoint: hubEndpoint(endpoint, bucket), token: makeToken(claim, secretAccessKey, bucket), tls };
 }

@@ -3,7 +3,6 @@
  * not be copied.
  */
 import { createHash } from 'node:crypto';
-import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -14,6 +13,7 @@ import type { S3Client } from '../../s3-client/client.ts';
 import { isDenied } from '../../transfer/denied.ts';
 import type { ImportSource } from '../../transfer/source.ts';
 import type { Connection } from '../../transfer/transfer.ts';
+import { defaultStateDirectory } from '../../transfer/upload-states.ts';
 import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
 import { endpointOptionNames, isSameEndpoint } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
@@ -167,7 +167,7 @@ function settingsCopy({ options }: CopyCall, { source, target, from, to }: Bucke
   return {
     from: { client: source, bucket: from.bucket },
     to: { client: target, bucket: to.bucket },
-    directory: join(options.stateDir ?? join(homedir(), '.local/state/copyset'), 'imports', name),
+    directory: join(options.stateDir ?? defaultStateDirectory(), 'imports', name),
     overwrite: options.overwrite,
     dryRun: options.dryRun,
   };

@@ -9,7 +9,7 @@ import { basename, dirname, join } from 'node:path';
 import type { Permit } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { S3ObjectInfo, S3Path } from '../../s3-client/client.ts';
-import { type Fingerprint, fingerprintOf, Verifier } from '../../transfer/checksums.ts';
+import { fingerprintOf, Verifier } from '../../transfer/checksums.ts';
 import type { Outcome, TransferContext } from '../../transfer/transfer.ts';
 import { toCommandError } from '../report-error.ts';
 import { printS3Location } from '../s3-location.ts';
@@ -32,25 +32,59 @@ export type DownloadContext = TransferContext & {
   readonly cleansUp?: boolean;
 };
 
+/** What a download reads. */
+export type RemoteFile = {
+  readonly url: string;
+  readonly bytes: number;
+  /** Changes whenever the content changes. */
+  readonly etag: string;
+  /** It has not seen any content yet. It is undefined if the source has no checksum. */
+  readonly verifier: Verifier | undefined;
+  /** Passes the content from the offset `from` to `write`, in order. */
+  readonly read: (from: number, write: Write) => Promise<void>;
+  /** Works like `check` of a `DownloadContext`. */
+  readonly check?: (partial: string) => Promise<void> | undefined;
+};
+
+type Write = (bytes: Uint8Array) => Promise<void>;
+
 /**
  * Downloads an object to `target`, whose directory must exist. If a file is replaced, its permissions are preserved.
  */
-export async function downloadObject(source: S3Path, target: string, context: DownloadContext): Promise<Outcome> {
+export function downloadObject(source: S3Path, target: string, context: DownloadContext): Promise<Outcome> {
+  const describe = async (): Promise<RemoteFile> => {
+    const info = await context.client.head(source, { withChecksum: true });
+    const fingerprint = await fingerprintOf(context.client, { path: source, info });
+    return {
+      ...{ url: printS3Location(source), bytes: info.bytes, etag: info.etag },
+      verifier: fingerprint && new Verifier(fingerprint),
+      read: (from, write) => readPieces({ source, info, from }, write, context),
+      check: (partial) => context.check?.(partial, { ...info, isVerified: fingerprint !== undefined }),
+    };
+  };
+  return downloadFile(describe, target, context);
+}
+
+/** Works like `downloadObject` for any source. `describe` is called only if the target can be written. */
+export async function downloadFile(
+  describe: () => Promise<RemoteFile>,
+  target: string,
+  context: Pick<DownloadContext, 'onBytes' | 'cleansUp'>,
+): Promise<Outcome> {
   const found = await stat(target).catch(() => undefined);
   if (found?.isFile() === false) {
     const problem = found.isDirectory() ? 'a directory; remove it and try again' : 'not a file; use `copyset cat`';
     throw new CopysetError('request.invalid', `cannot write ${target}: it is ${problem}`);
   }
   if (found !== undefined) await refuseStoreFiles(dirname(target));
-  const info = await context.client.head(source, { withChecksum: true });
-  const fingerprint = await fingerprintOf(context.client, { path: source, info });
-  const partial = partPath(target, info);
+  const remote = await describe();
+  const partial = partPath(target, remote);
   try {
-    const resumedBytes = await fill(partial, { source, info, fingerprint, replaces: found }, context);
-    await context.check?.(partial, { ...info, isVerified: fingerprint !== undefined });
+    const resumedBytes = await fill(partial, { remote, replaces: found }, context);
+    await remote.check?.(partial);
     await rename(partial, target);
     await syncDirectory(dirname(target));
-    return { bytes: info.bytes, resumedBytes, etag: info.etag };
+    return { bytes: remote.bytes, resumedBytes, etag: remote.etag };
   } catch (error) {
     if (context.cleansUp) await rm(partial, { force: true });
     throw toCommandError(error, `cannot write ${target}`);
@@ -61,7 +95,7 @@ export async function downloadObject(source: S3Path, target: string, context: Do
  * Returns the path of the partial file. The path depends on the object's version, so that the download starts over if
  * the object has been replaced.
  */
-function partPath(target: string, { etag, bytes }: S3ObjectInfo): string {
+function partPath(target: string, { etag, bytes }: RemoteFile): string {
   let name = basename(target);
   const version = createHash('sha256').update(`${etag} ${bytes} ${name}`).digest('hex').slice(0, 16);
   const ending = `.${version}.part`;
@@ -69,33 +103,35 @@ function partPath(target: string, { etag, bytes }: S3ObjectInfo): string {
   return join(dirname(target), name + ending);
 }
 
-type Download = {
-  readonly source: S3Path;
-  readonly info: S3ObjectInfo;
-  readonly fingerprint: Fingerprint | undefined;
-  readonly replaces: Stats | undefined;
-};
+type Download = { readonly remote: RemoteFile; readonly replaces: Stats | undefined };
 
 /** Completes the partial file. Returns how many bytes it already had. */
-async function fill(path: string, wanted: Download, context: TransferContext): Promise<number> {
-  const { info, fingerprint, replaces } = wanted;
+async function fill(
+  path: string,
+  { remote, replaces }: Download,
+  { onBytes }: Pick<TransferContext, 'onBytes'>,
+): Promise<number> {
+  const { verifier } = remote;
   await using file = await open(path, 'a', replaces === undefined ? 0o666 : 0o600);
   const { size } = await file.stat();
-  const there = size <= info.bytes ? size : 0;
+  const there = size <= remote.bytes ? size : 0;
   if (there !== size) await file.truncate(0);
-  const verifier = fingerprint && new Verifier(fingerprint);
   if (there > 0) await verifier?.addFile(path);
-  context.onBytes(there);
-  await append(file, { ...wanted, from: there, verifier }, context);
+  onBytes(there);
+  await remote.read(there, async (bytes) => {
+    await file.appendFile(bytes);
+    await verifier?.add(bytes);
+    onBytes(bytes.byteLength);
+  });
   if ((await verifier?.matches()) === false) {
     await rm(path);
     throw new CopysetError(
       'request.digest_mismatch',
-      `the content of ${printS3Location(wanted.source)} does not match the checksum from its upload; download it again`,
+      `the content of ${remote.url} does not match the checksum from its upload; download it again`,
     );
   }
   const { size: written } = await file.stat();
-  if (written !== info.bytes) throw new CopysetError('conflict', `another process is writing to ${path}`);
+  if (written !== remote.bytes) throw new CopysetError('conflict', `another process is writing to ${path}`);
   if (replaces !== undefined) await copyPermissions(replaces, file);
   await file.sync();
   return there;
@@ -113,16 +149,12 @@ async function copyPermissions({ uid, gid, mode }: Stats, file: FileHandle): Pro
   await file.chmod(mode & 0o777).catch(() => undefined);
 }
 
-type RemainingDownload = Download & { readonly from: number; readonly verifier: Verifier | undefined };
+type Remainder = { readonly source: S3Path; readonly info: S3ObjectInfo; readonly from: number };
 type Piece = { readonly bytes: Uint8Array; readonly permit: Permit };
 
 /** Fetches several pieces in parallel and writes them in order. */
-async function append(
-  file: FileHandle,
-  { source, info, from, verifier }: RemainingDownload,
-  context: TransferContext,
-): Promise<void> {
-  const { client, pieces, onBytes } = context;
+async function readPieces({ source, info, from }: Remainder, write: Write, context: TransferContext): Promise<void> {
+  const { client, pieces } = context;
   const failed = new AbortController();
   const fetchPiece = async (at: number): Promise<Piece> => {
     const permit = await pieces.acquire(1, failed);
@@ -138,9 +170,7 @@ async function append(
   const writePiece = async (piece: Promise<Piece>) => {
     const { bytes, permit } = await piece;
     using _ = permit;
-    await file.appendFile(bytes);
-    await verifier?.add(bytes);
-    onBytes(bytes.byteLength);
+    await write(bytes);
   };
   const ahead: Promise<Piece>[] = [];
   try {

@@ -198,13 +198,13 @@ async function* objectsBelow({ bucket, key }: S3Location, context: TransferConte
  * Returns the target key for a source called `name`. A key that is empty or ends with a slash is treated as a
  * directory.
  */
-function keyFor(key: string, name: string): string {
+export function keyFor(key: string, name: string): string {
   const chosen = key === '' || key.endsWith('/') ? key + name : key;
   if (chosen === '') throw new CopysetError('request.invalid', 'the target needs a key: s3://BUCKET/KEY');
   return chosen;
 }
 
-function lastName(key: string): string {
+export function lastName(key: string): string {
   return key.slice(key.lastIndexOf('/') + 1);
 }
 
@@ -216,7 +216,7 @@ function withKey(location: S3Location): S3Location {
   );
 }
 
-async function isDirectory(path: string): Promise<boolean> {
+export async function isDirectory(path: string): Promise<boolean> {
   if (path.endsWith('/')) return true;
   const found = await stat(path).catch(() => undefined); // The path may not exist yet.
   return found?.isDirectory() === true;
@@ -256,6 +256,6 @@ async function isCopied(from: S3Path, to: S3Path, context: TransferContext): Pro
 }
 
 /** Returns the metadata for a comparison, or undefined if the object is missing or the access key may not read it. */
-function infoOf(object: S3Path, { client }: TransferContext): Promise<S3ObjectInfo | undefined> {
+export function infoOf(object: S3Path, { client }: TransferContext): Promise<S3ObjectInfo | undefined> {
   return client.head(object, { withChecksum: true }).catch(unlessMissingOrDenied);
 }

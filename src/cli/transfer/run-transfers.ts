@@ -3,7 +3,7 @@
  * command.
  */
 import { dirname } from 'node:path';
-import { eachBounded } from '../../base/async/promises.ts';
+import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
@@ -20,7 +20,7 @@ import { parseLocation } from '../s3-location.ts';
 import { refuseMountedOverlap } from './bucket-mounts.ts';
 import { deleteExtra, nothingDeleted, type PostponedDownload, SourceNames } from './delete-extra.ts';
 import { MovedFiles } from './move-sources.ts';
-import { nameFilter } from './name-filter.ts';
+import { type NameFilter, nameFilter } from './name-filter.ts';
 import { filesInTheWay } from './obstacles.ts';
 import { planTransfers, type TransferPlan } from './plan-transfers.ts';
 import { refuseStoreFiles } from './store-files.ts';
@@ -119,8 +119,7 @@ function planOf(
   if (to === '-') throw new CopysetError('request.invalid', 'to write an object to standard output, use `copyset cat`');
   if (from === '-')
     throw new CopysetError('request.invalid', 'standard input cannot be uploaded; save it to a file first');
-  if (!recursive && exclude.length + include.length > 0)
-    throw new CopysetError('request.invalid', '--exclude and --include choose among many files, so they need -r');
+  const filter = filterOf({ recursive, exclude, include });
   const ends = { from: parseLocation(from), to: parseLocation(to) };
   if (versionId !== undefined && (recursive || ends.from.kind === 'local'))
     throw new CopysetError('request.invalid', '--version-id copies one version of one object');
@@ -134,9 +133,27 @@ function planOf(
     move,
     mustWrite,
     version,
-    filter: nameFilter({ exclude, include }),
+    filter,
     onSkipped,
   };
+}
+
+export function filterOf({ recursive, exclude, include }: Values<'recursive' | 'exclude' | 'include'>): NameFilter {
+  if (!recursive && exclude.length + include.length > 0)
+    throw new CopysetError('request.invalid', '--exclude and --include choose among many files, so they need -r');
+  return nameFilter({ exclude, include });
+}
+
+/** Runs transfers that are all known in advance. The other arguments are those of `runOne`. */
+export async function runAll(
+  transfers: readonly Transfer[],
+  progress: TransferProgress,
+  { parallel, ...how }: { readonly parallel: number; readonly isOnly?: boolean; readonly dryRun: boolean },
+): Promise<ExitCode> {
+  for (const transfer of transfers) progress.expect(transfer);
+  await mapBounded(transfers, parallel, (transfer) => runOne(transfer, progress, how)).finally(() => progress.clear());
+  progress.end(how.dryRun);
+  return progress.failed === 0 ? exitCodes.ok : exitCodes.notMet;
 }
 
 /** Computes the total size in the background, while the first objects are already being copied. */

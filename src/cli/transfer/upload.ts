@@ -3,7 +3,7 @@
  * for later comparisons. An interrupted upload resumes where it stopped.
  */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3Path, S3UploadPath } from '../../s3-client/client.ts';
+import type { S3ObjectHeaders, S3Path, S3UploadPath } from '../../s3-client/client.ts';
 import { checksumOf, hasSameContent, isSameChecksum } from '../../transfer/checksums.ts';
 import { unlessDenied } from '../../transfer/denied.ts';
 import { maxParts, type Outcome, type TransferContext } from '../../transfer/transfer.ts';
@@ -26,19 +26,20 @@ type UploadContext = TransferContext & {
    * because it may be an old object whose data has been lost.
    */
   readonly mustWrite: boolean;
+  readonly headers?: S3ObjectHeaders;
 };
 
 export function uploadFile(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
   return (source.bytes > context.partBytes ? putParts : putWhole)(source, target, context);
 }
 
-async function putWhole(source: SourceFile, target: S3Path, context: TransferContext): Promise<Outcome> {
-  const { client, pieces, onBytes } = context;
+async function putWhole(source: SourceFile, target: S3Path, context: UploadContext): Promise<Outcome> {
+  const { client, pieces, onBytes, headers = {} } = context;
   using _ = await pieces.acquire();
   const body = source.body(0, source.bytes);
   const checksum = await checksumOf(kind, body.open());
   await source.expectUnchanged();
-  const etag = await whileUnchanged(source, client.put(target, body, { checksum }));
+  const etag = await whileUnchanged(source, client.put(target, body, { checksum, headers }));
   onBytes(source.bytes);
   return { bytes: source.bytes, resumedBytes: 0, etag };
 }
@@ -77,8 +78,8 @@ async function whileUnchanged<T>(source: SourceFile, sending: Promise<T>): Promi
 
 type OpenUpload = { readonly upload: S3UploadPath; readonly partBytes: number; readonly uploaded: UploadedParts };
 
-async function beginOrResume(source: SourceFile, target: S3Path, context: TransferContext): Promise<OpenUpload> {
-  const { client, states } = context;
+async function beginOrResume(source: SourceFile, target: S3Path, context: UploadContext): Promise<OpenUpload> {
+  const { client, states, headers = {} } = context;
   const name = nameOf(source, target, context);
   const version = withFence(`${source.version} ${kind}`, client.fences?.get(target.bucket));
   const state = await states.find(name);
@@ -90,7 +91,7 @@ async function beginOrResume(source: SourceFile, target: S3Path, context: Transf
     await abandonUpload(upload, context);
   }
   const partBytes = Math.max(context.partBytes, Math.ceil(source.bytes / maxParts));
-  const uploadId = await client.createUpload(target, { checksum: { kind, isComposite: true } });
+  const uploadId = await client.createUpload(target, { checksum: { kind, isComposite: true }, headers });
   await states.keep(name, { uploadId, version, partBytes });
   return { upload: { ...target, uploadId }, partBytes, uploaded: new Map() };
 }

@@ -1,0 +1,48 @@
+/** Connects to the Hub API of a bucket, with the endpoint, the key and the certificates of the S3 commands. */
+import { Agent } from 'undici';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError, type ErrorCode } from '../../base/errors.ts';
+import { systemRandom } from '../../base/random.ts';
+import { dayMs } from '../../base/units.ts';
+import type { Call, CommandContext } from '../../command/command.ts';
+import { readText } from '../../hub-client/answers.ts';
+import { headerOf } from '../../hub-client/failure.ts';
+import { HubClient } from '../../hub-client/hub-client.ts';
+import type { endpointOptionNames } from '../connect-s3.ts';
+import { parseBucket } from '../s3-location.ts';
+import { hubAccessOf } from './hub-access.ts';
+
+export type HubOptionName = 'repositoryBucket' | (typeof endpointOptionNames)[number];
+
+/** The server says nothing while it fetches a large file or deletes many objects. */
+const silenceMs = dayMs;
+
+const codes: Readonly<Record<number, ErrorCode>> = {
+  400: 'request.invalid',
+  401: 'access.denied',
+  403: 'access.denied',
+  404: 'not_found',
+  409: 'conflict',
+};
+
+export async function connectHub(call: Call<HubOptionName>, context: CommandContext) {
+  const bucket = parseBucket(call.options.repositoryBucket);
+  const { endpoint, token, tls } = await hubAccessOf(call, context, bucket);
+  const agent = new Agent({ connect: tls, allowH2: false, headersTimeout: silenceMs, bodyTimeout: silenceMs });
+  const client = new HubClient({ endpoint, token, agent, silenceMs, clock: systemClock, random: systemRandom });
+  /** Sends one request to a path below the endpoint, and returns the text of the reply. It is not retried. */
+  const send = async (method: string, path: string, json?: object): Promise<string> => {
+    const { origin, pathname } = new URL(endpoint);
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+    const request = { origin, path: pathname + path, method, headers, body: json ? JSON.stringify(json) : null };
+    const response = await agent.request(request).catch((cause: Error) => {
+      throw new CopysetError('not_serving', `${origin} does not answer: ${cause.message}`, { cause });
+    });
+    const text = await readText(response.body, endpoint);
+    if (response.statusCode < 300) return text;
+    const message =
+      headerOf(response.headers, 'x-error-message') || `${origin} answers with status ${response.statusCode}`;
+    throw new CopysetError(codes[response.statusCode] ?? 'not_serving', message);
+  };
+  return { bucket, client, send, [Symbol.asyncDispose]: () => client.close() };
+}

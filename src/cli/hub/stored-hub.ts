@@ -1,0 +1,61 @@
+/** Reads the repositories of a bucket through the S3 API. */
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import {
+  type BucketReader,
+  defaultCommit,
+  findRepository,
+  printName,
+  readCommit,
+  type StoredRepository,
+} from '../../hub-format/browse.ts';
+import { type Commit, commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
+import type { S3Client } from '../../s3-client/client.ts';
+import { unlessDenied } from '../../transfer/denied.ts';
+import { withHint } from '../report-error.ts';
+import { parseRevisionName } from './hub-location.ts';
+
+export function readerOf(client: S3Client, bucket: string): BucketReader {
+  const unlessUnreadable = (error: unknown) =>
+    isCopysetError(error, 'not_found') && error.details.what !== 'bucket' ? undefined : unlessDenied(error);
+  return {
+    async *list(prefix, isDeep) {
+      try {
+        for await (const page of client.list(bucket, { prefix, ...(!isDeep && { delimiter: '/' }) }))
+          yield { folders: page.commonPrefixes, objects: page.objects };
+      } catch (error) {
+        unlessDenied(error);
+      }
+    },
+    readText: async (key) => {
+      const bytes = await client.getBytes({ bucket, key }, { maxBytes: maxDocumentBytes }).catch(unlessUnreadable);
+      return bytes && Buffer.from(bytes).toString();
+    },
+    sitesWith: async (key) => (await client.head({ bucket, key }).catch(unlessUnreadable))?.durableIn ?? [],
+  };
+}
+
+/** Finds the repository that an argument such as `OWNER/NAME@REVISION` names. */
+export async function requireRepository(reader: BucketReader, text: string): Promise<StoredRepository> {
+  const name = parseRevisionName(text);
+  return (
+    (await findRepository(reader, name)) ??
+    missing(`the bucket has no repository ${printName(name)} that this key may read`)
+  );
+}
+
+/** Like `requireRepository`, and finds the revision. The branches of a mirror are those that it has last seen. */
+export async function requireRevision(reader: BucketReader, text: string) {
+  const { revision } = parseRevisionName(text);
+  const repository = await requireRepository(reader, text);
+  const id = revision ? commitOfRevision(repository.document, revision) : await defaultCommit(reader, repository);
+  const commit: Commit | undefined = id === undefined ? undefined : await readCommit(reader, repository, id);
+  return {
+    repository,
+    commit: commit ?? missing(`the bucket has no revision ${revision ?? 'main'} of ${repository.id}`),
+  };
+}
+
+function missing(problem: string): never {
+  const hint = '`copyset hub ls` lists what is there, `copyset hub pull` fills a mirror, and --bucket names the bucket';
+  throw withHint(new CopysetError('not_found', problem), hint);
+}
