@@ -53,7 +53,7 @@ export class Hub implements HubApi {
   async #serve(request: SideCall): Promise<Reply> {
     const { head, client, signal, source, outcome, stopCountingAsLoad } = request;
     const { method, headers } = head;
-    const { clock, store, accountId } = this.#options;
+    const { clock, store, limits, accountId } = this.#options;
     const { name, path, query, route, params, holder, isEdgesOwn } = await this.#admit(request);
     const identity = holder?.credential.identity ?? anonymous;
     const requester = { key: outcome.accessKeyId ?? '', address: client.address };
@@ -70,8 +70,8 @@ export class Hub implements HubApi {
     using held = new DisposableStack();
     try {
       return await route.handle({
-        ...{ method, path, headers, params, query, identity, sites, clock },
-        ...{ source, signal, stopCountingAsLoad, forwardToHome },
+        ...{ method, path, headers, params, query, identity, sites, clock, limits },
+        ...{ source, signal, outcome, stopCountingAsLoad, forwardToHome },
         may: (action, ...keys) => permissions.may(action, keys),
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>

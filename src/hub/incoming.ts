@@ -69,7 +69,7 @@ export async function storeIncoming(
 }
 
 /** The store rejects the body unless it has exactly `declaredBytes`. */
-export function streamedBody(buffers: Body['buffers'], declaredBytes: number): Body {
+export function streamedBody(buffers: Body['buffers'], declaredBytes: number | undefined): Body {
   return { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
 }
 

@@ -8,6 +8,7 @@ import type { Clock } from '../base/clock.ts';
 import type { Random } from '../base/random.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { SideCall } from '../s3/hub-api.ts';
+import type { S3Limits } from '../s3/limits.ts';
 import type { Reply } from '../s3/operation.ts';
 import type { HeaderFields } from '../s3/request.ts';
 import type { HubBucket } from './hub-bucket.ts';
@@ -31,7 +32,7 @@ export type Route = {
 export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
 
 /** An authenticated request. */
-export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'> & {
+export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' | 'outcome'> & {
   readonly method: string;
   /** The undecoded path below the endpoint. */
   readonly path: string;
@@ -48,6 +49,7 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad'>
   readonly random: Random;
   /** The sender's share of the memory for bodies that are too large or too slow for `readBody`. */
   readonly memory: BodyMemory;
+  readonly limits: S3Limits;
   /**
    * Collects a body of at most 4 MiB, instead of `source`. It counts against the sender's share of the memory for
    * documents until the handler returns. request-body.ts parses it.

@@ -8,9 +8,13 @@ import { historyRoutes } from './routes/history.ts';
 import { metadataRoutes } from './routes/metadata.ts';
 import { repositoryRoutes } from './routes/repositories.ts';
 import { searchRoutes } from './routes/search.ts';
+import { xetDownloadRoutes } from './xet/download.ts';
+import { xetUploadRoutes } from './xet/upload.ts';
 
 /** The first route that matches applies. An id has one or two segments, so routes that end with `:id` come last. */
 const routes: readonly Route[] = [
+  ...xetUploadRoutes,
+  ...xetDownloadRoutes,
   ...accessRoutes,
   ...repositoryRoutes,
   ...commitRoutes,

@@ -47,6 +47,8 @@ export type S3Limits = {
   readonly maxResponseWaitMs: number;
   /** The maximum total size of the unused receive buffers that are pooled for later bodies. */
   readonly keptBufferBytes: number;
+  /** The hub offers larger files over Xet, because the Python client refuses to download them over plain HTTP. */
+  readonly maxPlainHubFileBytes: number;
 };
 
 export const defaultS3Limits: S3Limits = {
@@ -70,6 +72,7 @@ export const defaultS3Limits: S3Limits = {
   maxHoldWaitMs: 20_000,
   maxResponseWaitMs: 5_000,
   keptBufferBytes: 32 * MiB,
+  maxPlainHubFileBytes: 50e9,
 };
 
 /** The smallest memory budgets in which one client's largest chunk or document still leaves room for other clients. */

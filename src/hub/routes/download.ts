@@ -10,9 +10,10 @@ import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
 import { fileAt, findRevision } from '../lookup.ts';
 import type { HubCall, Route } from '../route.ts';
+import { xetHeaders } from '../xet/advertise.ts';
 
 /** Finds the file that the route's parameters name, and checks that the sender may read it. */
-async function findFile(call: HubCall) {
+export async function findFile(call: HubCall) {
   const { repository, commit } = await findRevision(call);
   const { path = '' } = call.params;
   const file = fileAt(commit, path);
@@ -36,7 +37,10 @@ async function resolveFile(call: HubCall): Promise<Reply> {
   return await sendFile(call, await findFile(call));
 }
 
-async function sendFile(call: HubCall, { commit, file, key }: Awaited<ReturnType<typeof findFile>>): Promise<Reply> {
+type FoundFile = Awaited<ReturnType<typeof findFile>>;
+
+async function sendFile(call: HubCall, found: FoundFile): Promise<Reply> {
+  const { commit, file } = found;
   // A branch can be moved to an older commit, so no date proves that a file is unchanged.
   const validators = { etag: hashOf(file), modifiedAtMs: Number.POSITIVE_INFINITY };
   if (checkReadConditions(call.headers, validators) === 'not-modified')
@@ -48,17 +52,22 @@ async function sendFile(call: HubCall, { commit, file, key }: Awaited<ReturnType
   const status = asked === undefined ? 200 : 206;
   const headers = {
     ...fileHeaders(file),
+    ...xetHeaders(call, found, file),
     'x-repo-commit': commit.id,
     'content-length': String(bytes),
     ...(asked !== undefined && { 'content-range': contentRange(range, file.size) }),
   };
   if (call.method === 'HEAD') return emptyReply(status, headers);
-  const reader = await openFile(call, { key, file, range: asked });
+  return { status, headers, body: { kind: 'buffers', bytes, reader: await readFile(call, found, asked) } };
+}
+
+export async function readFile(call: HubCall, { key, file }: FoundFile, range: RangeRequest | undefined) {
+  const reader = await openFile(call, { key, file, range });
   if (reader === undefined) {
     const problem = `s3://${call.bucket.name}/${key} was deleted or replaced over S3`;
     throw hubError('FileDamaged', `${problem}. Restore that object, or upload the file in a new commit`);
   }
-  return { status, headers, body: { kind: 'buffers', bytes, reader } };
+  return reader;
 }
 
 function fileHeaders(file: HubFile): Record<string, string> {

@@ -9,6 +9,7 @@ import { pageReply, pageSize } from '../pages.ts';
 import { jsonReply } from '../replies.ts';
 import { checked, readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
+import { xetHashOf } from '../xet/advertise.ts';
 
 const maxEntries = 1000;
 
@@ -50,7 +51,7 @@ async function listTree(call: HubCall): Promise<Reply> {
       return pageReply(call, entries, { path, query: { cursor: String(at) } });
     }
     entries.push(...folders.map((path) => ({ ...folderEntry(commit, path), ...more })));
-    if (file !== undefined) entries.push({ ...fileEntry(file), ...more });
+    if (file !== undefined) entries.push({ ...fileEntry(call, file), ...more });
   }
   if (entries.length === 0 && folder !== '' && from === 0)
     throw hubError('EntryNotFound', `${repository.id} has no folder ${folder} in this revision`);
@@ -87,7 +88,7 @@ async function describePaths(call: HubCall): Promise<Reply> {
   const wanted = new Set(paths.map((path) => path.replace(/\/$/, '')));
   const entries: object[] = [];
   for (const file of [...wanted].flatMap((path) => fileAt(commit, path) ?? [])) {
-    entries.push(fileEntry(file));
+    entries.push(fileEntry(call, file));
     wanted.delete(file.path);
   }
   for (const { folders } of walk(commit, { folder: '', from: 0, isRecursive: true })) {
@@ -119,9 +120,10 @@ function folderEntry(commit: Commit, path: string): object {
   return { type: 'directory', path, size: 0, oid: commit.id };
 }
 
-function fileEntry({ path, size, oid, sha256 }: HubFile): object {
+function fileEntry(call: HubCall, file: HubFile): object {
+  const { path, size, oid, sha256 } = file;
   const lfs = sha256 && { oid: sha256, size, pointerSize: lfsPointer({ sha256, size }).length };
-  return { type: 'file', path, size, oid, lfs };
+  return { type: 'file', path, size, oid, lfs, xetHash: xetHashOf(call, file) };
 }
 
 export const metadataRoutes: readonly Route[] = [

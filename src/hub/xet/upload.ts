@@ -1,0 +1,135 @@
+/**
+ * Receives large files over Xet, which is how `hf upload` sends them. The client cuts its files into compressed chunks,
+ * but the store keeps plain files, so Xet is only a transfer encoding here. See docs/decisions/hub.md.
+ *
+ * 1. The client asks for a token, and gets a `casUrl` with a new session. It remembers for weeks what it has sent to a
+ *    `casUrl`, so only a new one allows the server to discard that data.
+ * 2. It sends the chunks in xorbs of up to 64 MiB, which session.ts keeps.
+ * 3. It sends a shard, or several for more than about 64 GB. The server assembles the files of each shard, verifies
+ *    them, and stores them as incoming files. After the last shard, it discards the xorbs.
+ * 4. The client commits the files by their SHA-256, as it does after an LFS upload.
+ */
+import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import type { Clock } from '../../base/clock.ts';
+import { newId, parseId } from '../../base/ids.ts';
+import { memoize } from '../../base/memoize.ts';
+import { MiB } from '../../base/units.ts';
+import type { Reply } from '../../s3/operation.ts';
+import { hubError } from '../errors.ts';
+import type { Repository } from '../hub-bucket.ts';
+import { findContent, storeIncoming } from '../incoming.ts';
+import { jsonReply } from '../replies.ts';
+import type { HubCall, Route } from '../route.ts';
+import { slowJsonReply } from '../slow-reply.ts';
+import { findWritable } from '../writable.ts';
+import { assemble, checkExpansion } from './assemble.ts';
+import { XetSession } from './session.ts';
+import { maxShardBytes, readShard, type Shard, type ShardFile } from './shard.ts';
+import { eventsReply, type Progress } from './shard-reply.ts';
+import { tokenReply, xetRepository, xetScope } from './tokens.ts';
+
+/** The work of one thread. One client gets at most half of each budget. */
+const budgetsOf = memoize((clock: Clock) => {
+  const shared = { clock, maxWaitMs: 20_000, reservedForLargeBytes: 0 };
+  const shards = { capacityBytes: maxShardBytes + 16 * MiB, smallBytes: 4 * MiB, reservedForSmallBytes: 16 * MiB };
+  return {
+    shardBytes: new MemoryBudget({ ...shared, ...shards }),
+    /** The unit is a file that is being assembled, which needs about 3 MiB besides the store's own buffers. */
+    files: new MemoryBudget({ ...shared, capacityBytes: 8, smallBytes: 0, reservedForSmallBytes: 0 }),
+  };
+});
+
+type Upload = { readonly repository: Repository; readonly session: XetSession };
+
+async function issueToken(call: HubCall): Promise<Reply> {
+  return tokenReply(call, xetScope('write', await findWritable(call)), newId(call.random));
+}
+
+async function findUpload(call: HubCall): Promise<Upload> {
+  const repository = await findWritable({ ...call, params: xetRepository(call) });
+  const id = parseId(call.params.session ?? '');
+  if (id === undefined) throw hubError('BadRequest', 'The URL does not name a Xet upload');
+  const session = new XetSession(call.bucket, repository, id);
+  await call.require('s3:PutObject', session.prefix);
+  return { repository, session };
+}
+
+async function receiveXorb(call: HubCall): Promise<Reply> {
+  const { session } = await findUpload(call);
+  const { hash = '' } = call.params;
+  if (!/^[0-9a-f]{64}$/.test(hash)) throw hubError('BadRequest', 'The hash of a xorb has 64 hex digits');
+  await session.storeXorb(hash, call.source, declaredBytes(call));
+  return jsonReply({ was_inserted: true });
+}
+
+async function receiveShard(
+  call: HubCall,
+  answer: (work: Promise<void>, progress: Progress) => Reply | Promise<Reply>,
+) {
+  const upload = await findUpload(call);
+  const bytes = declaredBytes(call) ?? maxShardBytes;
+  if (bytes > maxShardBytes) throw hubError('TooLarge', `A shard may have at most ${maxShardBytes} bytes`);
+  using held = new DisposableStack();
+  held.use(await share(call, 'shardBytes').acquire(Math.max(1, bytes), call));
+  const shard = await readShard(call.source, bytes);
+  // The budgets limit this work. As load, its long duration would make the server refuse other requests.
+  call.stopCountingAsLoad();
+  const progress = { verified: 0, total: shard.files.length };
+  const memory = held.move();
+  const work = storeFiles(call, upload, shard, progress).finally(() => memory.dispose());
+  return await answer(work, progress);
+}
+
+/** Skips the files that the repository has, so a shard can be repeated even after its xorbs were discarded. */
+async function storeFiles(call: HubCall, { repository, session }: Upload, shard: Shard, progress: Progress) {
+  const bounds = { atOnce: 4, maxBytes: 4, bytesOf: () => 1 };
+  const missing: ShardFile[] = [];
+  await eachBounded(shard.files, bounds, async (file) => {
+    if ((await findContent(call, repository, file)) === undefined) missing.push(file);
+    else progress.verified += 1;
+  });
+  await checkExpansion(session, missing);
+  await eachBounded(missing, bounds, async (file) => {
+    using _ = await share(call, 'files').acquireMore(1, call);
+    await storeIncoming(call, repository, file, assemble(session, file));
+    progress.verified += 1;
+  });
+  await session.finishShard(shard);
+}
+
+function share({ clock, bucket }: HubCall, name: 'shardBytes' | 'files') {
+  const { requester } = bucket.options;
+  const budget = budgetsOf(clock)[name];
+  return requester === undefined ? budget : budget.forRequester(requester);
+}
+
+function declaredBytes({ headers }: HubCall): number | undefined {
+  return headers.has('transfer-encoding') ? undefined : Number(headers.get('content-length') ?? 0);
+}
+
+const cas = '/xet/write/:type/:name/:session';
+const post = { methods: ['POST'], isWrite: true } as const;
+
+/** The client also tries `/v1/chunks` and `/v1/xorb-grants`, and does without them after status 404. */
+export const xetUploadRoutes: readonly Route[] = [
+  {
+    ...{ name: 'HubXetWriteToken', methods: ['GET'], isWrite: true },
+    ...{ path: '/api/:type/:id/xet-write-token/:revision', handle: issueToken },
+  },
+  { ...post, name: 'HubXetUploadXorb', path: `${cas}/v1/xorbs/default/:hash`, handle: receiveXorb },
+  {
+    ...{ ...post, name: 'HubXetUploadShard', path: `${cas}/v1/shards` },
+    handle: (call) =>
+      receiveShard(call, (work) =>
+        slowJsonReply(
+          call,
+          work.then(() => ({ result: 1 })),
+        ),
+      ),
+  },
+  {
+    ...{ ...post, name: 'HubXetUploadShard', path: `${cas}/v2/shards` },
+    handle: (call) => receiveShard(call, (work, progress) => eventsReply(call, work, progress)),
+  },
+];
