@@ -22,6 +22,7 @@ export type ResultSection =
   | 'backup'
   | 'lifecycle'
   | 'shards'
+  | 'hub'
   | 'locks'
   | 'limits'
   | 'baseline'

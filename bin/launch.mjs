@@ -23,6 +23,7 @@ const programs = {
   'bench:backup': ['bench/backup/main.ts'],
   'bench:lifecycle': ['bench/lifecycle/main.ts'],
   'bench:shards': ['bench/shards/main.ts'],
+  'bench:hub': ['bench/hub/main.ts'],
   'bench:locks': ['bench/locks/main.ts'],
   'bench:limits': ['bench/limits/main.ts'],
   'bench:start': ['bench/start/main.ts'],

@@ -1,8 +1,8 @@
 /** The errors of the Hub API. Clients choose their exception by the status and the header `X-Error-Code`. */
 import { CopysetError, type ErrorCode } from '../base/errors.ts';
 import { toFailure } from '../s3/errors.ts';
+import { hubFailureReply } from '../s3/hub-api.ts';
 import type { Reply } from '../s3/operation.ts';
-import { jsonReply } from './replies.ts';
 
 const hubErrors = {
   BadRequest: { status: 400, code: 'request.invalid' },
@@ -39,7 +39,6 @@ export function errorReply(error: CopysetError): Reply {
     ...(name === undefined ? failure.headers : { 'x-error-code': name }),
     ...(failure.code === 'InvalidRange' && { 'content-range': `bytes */${error.details.bytes}` }),
     ...(commit !== undefined && { 'x-repo-commit': commit }),
-    'x-error-message': message.replace(/[^ -~]/g, '?').slice(0, 1000),
   };
-  return { ...jsonReply({ error: message }, headers), status: name ? hubErrors[name].status : failure.status };
+  return hubFailureReply({ status: name ? hubErrors[name].status : failure.status, message, headers });
 }

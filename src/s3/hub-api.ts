@@ -3,8 +3,10 @@
  * and load balancers. The module `hub` implements it.
  */
 import type { Requester } from '../base/async/fair-shares.ts';
+import { utf8 } from '../base/bytes.ts';
 import type { BodySource } from '../object/store.ts';
 import { splitTarget } from '../sigv4/canonical.ts';
+import type { S3Failure } from './errors.ts';
 import type { Outcome } from './http/request-record.ts';
 import type { Reply } from './operation.ts';
 import { bucketOfHost, type RequestHead } from './request.ts';
@@ -45,4 +47,15 @@ export function parseHubTarget(target: string) {
   const { path, query } = splitTarget(target);
   const [, , bucket = '', ...rest] = path.split('/');
   return { bucket, path: `/${rest.join('/')}`, query: new URLSearchParams(query) };
+}
+
+/** Returns an error in the form that the clients of the Hub API show to their users. */
+export function hubFailureReply({
+  status,
+  message,
+  headers,
+}: Pick<S3Failure, 'status' | 'message' | 'headers'>): Reply {
+  const own = { 'content-type': 'application/json', 'x-error-message': message.replace(/[^ -~]/g, '?').slice(0, 1000) };
+  const body = { kind: 'bytes', bytes: utf8(JSON.stringify({ error: message })) } as const;
+  return { status, headers: { ...headers, ...own }, body };
 }

@@ -130,9 +130,13 @@ export class S3Api {
     return await (await this.#tokenService).serve(call);
   }
 
+  isForHub(head: RequestHead): boolean {
+    return isHubRequest(head, this.#domains);
+  }
+
   /** Returns undefined unless the request is one for the Hugging Face Hub API. */
   hubFor(head: RequestHead): Promise<HubApi> | undefined {
-    if (!isHubRequest(head, this.#domains)) return undefined;
+    if (!this.isForHub(head)) return undefined;
     this.#hub ??= this.#options.openHub?.(this, this.#options);
     return this.#hub;
   }

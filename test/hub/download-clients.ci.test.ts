@@ -137,8 +137,8 @@ configs:
 - config_name: table
   default: true
   data_files: [{split: train, path: "table/*.parquet"}]
-- config_name: lines
-  data_files: [{split: test, path: "lines/*.jsonl"}]
+- config_name: twice
+  data_files: [{split: test, path: "*/0.parquet"}]
 ---
 `;
 
@@ -148,15 +148,16 @@ await describePython('datasets', datasetsClient, (tool) => {
     const write = `import pyarrow as a, pyarrow.parquet as p; p.write_table(a.table({'n': range(5000)}), '${table}', 1000)`;
     await runProgram(tool, write);
     const place = { type: 'datasets', id: 'team/data', isPrivate: true } as const;
-    const data = { 'table/0.parquet': await readFile(table), 'lines/0.jsonl': '{"n":1}\n{"n":2}\n' };
+    const data = { 'table/0.parquet': await readFile(table), 'more/0.parquet': await readFile(table) };
     await storeRepository(store, place, { 'README.md': card, ...data });
-    await storeRepository(store, { ...place, id: 'team/plain' }, { 'data/train-0.jsonl': data['lines/0.jsonl'] });
+    await storeRepository(store, { ...place, id: 'team/plain' }, { 'data/train-0.jsonl': '{"n":1}\n{"n":2}\n' });
     const load = `
 from datasets import load_dataset
 for streaming in [True, False]:
     read = lambda *names, split: [row['n'] for row in load_dataset(*names, split=split, streaming=streaming)]
     assert read('team/data', split='train') == list(range(5000))
-    assert read('team/data', 'lines', split='test') == read('team/plain', split='train') == [1, 2]
+    assert read('team/data', 'twice', split='test') == 2 * list(range(5000))
+    assert read('team/plain', split='train') == [1, 2]
 `;
     // docs/operating/hub.md lists these hosts.
     expect(await runProgram(tool, load)).toBe('datasets-server.localhost s3.amazonaws.com');

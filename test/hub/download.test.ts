@@ -131,15 +131,15 @@ test('a body is requested only after the permissions are checked, and only if it
     const headers = { host: 'test', authorization: `Bearer ${token}`, expect: '100-continue' };
     const target = '/_hf/bucket/api/models/team/model/paths-info/main';
     connection.sendHead('POST', target, Object.entries({ ...headers, 'content-length': String(length) }));
-    const { status } = await connection.receive();
-    if (status === 100) connection.send('paths=empty');
-    const last = status === 100 ? await connection.receive() : undefined;
+    await connection.arrived(/^HTTP/);
+    if (length === 11) connection.send('paths=empty');
+    const { interim, status } = await connection.receive();
     connection.end();
-    return [status, last?.status];
+    return [...interim, status];
   };
   expect(await post(11)).toEqual([100, 200]);
-  expect(await post(11, 'hf_other')).toEqual([404, undefined]);
-  expect(await post(5 * 2 ** 20)).toEqual([413, undefined]);
+  expect(await post(11, 'hf_other')).toEqual([404]);
+  expect(await post(5 * 2 ** 20)).toEqual([413]);
   const init = { method: 'POST', headers: { 'content-type': 'application/json' } };
   for (const body of ['{', '{"paths":[1]}', JSON.stringify({ paths: Array.from({ length: 1001 }, String) })])
     expect((await ask('/api/models/team/model/paths-info/main', { ...init, body })).status).toBe(400);

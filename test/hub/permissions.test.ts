@@ -1,9 +1,9 @@
 /** Who may read what in a hub. The server has S3 threads where the platform supports them. */
 import { readFile } from 'node:fs/promises';
-import { AssumeRoleCommand, STSClient } from '@aws-sdk/client-sts';
 import { afterAll, beforeEach, expect, test } from 'vitest';
 import { revisionPrefix } from '../../src/hub-format/layout.ts';
 import { makeToken } from '../../src/hub-format/tokens.ts';
+import { callSts, roleParameters } from '../roles/support.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import {
   allow,
@@ -125,15 +125,8 @@ test('a policy can refuse a single file by its tags', async () => {
 test('the token of temporary credentials has the permissions of their role, and ends with it', async () => {
   const key = await createKey('pod', listing);
   const policy = policyOf(allow('s3:GetObject', 'private/*'));
-  const { arn } = await site.admin.createRole({
-    name: 'inference',
-    policy,
-    trust: { accessKeys: [key.accessKeyId], groups: [], subjects: [], audiences: [] },
-  });
-  const sts = new STSClient({ endpoint, region: 'us-east-1', credentials: key });
-  const { Credentials: found } = await sts.send(new AssumeRoleCommand({ RoleArn: arn, RoleSessionName: 'job' }));
-  const { AccessKeyId: accessKeyId = '', SecretAccessKey: secretAccessKey = '', SessionToken } = found ?? {};
-  const token = tokenOf({ accessKeyId, secretAccessKey, sessionToken: SessionToken });
+  await site.admin.createRole({ name: 'inference', policy, accessKeys: [key.accessKeyId] });
+  const token = tokenOf((await callSts(endpoint, { Action: 'AssumeRole', ...roleParameters('inference') }, key)).key);
   expect(await statuses(token, secretPath, configPath, '/api/whoami-v2')).toEqual([200, 404, 200]);
   await site.admin.removeRole({ name: 'inference' });
   expect(await statuses(token, secretPath)).toEqual([401]);

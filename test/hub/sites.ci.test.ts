@@ -87,7 +87,7 @@ test('a replica serves downloads while the home is down, and says why it cannot 
   await home.admin.replicateBucket({ bucket: Bucket, sites: ['replica'] });
   const ask = hubRequests(replica.server.endpoint, rootToken);
   const last = { Bucket, Key: 'last' };
-  await s3.putObject({ ...last, Body: '' });
+  await s3.putObject({ ...last, Body: 'x' });
   await expect.poll(async () => (await s3.headObject(last)).ReplicationStatus).toBe('COMPLETED');
   await home.stop();
   expect((await ask(weightsPath)).body.equals(weights)).toBe(true);

@@ -14,7 +14,7 @@ import type { EdgeRoute } from '../edge-requests.ts';
 import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
-import type { SideCall } from '../hub-api.ts';
+import { hubFailureReply, type SideCall } from '../hub-api.ts';
 import { actionOf, errorReply, type Reply } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
 import type { RequestHead } from '../request.ts';
@@ -295,6 +295,7 @@ export class Exchange {
 
   #errorReply(error: CopysetError): Reply {
     if (isStsRequest(this.#head)) return stsErrorReply(error, this.#requestId);
+    if (this.#context.s3Api.isForHub(this.#head)) return hubFailureReply(toFailure(error));
     const resource = splitTarget(this.#head.target).path;
     return errorReply(toFailure(error), { resource, requestId: this.#requestId });
   }
