@@ -31,7 +31,7 @@ const { repeats, largest, write } = optionsOrExit((args) => {
   const { values } = parseArgs({ args: [...args], options });
   return {
     repeats: wholeNumber('--repeats', Number(values.repeats ?? 5)),
-    largest: wholeNumber('--largest', Number(values.largest ?? 32)),
+    largest: wholeNumber('--largest', Number(values.largest ?? 16)),
     write: values.write,
   };
 });
@@ -97,7 +97,7 @@ async function measure(file: HubFile): Promise<string[]> {
   const { peakRssMiB } = await usageOf(pid);
   await download(endpoint, file, 's3');
   const rates = { hub: [] as number[], s3: [] as number[] };
-  for (let repeat = 0; repeat < (file === huge ? 1 : repeats); repeat++)
+  for (let repeat = 0; repeat < repeats; repeat++)
     for (const api of ['hub', 's3'] as const) rates[api].push(await download(endpoint, file, api));
   const size = file.size < GiB ? `${file.size / MiB} MiB` : `${file.size / GiB} GiB`;
   const speeds = [median(rates.hub), median(rates.s3)].map(formatWhole);

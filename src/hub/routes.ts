@@ -12,7 +12,7 @@ import { xetDownloadRoutes } from './xet/download.ts';
 import { xetUploadRoutes } from './xet/upload.ts';
 
 /** The first route that matches applies. An id has one or two segments, so routes that end with `:id` come last. */
-const routes: readonly Route[] = [
+export const routes: readonly Route[] = [
   ...xetUploadRoutes,
   ...xetDownloadRoutes,
   ...accessRoutes,

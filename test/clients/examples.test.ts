@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { hubClient } from '../hub/clients.ts';
 import { S3Client } from '../support/client.ts';
 import { type DevProcess, startDev } from '../support/dev-process.ts';
 import { pythonTool } from './python-tool.ts';
@@ -93,6 +94,11 @@ testExample('s3fs (FUSE)', 's3fs', findS3fs(), async (_tool, example) => {
   await runShell(example);
   await waitUntilMounted(join(folder, 'mnt'));
   await runShell('fusermount -u mnt');
+});
+testExample('Hugging Face', 'python3-venv', await hubClient(), async ({ python }, example) => {
+  const main = fileURLToPath(new URL('../../src/cli/main.ts', import.meta.url));
+  const settings = await runInFolder(process.execPath, main, 'hub', 'token', 'models', '--export');
+  await runShell(`PATH=${dirname(python)}:$PATH\n${settings}${example}`);
 });
 
 testExample('boto3', 'python3-venv', await pythonTool('boto3'), runPython);

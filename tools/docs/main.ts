@@ -8,6 +8,7 @@ import { operationNames, operationOf } from '../../src/admin/operations.ts';
 import { errorCodes } from '../../src/base/errors.ts';
 import { commands } from '../../src/cli/program.ts';
 import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/config/options.ts';
+import { routes } from '../../src/hub/routes.ts';
 import { modules } from '../layers.ts';
 import type { Module } from '../lower-layers.ts';
 import { root } from '../process.ts';
@@ -28,6 +29,7 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'ARCHITECTURE.md', name: 'modules', print: printModules },
   { path: 'docs/reference/admin-api.md', name: 'operations', print: printAdminOperations },
   { path: 'docs/reference/errors.md', name: 'errors', print: printErrors },
+  { path: 'docs/reference/hub.md', name: 'routes', print: printHubRoutes },
   { path: 'docs/reference/commands.md', name: 'commands', print: printCommands },
   { path: 'docs/reference/options.md', name: 'options', print: printOptions },
   { path: 'docs/reference/s3.md', name: 'operations', print: printOperations },
@@ -72,6 +74,13 @@ function printAdminOperations(): string {
 function printErrors(): string {
   const rows = Object.entries(errorCodes).map(([code, { kind, hint }]) => [`\`${code}\``, kind, hint]);
   return markdownTable(['code', 'kind', 'what to do'], rows);
+}
+
+function printHubRoutes(): string {
+  const rows = routes
+    .toSorted((left, right) => (left.path < right.path ? -1 : Number(left.path > right.path)))
+    .map(({ name, methods, path, isWrite }) => [methods.join(', '), `\`${path}\``, name, isWrite ? 'yes' : '']);
+  return markdownTable(['method', 'path', 'operation', 'change'], rows);
 }
 
 function printCommands(): string {
