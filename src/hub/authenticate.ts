@@ -48,13 +48,13 @@ export async function authenticate(
   return { credential, claim };
 }
 
-function tokenOf({ headers, query }: Request): string | undefined {
-  const token = query.get('token') ?? /^Bearer +(\S+)$/i.exec(headers.get('authorization') ?? '')?.[1];
+function tokenOf({ headers, query }: Pick<Request, 'headers' | 'query'>): string | undefined {
+  const token = query.get('token') ?? /^Bearer +(\S+)$/i.exec(headers.all('authorization').join())?.[1];
   return token?.startsWith(tokenPrefix) ? token : undefined;
 }
 
 /** Returns the id of the access key that the request names, without verifying it. */
-export function claimedKeyOf(request: Request): string | undefined {
+export function claimedKeyOf(request: Pick<Request, 'headers' | 'query'>): string | undefined {
   const token = tokenOf(request);
   return token && /^[\w-]{1,128}$/.exec(claimOf(token)?.accessKeyId ?? '')?.[0];
 }

@@ -16,6 +16,7 @@ import { limitToEdge, needsOwnCopy } from '../s3/edge-requests.ts';
 import { hasMoved } from '../s3/forwarding.ts';
 import { type HubApi, parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import type { Reply } from '../s3/operation.ts';
+import type { RequestHead } from '../s3/request.ts';
 import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
 import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
@@ -37,6 +38,10 @@ export class Hub implements HubApi {
     this.#memory = newStreamBudget(options.clock, options.limits.maxHoldWaitMs);
     this.#options = options;
     this.#credentials = new CredentialFinder(options);
+  }
+
+  claimedKey({ headers, target }: RequestHead): string | undefined {
+    return claimedKeyOf({ headers, query: parseHubTarget(target).query });
   }
 
   async serve(request: SideCall): Promise<Reply> {

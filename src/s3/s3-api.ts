@@ -22,6 +22,7 @@ import { minHeldBytes, type S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
+import { claimedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
 import { TrustedProxies } from './trusted-proxies.ts';
 
@@ -68,6 +69,7 @@ export class S3Api {
   readonly #options: S3ApiOptions;
   #tokenService: Promise<TokenService> | undefined;
   #hub: Promise<HubApi> | undefined;
+  #loadedHub: HubApi | undefined;
 
   constructor(options: S3ApiOptions) {
     const { store, limits, edge } = options;
@@ -130,6 +132,11 @@ export class S3Api {
     return await (await this.#tokenService).serve(call);
   }
 
+  /** Returns the unverified access key id of a request. Under overload, it decides whose requests are refused. */
+  claimedKey(head: RequestHead): string | undefined {
+    return this.isForHub(head) ? this.#loadedHub?.claimedKey(head) : claimedAccessKeyId(head);
+  }
+
   isForHub(head: RequestHead): boolean {
     return isHubRequest(head, this.#domains);
   }
@@ -137,7 +144,10 @@ export class S3Api {
   /** Returns undefined unless the request is one for the Hugging Face Hub API. */
   hubFor(head: RequestHead): Promise<HubApi> | undefined {
     if (!this.isForHub(head)) return undefined;
-    this.#hub ??= this.#options.openHub?.(this, this.#options);
+    this.#hub ??= this.#options.openHub?.(this, this.#options).then((hub) => {
+      this.#loadedHub = hub;
+      return hub;
+    });
     return this.#hub;
   }
 

@@ -76,7 +76,8 @@ api, repo = hub.HfApi(), 'team/model'
 assert api.whoami()['name'] == 'root'
 assert [each.id for each in api.list_models(search='MOD', author='team')] == [repo]
 info = api.model_info(repo, files_metadata=True)
-assert [(each.size, bool(each.lfs)) for each in info.siblings][:3] == [(7, False), (0, False), (${tensors.byteLength}, True)]
+sizes = [(each.size, bool(each.lfs)) for each in info.siblings]
+assert sizes[:3] == [(7, False), (0, False), (${tensors.byteLength}, True)]
 refs, commits = api.list_repo_refs(repo), api.list_repo_commits(repo)
 assert [each.commit_id for each in commits] == [refs.branches[0].target_commit, refs.tags[0].target_commit]
 assert api.get_safetensors_metadata(repo).parameter_count == {'F32': 400}
@@ -143,9 +144,12 @@ configs:
 `;
 
 await describePython('datasets', datasetsClient, (tool) => {
-  test('load_dataset reads Parquet and JSON lines, also as a stream and with the configurations of a card', async () => {
+  test('load_dataset reads Parquet and JSON lines, also as a stream and as a card configures them', async () => {
     const table = join(folder, 'table.parquet');
-    const write = `import pyarrow as a, pyarrow.parquet as p; p.write_table(a.table({'n': range(5000)}), '${table}', 1000)`;
+    const write = `
+import pyarrow, pyarrow.parquet
+pyarrow.parquet.write_table(pyarrow.table({'n': range(5000)}), '${table}', row_group_size=1000)
+`;
     await runProgram(tool, write);
     const place = { type: 'datasets', id: 'team/data', isPrivate: true } as const;
     const data = { 'table/0.parquet': await readFile(table), 'more/0.parquet': await readFile(table) };

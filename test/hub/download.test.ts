@@ -2,10 +2,12 @@
 import { hash } from 'node:crypto';
 import * as hub from '@huggingface/hub';
 import { afterAll, expect, test } from 'vitest';
+import type { AccessKey } from '../../src/access/credentials.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';
 import { hubEndpoint, revisionPrefix } from '../../src/hub-format/layout.ts';
+import { ownerOnly } from '../../src/s3/bucket-policies.ts';
 import { startTestS3Api, testKey } from '../support/s3-api.ts';
-import { configPath, hubRequests, model, modelFiles, tokenOf, weights, weightsPath } from './read-requests.ts';
+import { allow, configPath, hubRequests, model, modelFiles, tokenOf, weights, weightsPath } from './read-requests.ts';
 import { storeRepository } from './stored-repository.ts';
 
 const api = await startTestS3Api();
@@ -153,4 +155,27 @@ test("the bucket's CORS rules apply", async () => {
   await store.changeBucket('bucket', { cors: `<CORSConfiguration><CORSRule>${rule}</CORSRule></CORSConfiguration>` });
   const allowed = { status: 200, headers: { 'access-control-allow-origin': headers.origin } };
   for (const method of ['OPTIONS', 'GET']) expect(await ask(configPath, { method, headers })).toMatchObject(allowed);
+});
+
+test('a token that overloads the server is refused, while another key is still served', async () => {
+  const stalled = Promise.withResolvers<void>();
+  let waiting = 0;
+  await using busy = await startTestS3Api({
+    limits: { minConcurrentRequests: 4, maxProcessingMs: 0, overloadPauseMs: 0 },
+    accessOf: async () => {
+      waiting += 1;
+      await stalled.promise;
+      return ownerOnly;
+    },
+  });
+  const as = (key: AccessKey) => hubRequests(`http://127.0.0.1:${busy.server.address.port}`, tokenOf(key));
+  const other = await busy.createKey('other', [allow('s3:GetObject', '*')]);
+  await storeRepository(busy.storage.store, model, {});
+  const flood = Array.from({ length: 4 }, () => as(testKey)('/api/models/team/model'));
+  await expect.poll(() => waiting).toBe(4);
+  const refused = await as(testKey)('/api/whoami-v2');
+  expect(refused).toMatchObject({ status: 503, headers: { 'retry-after': '1', 'content-type': 'application/json' } });
+  expect((await as(other)('/api/whoami-v2')).status).toBe(200);
+  stalled.resolve();
+  await Promise.all(flood);
 });

@@ -19,7 +19,6 @@ import { actionOf, errorReply, type Reply } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
 import type { RequestHead } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
-import { claimedAccessKeyId } from '../signature/authenticate.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
 import type { Client } from '../trusted-proxies.ts';
 import { declaration } from '../xml.ts';
@@ -71,7 +70,7 @@ export class Exchange {
   /** Never rejects: a failure becomes an error response, or closes the connection if a response has started. */
   async run(): Promise<void> {
     const outcome: Outcome = { status: 0 };
-    const claimedKey = () => claimedAccessKeyId(this.#head) ?? '';
+    const claimedKey = () => this.#context.s3Api.claimedKey(this.#head) ?? '';
     const work = this.#context.work.begin(this.#startedAtMs, this.#context.waiting(), claimedKey);
     this.#transport.clientWait.work = work;
     try {
@@ -363,7 +362,7 @@ export class Exchange {
       remoteAddress: this.#client.address,
       forwardedTo: outcome.forwardedTo,
       forwardedBy: head.forwarded?.site,
-      accessKeyId: accessKeyId ?? claimedAccessKeyId(head),
+      accessKeyId: accessKeyId ?? s3Api.claimedKey(head),
       action,
       operation,
       status,
