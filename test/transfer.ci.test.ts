@@ -191,7 +191,9 @@ describe('cp', () => {
     expect(held).toBeLessThan(largeBytes);
     expect(await dev.status()).toMatchObject({ openUploads: { bytes: held, isAll: true } });
     const used = await run('du', 's3://models');
-    expect(used.lines).toEqual([{ where: 's3://models/', objects: 0, bytes: 0, uploads: 1, uploadBytes: held }]);
+    expect(used.lines).toEqual([
+      { where: 's3://models/', objects: 0, bytes: 0, distinctBytes: 0, uploads: 1, uploadBytes: held },
+    ]);
     const again = await ended(launch(args));
     expect([again.code, again.lines.at(-1)], again.err).toMatchObject([0, { bytes: largeBytes, state: 'done' }]);
     expect(again.lines.at(-1)?.resumedBytes).toBeGreaterThanOrEqual(20 * MiB);
@@ -340,7 +342,7 @@ describe('the other commands', () => {
     expect((await run('ls', '-r', 'models')).lines).toMatchObject([{ key: 'b' }, { key: 'dir/a', bytes: 5 }]);
     expect((await run('cat', 'models/dir/a')).out).toBe('hello');
     expect((await run('du')).lines).toEqual([
-      { where: 's3://models/', objects: 2, bytes: 6, uploads: 0, uploadBytes: 0 },
+      { where: 's3://models/', objects: 2, bytes: 6, distinctBytes: 6, uploads: 0, uploadBytes: 0 },
     ]);
   });
 

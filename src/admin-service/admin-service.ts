@@ -84,7 +84,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     ...conflictService(parts),
     ...lifecycleService(storage.context),
     ...localityService(parts),
-    ...sharingService(storage.context),
+    ...sharingService(parts),
     ...replicationService(parts),
     ...accessKeyService(parts),
     ...roleService(parts),

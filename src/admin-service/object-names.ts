@@ -15,6 +15,7 @@ export type Viewer = { readonly identity: Identity; readonly context: RequestCon
 const listings: readonly OperationName[] = [
   'locateObjects',
   'measureSharing',
+  'cutTensors',
   'explainLifecycle',
   'undoDeletes',
   'forgetDeleted',

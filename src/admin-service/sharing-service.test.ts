@@ -4,10 +4,12 @@ import { startMemoryStorage } from '../../test/support/memory-storage.ts';
 import { nameOfDigest } from '../base/block-name.ts';
 import { seededRandom } from '../base/random.ts';
 import { KiB, MiB } from '../base/units.ts';
+import { Jobs } from '../jobs/jobs.ts';
 import { DistinctBytes, sharingService } from './sharing-service.ts';
 
 test('blocks that the current objects under the prefix share count once', async () => {
-  const { store, context } = await startMemoryStorage({ volumes: 3 });
+  const storage = await startMemoryStorage({ volumes: 3 });
+  const { store } = storage;
   const random = seededRandom(1);
   await store.createBucket('models');
   await store.changeBucket('models', { versioning: 'enabled' });
@@ -20,7 +22,7 @@ test('blocks that the current objects under the prefix share count once', async 
   await put('a/deleted', random.bytes(KiB));
   await store.delete('models', 'a/deleted');
   await put('b', random.bytes(KiB));
-  const { measureSharing } = sharingService(context);
+  const { measureSharing } = sharingService({ storage, jobs: new Jobs(storage.context.clock) });
   expect(await measureSharing({ bucket: 'models', prefix: 'a/' })).toEqual({
     ...{ objects: 2, bytes: 640 * KiB + 150, distinctBytes: 320 * KiB + 150 },
     ...{ isEstimate: false, isAll: true },

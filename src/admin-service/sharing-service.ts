@@ -1,17 +1,29 @@
-/** Measures how much data the objects under a prefix share. */
+/** Measures how much data the objects under a prefix share, and lets older safetensors files share theirs. */
 import type { SharingService } from '../admin/sharing-service.ts';
 import type { BlockName } from '../base/block-name.ts';
+import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { versionCodec, versionsIn } from '../catalog/records/version.ts';
 import { scanRecords } from '../catalog/stored.ts';
+import { type CutParts, startBucketCut } from '../maintenance/cut-tensors.ts';
 import { walkWithCachedNodes } from '../object/content/read-content.ts';
-import type { ObjectContext } from '../object/context.ts';
+import { hasFollowers } from '../object/tensors/cut-new-version.ts';
 
 const measuredVersion = versionCodec.only('key', 'isDeleteMarker', 'bytes', 'classId', 'blocks', 'manifest');
 
-export function sharingService(context: ObjectContext): SharingService {
+export function sharingService(parts: CutParts): SharingService {
+  const { context } = parts.storage;
   return {
+    async *cutTensors({ bucket }, options = {}) {
+      const { record } = await findBucket(context.kv, bucket, options);
+      if (await hasFollowers(context.kv, record, options)) {
+        const problem = `Other sites or edges may have the versions of bucket ${bucket}, so their blocks cannot change`;
+        const hint = 'new versions are cut, so copy the files or upload them again';
+        throw new CopysetError('precondition_failed', problem, { details: { hint } });
+      }
+      yield* parts.jobs.follow(startBucketCut(parts, record), options);
+    },
     async measureSharing({ bucket, prefix, countAtMost = Number.POSITIVE_INFINITY }, options = {}) {
       const { id } = (await findBucket(context.kv, bucket, options)).record;
       const distinct = new DistinctBytes();

@@ -3,6 +3,7 @@
 export type JobKind =
   | 'repair'
   | 'move'
+  | 'cut-tensors'
   | 'drain'
   | 'retire'
   | 'replace'

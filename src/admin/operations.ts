@@ -148,6 +148,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'Move a bucket to other kinds of volumes',
     input: { bucket, placement: text, copies },
   },
+  cutTensors: { ...job, summary: 'Cut older safetensors files so that they share equal tensors', input: { bucket } },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
   explainLifecycle: {
     ...list,

@@ -68,6 +68,7 @@ function farEnd(): FarEnd {
     restoreBackup: async function* () {},
     listBackups: async () => ({ snapshots: [], damaged: [] }),
     listConflicts: async function* () {},
+    cutTensors: async function* () {},
     measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
     explainLifecycle: async function* () {},
     lostObjects: async function* () {},

@@ -361,18 +361,19 @@ export type ContentChange = {
   readonly version: Stored<VersionRecord>;
   readonly content: Content;
   readonly guard: PlacementGuard;
+  readonly expect?: readonly Expectation[];
   readonly put: readonly Put[];
 };
 
-/** Makes a version reference other blocks with the same content. Returns false if the version has changed. */
+/** Makes a version reference other blocks with the same content. Returns false if an expected record has changed. */
 export async function changeContent(
   kv: Kv,
-  { version, content, guard, put }: ContentChange,
+  { version, content, guard, expect = [], put }: ContentChange,
   options: CallOptions = {},
 ): Promise<boolean | 'layout-moved'> {
   const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
   const value = versionCodec.encode({ ...version.record, manifest: undefined, manifestDepth: undefined, ...content });
-  const commit = { expect: [epoch, unchanged(version)], put: [...put, { key: version.key, value }] };
+  const commit = { expect: [epoch, unchanged(version), ...expect], put: [...put, { key: version.key, value }] };
   const result = await kv.commit(commit, options);
   return result.committed || (result.failed === 0 ? 'layout-moved' : false);
 }

@@ -67,6 +67,7 @@ const service: AdminService = {
   restoreBackup: () => each([]),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
   listConflicts: () => each([]),
+  cutTensors: () => each([]),
   measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),
   explainLifecycle: () => each([]),
   lostObjects: () => each([]),

@@ -18,6 +18,7 @@ import type { Notices } from '../storage/notices.ts';
 import { enqueueBadCopy, type Storage } from '../storage/storage.ts';
 import { type AdoptedVolume, adoptVolume, removeVolume, reopenVolumes } from './adopt.ts';
 import { Collection } from './collection.ts';
+import { cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';
 import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
@@ -71,6 +72,7 @@ const takeBackPauseMs = 2_000;
 const monitorPauseMs = 1_000;
 const repairPauseMs = 2_000;
 const movePauseMs = 2_000;
+const cutPauseMs = 2_000;
 const journalPauseMs = 2_000;
 const trimPauseMs = 60_000;
 /**
@@ -162,6 +164,7 @@ function startCoordinatorJobs(options: BackgroundOptions, startJob: StartJob): C
   const start: StartJob = (name, pauseMs, round) =>
     startJob(name, pauseMs, async (signal) => (duties.isCoordinator() ? round(signal) : undefined));
   start('object mover', movePauseMs, (signal) => moveRound(storage, jobs, signal));
+  start('tensor cutter', cutPauseMs, (signal) => cutRound(options, signal));
   const locks = new LockExpiry(storage.context.kv, storage.repair.clock);
   start('expiry of locks', LockExpiry.pauseMs, (signal) => locks.round({ signal }));
   const collection = new Collection(options);

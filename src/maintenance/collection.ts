@@ -2,13 +2,11 @@
  * Decides when garbage is collected: rarely while there is space, and continuously while a volume is nearly full. A
  * pass reads the whole catalog, so it is followed by a pause that grows with its duration.
  */
-import type { CallOptions } from '../base/async/abort.ts';
 import { toCopysetError } from '../base/errors.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { Log } from '../observe/log.ts';
-import { withVolumeTimeout } from '../replica/volume-registry.ts';
+import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
 import type { Storage } from '../storage/storage.ts';
-import type { VolumeUsage } from '../volume/volume.ts';
 
 const minute = 60_000;
 /** The pause after a pass is `ratio` times the duration of the pass, but at least `minMs`. */
@@ -29,10 +27,6 @@ export function pauseAfterPass(need: keyof typeof pauses, tookMs: number, collec
   const { minMs, ratio } = pauses[need];
   return Math.max(Math.min(minMs, collectPeriodMs), Math.min(ratio, collectPeriodMs / minute) * tookMs);
 }
-
-/** A volume is nearly full if its free space is below either limit. */
-const minFreeFraction = 0.05;
-const minFreeBytes = 64 * 2 ** 20;
 
 export type CollectionOptions = {
   readonly storage: Storage;
@@ -76,7 +70,7 @@ export class Collection {
    * hour.
    */
   async round(signal: AbortSignal): Promise<void> {
-    this.#isSpaceNeeded = await this.#isAnyVolumeNearlyFull({ signal });
+    this.#isSpaceNeeded = await isAnyVolumeNearlyFull(this.#options.storage.repair, { signal });
     if (this.#options.storage.history?.isOld === true) return;
     if (!this.#isRunning && this.#isDue()) void this.#collect(signal);
   }
@@ -112,16 +106,4 @@ export class Collection {
     const { storage, collectPeriodMs } = this.#options;
     return storage.repair.clock.monotonicMs() - endedMs >= pauseAfterPass(need, tookMs, collectPeriodMs);
   }
-
-  async #isAnyVolumeNearlyFull(options: CallOptions): Promise<boolean> {
-    const { clock, registry } = this.#options.storage.repair;
-    const usages = await Promise.allSettled(
-      registry.answering().map((volume) => withVolumeTimeout(clock, options, (call) => volume.usage(call))),
-    );
-    return usages.some((usage) => usage.status === 'fulfilled' && isNearlyFull(usage.value));
-  }
-}
-
-function isNearlyFull({ usedBytes, freeBytes }: VolumeUsage): boolean {
-  return freeBytes < Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
 }

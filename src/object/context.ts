@@ -1,7 +1,10 @@
 /** The dependencies of all operations of the object API: the catalog, the block store, memory and limits. */
+
+import type { CallOptions } from '../base/async/abort.ts';
 import type { BodyMemory } from '../base/async/memory-budget.ts';
 import type { Turns } from '../base/async/turns.ts';
 import type { Clock } from '../base/clock.ts';
+import type { CopysetError } from '../base/errors.ts';
 import type { Md5Threads } from '../base/md5/md5-threads.ts';
 import type { Random } from '../base/random.ts';
 import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
@@ -15,7 +18,7 @@ import type { CountRead } from './content/cached-blocks.ts';
 import type { ManifestNodes } from './content/manifest.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
-import type { BucketOptions } from './store.ts';
+import type { BucketOptions, ObjectPath } from './store.ts';
 
 export type ObjectLimits = {
   /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
@@ -29,6 +32,8 @@ export type ObjectLimits = {
   /** Limits for a bucket's block size B. */
   readonly minBlockBytes: number;
   readonly maxBlockBytes: number;
+  /** A tensor of at least this size gets blocks of its own. Smaller ones form groups of about this size. */
+  readonly largeTensorBytes: number;
   /** The number of locks that one access key can hold in a site. */
   readonly maxLocksPerKey: number;
 };
@@ -41,10 +46,16 @@ export const defaultObjectLimits: ObjectLimits = {
   maxInlineBlocks: 16,
   minBlockBytes: 2 ** 20,
   maxBlockBytes: 128 * 2 ** 20,
+  largeTensorBytes: 256 * 1024,
   maxLocksPerKey: 1_000,
 };
 
 export type KeySources = { readonly ring?: KeyRing | undefined; readonly service?: Transit | undefined };
+
+/** Called when a safetensors file has been cut at the boundaries of its tensors, or with the reason why that failed. */
+export type OnCut = (
+  cut: ObjectPath & { readonly when: 'upload' | 'commit' | 'background'; readonly error?: CopysetError },
+) => void;
 
 /** The components that all operations use. The server creates them once. */
 export type ObjectContext = {
@@ -54,6 +65,9 @@ export type ObjectContext = {
   readonly blocks: BlockStore;
   readonly cache: MemoryCache;
   readonly countRead?: CountRead | undefined;
+  readonly onCut?: OnCut | undefined;
+  /** Asks the volumes whether one of them is nearly full. */
+  readonly isNearlyFull?: ((options: CallOptions) => Promise<boolean>) | undefined;
   /** The clock for ages and timeouts. Changes to the system clock do not affect it. */
   readonly clock: Clock;
   readonly stamps: Stamps;

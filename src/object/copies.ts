@@ -4,6 +4,7 @@
  * placement classes, the data is read, verified and written again. A copy of an encrypted object shares its content
  * key, wrapped anew. If only one of the two is encrypted, the data is written again, too.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { MemoryBudget } from '../base/async/memory-budget.ts';
 import { unlimitedTurns } from '../base/async/turns.ts';
@@ -48,6 +49,7 @@ import type {
   PooledBuffer,
   RangeRequest,
 } from './store.ts';
+import { cutNewVersion } from './tensors/cut-new-version.ts';
 import { findOpenUpload, type PartPath, placedAs, recordPart, uploadPart } from './uploads.ts';
 
 /**
@@ -111,7 +113,9 @@ async function tryCopy(
       const ofParts = { parts, partBytes, partDigests };
       const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts, encryption };
       const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
-      return tryCommitVersion(context, { session, bucket, version, condition, found, expect, event }, call);
+      // A copy of a file that still waits to be cut would otherwise keep the old blocks.
+      const prepared = await cutNewVersion(context, { session, bucket, version }, call);
+      return tryCommitVersion(context, { session, bucket, ...prepared, condition, found, expect, event }, call);
     },
     options,
   );
@@ -154,7 +158,8 @@ async function copyData(
     return { content: await copyContent(context, session, { source, options }), etag, encryption };
   }
   const { blockBytes } = bucket;
-  const rule = { ...options, blockBytes, md5Etags: false, stream: secret && { key: secret.key, number: 0 } };
+  const stream = secret && { key: secret.key, number: 0 };
+  const rule = { ...options, blockBytes, md5Etags: false, stream, cutsTensors: stream === undefined };
   // The limit for the body of a request does not apply to a copy.
   const unlimited = { ...context, limits: { ...context.limits, maxBodyBytes: source.bytes } };
   const reading = { readable, range: { from: 0, to: source.bytes }, blockBytes };

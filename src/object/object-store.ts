@@ -38,7 +38,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     putPart: (upload, number, body, options = {}) =>
       uploadPart(charging(options), { ...upload, number }, body, options),
     copyPart: (from, to, options = {}) => copyPart(charging(options), from, to, options),
-    completeUpload: (upload, completion, options = {}) => completeUpload(context, upload, completion, options),
+    completeUpload: (upload, completion, options = {}) =>
+      completeUpload(charging(options), upload, completion, options),
     abortUpload: (upload, options = {}) => abortUpload(context, upload, options),
     listParts: (upload, after, options) => listUploadParts(context, upload, after, options),
     listUploads: (bucket, query, options = {}) => listOpenUploads(context, bucket, query, options),

@@ -58,6 +58,7 @@ import type {
   WriteCondition,
   WriteOptions,
 } from './store.ts';
+import { cutNewVersion } from './tensors/cut-new-version.ts';
 
 /** Runs a write request with a timeout and a write session. The session is ended even if the request fails. */
 export async function withSession<T>(
@@ -110,9 +111,13 @@ export async function putObject(
         blockBytes,
         checkSize,
         stream,
+        cutsTensors: stream === undefined,
       });
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
-      const commit = { session, bucket, version, condition, found: await found, event: putEvent(options.origin) };
+      if (written.tensors === 'cut') context.onCut?.({ when: 'upload', ...path });
+      const isUncut = written.tensors === 'uncut';
+      const prepared = isUncut ? await cutNewVersion(context, { session, bucket, version }, call) : { version };
+      const commit = { session, bucket, ...prepared, condition, found: await found, event: putEvent(options.origin) };
       const info = await tryCommitVersion(context, commit, call);
       assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');
       return info;
@@ -225,7 +230,7 @@ export async function getObject(
   const key = isPlain ? undefined : await openContentKey(context, record.encryption, options);
   const reader = { info, range: resolveReadRange(options.range, info), record, signal: options.signal };
   return key === undefined
-    ? new ContentReader(context, path, reader)
+    ? new ContentReader(context, path, { ...reader, recordKey: version.key })
     : decryptingReader(context, path, { ...reader, key });
 }
 

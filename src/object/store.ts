@@ -355,7 +355,7 @@ export type ObjectStore = AppLocks & {
     options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
   ): Promise<PartInfo>;
   /** Completes an upload. Repeating the same request within a day returns the same result. */
-  completeUpload(upload: UploadPath, completion: Completion, options?: WriteOptions): Promise<ObjectInfo>;
+  completeUpload(upload: UploadPath, completion: Completion, options?: WriteOptions & Charged): Promise<ObjectInfo>;
   abortUpload(upload: UploadPath, options?: CallOptions): Promise<void>;
   /** Returns the upload and its parts with numbers above `after`. */
   listParts(

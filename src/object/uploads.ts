@@ -55,6 +55,7 @@ import type {
   UploadPath,
   WriteOptions,
 } from './store.ts';
+import { cutNewVersion } from './tensors/cut-new-version.ts';
 
 export async function createUpload(
   context: ObjectContext,
@@ -242,7 +243,8 @@ export async function completeUpload(
     const write = { key: path.key, condition, bytes: undefined };
     if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
     const upload = await markCompleting(context.kv, open, options);
-    const outcome = await commitCompletion(context, { bucket, upload, completion, request }, options);
+    const isRepeated = open.record.isCompleting;
+    const outcome = await commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
     // An abort, a new part or another completion came first, so the upload must be read again.
     if (outcome === 'lost-race') continue;
     await forgetParts(context, path, {});
@@ -283,11 +285,12 @@ type CompletionTask = {
   readonly upload: Stored<UploadRecord>;
   readonly completion: Completion;
   readonly request: Uint8Array;
+  readonly isRepeated: boolean | undefined;
 };
 
 async function commitCompletion(
   context: ObjectContext,
-  { bucket, upload, completion, request }: CompletionTask,
+  { bucket, upload, completion, request, isRepeated }: CompletionTask,
   options: WriteOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { record } = upload;
@@ -311,14 +314,16 @@ async function commitCompletion(
         partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,
         encryption: record.encryption && { ...record.encryption, partNumbers: parts.map((part) => part.number) },
       };
+      const prepared = await cutNewVersion(context, { session, bucket, version, isRepeated }, call);
       const putWith = (committed: VersionRecord) => [
+        ...(prepared.putWith?.(committed) ?? []),
         finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
       ];
       const condition = toCondition(options.condition, record.fence);
       const commit = {
         session,
         bucket,
-        version,
+        version: prepared.version,
         condition,
         endedPartBytes: totalPartBytes(recorded),
         expect: [unchanged(upload)],

@@ -31,6 +31,7 @@ import { startLifecycle } from '../maintenance/lifecycle.ts';
 import { defaultQuorum } from '../object/buckets.ts';
 import { defaultS3Limits } from '../s3/limits.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../storage/cache-tiers.ts';
+import { cutReporter } from '../storage/cut-reports.ts';
 import { makeDirectory } from '../storage/directory/make-directory.ts';
 import { pathsOf } from '../storage/directory/open-directory.ts';
 import { saveNextRootKey } from '../storage/directory/root-key.ts';
@@ -324,6 +325,7 @@ async function startStorage(
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),
     tiers,
     countRead: readCounter(metrics),
+    onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
     readMemory: opened.memory,
     md5Threads,

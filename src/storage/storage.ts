@@ -1,4 +1,5 @@
 /** Creates and connects the parts of the storage layer: volumes, layouts, blocks, objects and repair. */
+
 import { MemoryBudget } from '../base/async/memory-budget.ts';
 import { newTurns } from '../base/async/turns.ts';
 import type { BlockAddress } from '../base/block-address.ts';
@@ -25,6 +26,7 @@ import type { ReadContext } from '../replica/cached-copies.ts';
 import { VerifiedPlaces } from '../replica/cached-copies.ts';
 import { BlockInventory } from '../replica/inventory.ts';
 import { Layouts } from '../replica/layouts.ts';
+import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
 import type { ScrubContext } from '../replica/scrub.ts';
 import { VolumeRegistry } from '../replica/volume-registry.ts';
 import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
@@ -43,6 +45,7 @@ export type StorageOptions = {
   /** Cache tiers on other servers, in the order in which they are asked. */
   readonly tiers?: readonly CacheTier[];
   readonly countRead?: CountRead;
+  readonly onCut?: ObjectContext['onCut'];
   readonly memoryBytes: number;
   /** The buffers that volumes read into. */
   readonly readMemory: ReadBufferPool;
@@ -131,6 +134,8 @@ export function assembleStorage(options: StorageOptions): Storage {
     random,
     cache,
     countRead,
+    onCut: options.onCut,
+    isNearlyFull: (call) => isAnyVolumeNearlyFull({ registry, clock }, call),
     memory,
     turns: newTurns(turnLimits, clock),
     readMemory,
@@ -169,7 +174,7 @@ function memoryFor({ memoryBytes, clock }: StorageOptions): MemoryBudget {
 }
 
 /** Whether bodies are being received or sent. */
-export function usersAreServed({ context }: Storage): boolean {
+export function usersAreServed({ context }: Pick<Storage, 'context'>): boolean {
   return context.memory.inUse > 0;
 }
 

@@ -20,6 +20,7 @@ import './storage.css';
 const storageJobs: readonly JobKind[] = [
   'repair',
   'move',
+  'cut-tensors',
   'drain',
   'retire',
   'replace',

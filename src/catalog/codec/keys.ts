@@ -47,6 +47,7 @@ export const keyPrefixes = {
   undo: 'u',
   verification: 'v',
   target: 't',
+  queuedCut: 'w',
   appLock: 'x',
   lockLedger: 'y',
 } as const;

@@ -119,6 +119,15 @@ export type Content = {
   readonly manifestDepth?: number | undefined;
 };
 
+export function haveSameBlocks(left: Content, right: Content): boolean {
+  const describe = ({ classId, blocks, manifest }: Content) => [
+    classId,
+    manifest?.name,
+    ...blocks.map(({ name }) => name),
+  ];
+  return describe(left).join() === describe(right).join();
+}
+
 export function versionKey(bucket: BucketId, version: VersionName): Uint8Array {
   return keyOf('object', ...versionKeyParts(bucket, version));
 }

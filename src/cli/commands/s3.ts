@@ -1,11 +1,11 @@
 /** The commands for objects and local files, as in `aws s3`. `rm` has its own file. */
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, type Output, printBytes, printCount, printLine } from '../../command/print.ts';
 import type { Values } from '../../config/options.ts';
 import type { S3Client, S3ListedObject, S3ListedVersion } from '../../s3-client/client.ts';
 import { isDenied, unlessDenied } from '../../transfer/denied.ts';
-import { connectS3, endpointOptionNames } from '../connect-s3.ts';
+import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';
 import { withHint } from '../report-error.ts';
 import { parseBucket, parseS3Location, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
@@ -197,14 +197,35 @@ type Usage = {
   readonly where: string;
   readonly objects: number;
   readonly bytes: number;
+  /** The size of the objects' blocks, each counted once. Undefined unless the admin API of the store tells it. */
+  readonly distinctBytes?: number;
+  readonly isEstimate?: true;
   /** The number of unfinished uploads, or undefined if the access key is not allowed to list them. */
   readonly uploads?: number;
   readonly uploadBytes?: number;
 };
 
-const columns: readonly Column<Usage>[] = [
+const sizeColumns: readonly Column<Usage>[] = [
   { head: 'OBJECTS', cell: ({ objects }) => printCount(objects), right: true },
   { head: 'BYTES', cell: ({ bytes }) => printBytes(bytes), right: true },
+];
+
+const sharingColumns: readonly Column<Usage>[] = [
+  {
+    head: 'DISTINCT',
+    cell: ({ distinctBytes, isEstimate }) =>
+      distinctBytes === undefined ? '' : `${isEstimate ? 'about ' : ''}${printBytes(distinctBytes)}`,
+    right: true,
+  },
+  {
+    head: 'SAVED',
+    cell: ({ bytes, distinctBytes }) =>
+      distinctBytes === undefined ? '' : `${Math.floor((100 * (bytes - distinctBytes)) / Math.max(1, bytes))} %`,
+    right: true,
+  },
+];
+
+const otherColumns: readonly Column<Usage>[] = [
   {
     head: 'UNFINISHED UPLOADS',
     cell: ({ uploads }) => (uploads === undefined ? 'not allowed' : printCount(uploads)),
@@ -220,7 +241,7 @@ const columns: readonly Column<Usage>[] = [
 
 const du = defineCommand({
   name: 'du',
-  text: 'show the total size of objects and unfinished uploads',
+  text: 'show the total size of objects and unfinished uploads, and what shared data saves',
   arguments: [{ name: 'prefix', text: 's3://BUCKET or s3://BUCKET/PREFIX; by default all buckets', optional: true }],
   options: endpointOptionNames,
   run: async (call, context) => {
@@ -230,8 +251,10 @@ const du = defineCommand({
       ? [{ bucket: named.bucket, key: prefixBelow(named.key) }]
       : (await client.listBuckets()).map(({ name }) => ({ bucket: name, key: '' }));
     const usages: Usage[] = [];
-    for (const location of locations) usages.push(await usageOf(client, location));
-    context.output.rows(usages, columns);
+    for (const location of locations)
+      usages.push(await withSharing(await usageOf(client, location), location, call, context));
+    const hasSharing = usages.some(({ distinctBytes }) => distinctBytes !== undefined);
+    context.output.rows(usages, [...sizeColumns, ...(hasSharing ? sharingColumns : []), ...otherColumns]);
     return exitCodes.ok;
   },
 });
@@ -250,6 +273,21 @@ async function usageOf(client: S3Client, location: BucketPrefix): Promise<Usage>
     bytes,
     ...(await uploadsOf(client, location).catch(unlessDenied)),
   };
+}
+
+/** Adds what only the admin API knows. The usage stays as it is for other services, and without the permission. */
+async function withSharing(usage: Usage, { bucket, key }: BucketPrefix, call: EndpointCall, context: CommandContext) {
+  try {
+    const sharing = await context.connect(call.options.dir).measureSharing({ bucket, prefix: key });
+    // An endpoint that the user has named may belong to another store than the admin API does.
+    const isSame = sharing.objects === usage.objects && sharing.bytes === usage.bytes;
+    if (!isSame && givenEndpoint(call, context) !== undefined) return usage;
+    const distinctBytes = Math.max(0, usage.bytes - (sharing.bytes - sharing.distinctBytes));
+    return { ...usage, distinctBytes, ...(sharing.isEstimate && { isEstimate: true as const }) };
+  } catch (error) {
+    throwIfBug(error);
+    return usage;
+  }
 }
 
 async function uploadsOf(client: S3Client, { bucket, key: prefix }: BucketPrefix) {

@@ -5,10 +5,12 @@
  * therefore returns the memory that it has not filled, and stores the rest of the current block as several short
  * blocks. The next block starts at its usual offset, so deduplication works again from that point on.
  */
+
 import type { CallOptions } from '../../base/async/abort.ts';
 import { acquireMemory, type BodyPermit } from '../../base/async/turns.ts';
 import type { ObjectContext } from '../context.ts';
 import type { Body } from '../store.ts';
+import { blockEnd, type Sections } from '../tensors/boundaries.ts';
 
 /**
  * An upload counts as slow if it receives fewer than `bytes` during this many checks, which is about half a second.
@@ -23,11 +25,16 @@ type StoredBody = Pick<Body, 'buffers' | 'declaredBytes'>;
 export class BlockReservations {
   /** The size of the block that is being received. It can shrink, but never below what has arrived. */
   blockBytes = 0;
+  /** Whether a block was cut short because the client was slow. */
+  hasShortened = false;
   readonly #context: ObjectContext;
   readonly #body: StoredBody;
   readonly #options: CallOptions & { readonly blockBytes: number };
   /** The offset of the current block in the body. */
   #offset = 0;
+  /** Where the current block ends unless the client is slow. */
+  #boundary = 0;
+  #sections: Sections = [];
   #receivedBytes = 0;
   #isSlow = false;
   #waitsForServer = false;
@@ -67,8 +74,9 @@ export class BlockReservations {
     this.#offset += this.blockBytes;
     const isFirst = this.#offset === 0;
     const bytesLeft = (this.#body.declaredBytes ?? Infinity) - this.#offset;
-    const untilBoundary = usualBytes - (this.#offset % usualBytes);
-    if (untilBoundary === usualBytes) this.#isSlow = false;
+    if (this.#offset === this.#boundary) this.#isSlow = false;
+    this.#boundary = blockEnd(this.#sections, usualBytes, this.#offset);
+    const untilBoundary = this.#boundary - this.#offset;
     this.blockBytes = this.#isSlow ? Math.min(untilBoundary, shortBlockBytes) : untilBoundary;
     if (bytesLeft <= 0 && !isFirst) return undefined;
     const bytes = Math.max(1, Math.min(bytesLeft, this.blockBytes));
@@ -76,6 +84,19 @@ export class BlockReservations {
     this.#body.buffers.grant?.(bytes);
     if (bytes > shortBlockBytes) this.#watch(permit, bytes);
     return permit;
+  }
+
+  /** Cuts the rest of the body at these sections. Call it before cutting the piece in which the first one ends. */
+  follow(sections: Sections): void {
+    this.#sections = sections;
+    this.#boundary = blockEnd(sections, this.#options.blockBytes, this.#offset);
+    const bytes = this.#boundary - this.#offset;
+    if (bytes >= this.blockBytes) return;
+    // All bytes of the block have arrived, so there is no slow client to watch.
+    this.endBlock();
+    const grantedBytes = Math.min(this.blockBytes, (this.#body.declaredBytes ?? Infinity) - this.#offset);
+    this.#body.buffers.grant?.(bytes - grantedBytes);
+    this.blockBytes = bytes;
   }
 
   /** Call this when the current block is complete or the body has failed. */
@@ -104,6 +125,7 @@ export class BlockReservations {
     const keptBytes = (Math.floor(filledBytes / shortBlockBytes) + 1) * shortBlockBytes;
     if (keptBytes >= reservedBytes) return;
     this.#isSlow = true;
+    this.hasShortened = true;
     this.blockBytes = keptBytes;
     this.#body.buffers.grant?.(keptBytes - reservedBytes);
     permit.shrinkTo(keptBytes);

@@ -18,25 +18,30 @@ const sliceBytes = 512 * 1024;
 /** A client counts as slow if it takes longer than this to receive one slice. */
 const slowMs = 500;
 
+/** Resolves with true if reading the rest again may succeed after this error. */
+type Recover = (error: unknown) => Promise<boolean>;
+
 /** Yields what `read` yields for the range. `read` may be called several times, for parts of the range. */
 export function paceDownload<T extends Piece>(
   context: PaceContext,
   range: Range,
   read: (part: Range) => AsyncIterable<T>,
+  recover?: Recover,
 ): AsyncIterable<T | PooledBuffer> {
-  return range.to - range.from <= 2 * sliceBytes ? read(range) : paced(context, range, read);
+  return range.to - range.from <= 2 * sliceBytes ? read(range) : paced(context, range, read, recover);
 }
 
 async function* paced<T extends Piece>(
   context: PaceContext,
   range: Range,
   read: (part: Range) => AsyncIterable<T>,
+  recover: Recover | undefined,
 ): AsyncGenerator<T | PooledBuffer> {
   let partBytes = Infinity;
   for (let from = range.from; from < range.to; ) {
     const part = { from, to: Math.min(range.to, from + partBytes) };
     partBytes *= 2;
-    const pieces = sliced(context, read(part));
+    const pieces = sliced(context, read(part), recover);
     for await (const piece of pieces) {
       const bytes = 'span' in piece ? piece.span.bytes : piece.bytes.byteLength;
       from += bytes;
@@ -64,14 +69,22 @@ function watchClient(context: PaceContext, bytes: number, onSlow: () => void): D
   return { [Symbol.dispose]: () => cancel() };
 }
 
-/** Cuts large buffers into slices while memory is scarce. File ranges use no memory, so they are passed on whole. */
+/**
+ * Cuts large buffers into slices while memory is scarce. File ranges use no memory, so they are passed on whole. After
+ * an error from which the reader has recovered, this ends early, and the caller reads the rest again.
+ */
 async function* sliced<T extends Piece>(
   context: PaceContext,
   pieces: AsyncIterable<T>,
+  recover: Recover | undefined,
 ): AsyncGenerator<T | PooledBuffer, undefined> {
-  for await (const piece of pieces) {
-    if ('span' in piece || piece.bytes.byteLength <= sliceBytes || !isScarce(context)) yield piece;
-    else for (const slice of slicesOf(piece)) yield detached(context, slice);
+  try {
+    for await (const piece of pieces) {
+      if ('span' in piece || piece.bytes.byteLength <= sliceBytes || !isScarce(context)) yield piece;
+      else for (const slice of slicesOf(piece)) yield detached(context, slice);
+    }
+  } catch (error) {
+    if ((await recover?.(error)) !== true) throw error;
   }
 }
 

@@ -2,6 +2,7 @@
  * Writes the body of an object or part as blocks. Earlier blocks are written while the next block is being received. A
  * block's memory is reserved before its first byte is received, and released when enough volumes have the block.
  */
+
 import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { Turn, WaitReason } from '../../base/async/turns.ts';
@@ -13,6 +14,7 @@ import { type ChunkStream, encryptedBytes } from '../../encryption/chunks.ts';
 import type { ObjectContext } from '../context.ts';
 import { encryptBody } from '../encryption/encrypt-body.ts';
 import type { Body, BodySeal, PooledBuffer } from '../store.ts';
+import { HeaderWatcher } from '../tensors/header-watcher.ts';
 import { BlockReservations } from './block-reservations.ts';
 import { minSharedBytes } from './block-sizes.ts';
 import { EtagHasher } from './etags.ts';
@@ -23,6 +25,8 @@ export type WrittenContent = BodySeal & {
   readonly content: Content;
   readonly bytes: number;
   readonly etag: string;
+  /** Set if the body was cut at the boundaries of its tensors, or if it may be a file for which that remains to do. */
+  readonly tensors?: 'cut' | 'uncut' | undefined;
 };
 
 type WriteRule = CallOptions & {
@@ -32,6 +36,8 @@ type WriteRule = CallOptions & {
   readonly hidesMd5?: boolean | undefined;
   /** The body is encrypted as this stream. */
   readonly stream?: ChunkStream | undefined;
+  /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be a whole, plain object. */
+  readonly cutsTensors?: boolean | undefined;
   /** Called with the number of bytes received so far. It can throw to reject the body. */
   readonly checkSize?: ((bytes: number) => void) | undefined;
 };
@@ -43,7 +49,7 @@ export async function writeContent(
   body: Body,
   options: WriteRule,
 ): Promise<WrittenContent> {
-  const { maxBodyBytes, maxInlineBlocks } = context.limits;
+  const { maxBodyBytes, maxInlineBlocks, largeTensorBytes } = context.limits;
   const { declaredBytes } = body;
   if (declaredBytes !== undefined && declaredBytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
   const { md5Etags, hidesMd5, stream, signal } = options;
@@ -67,11 +73,18 @@ export async function writeContent(
   const stored = stream === undefined ? body : encryptBody(context, body, stream, onPlain);
   const blockBytes = stream === undefined ? options.blockBytes : encryptedBlockBytes(context, options.blockBytes);
   const reservations = new BlockReservations(context, stored, { signal, blockBytes });
+  const watcher = options.cutsTensors ? HeaderWatcher.start(largeTensorBytes, declaredBytes) : undefined;
+  let tensors: WrittenContent['tensors'];
   const blocks = cutBlocks(stored.buffers, reservations, (piece) => {
     reservations.countReceived(piece.byteLength);
+    const sections = watcher?.watch(piece);
+    if (sections !== undefined) {
+      reservations.follow(sections);
+      tensors = 'cut';
+    }
     return stream === undefined ? onPlain(piece) : undefined;
   });
-  const refs = await writeBlocks({ context, session, reservations, blocks }, options);
+  const refs = await writeBlocks({ context, session, reservations, blocks, blockBytes }, options);
   if (declaredBytes !== undefined && bytes !== declaredBytes) {
     throw new CopysetError('request.invalid', `the body ended after ${bytes} of ${declaredBytes} bytes`, {
       details: { reason: 'incomplete-body' },
@@ -79,7 +92,8 @@ export async function writeContent(
   }
   const { checksum } = await body.seal();
   const etag = await hasher.finish(refs.map((ref) => ref.name));
-  return { content: await toContent(session, refs, { ...options, maxInlineBlocks }), bytes, etag, checksum };
+  if (watcher?.hasGivenUp || (tensors !== undefined && reservations.hasShortened)) tensors = 'uncut';
+  return { content: await toContent(session, refs, { ...options, maxInlineBlocks }), bytes, etag, checksum, tensors };
 }
 
 /** A block holds as much plaintext as usual. Otherwise a part of exactly one block would need a second, tiny block. */
@@ -97,25 +111,33 @@ type BodyWrite = {
   readonly session: WriteSession;
   readonly reservations: BlockReservations;
   readonly blocks: AsyncGenerator<BodyBlock>;
+  /** The usual size of a block. */
+  readonly blockBytes: number;
 };
 
 /** How many blocks of one body are written at the same time. Storage engines have higher latency than disks. */
 const maxParallelWrites = { disks: 2, network: 4 } as const;
+/** A short block counts as its share of a full one, but at least as this much. */
+const minBlockShare = 1 / 8;
 
 async function writeBlocks(writing: BodyWrite, { signal }: CallOptions): Promise<BlockRef[]> {
   const { context, session, reservations, blocks } = writing;
   const writes: Promise<BlockRef>[] = [];
   const waitsFor = context.blocks.waitReason(session.classId);
+  const running: { readonly written: Promise<unknown>; readonly share: number }[] = [];
+  const runningShare = () => running.reduce((sum, { share }) => sum + share, 0);
   let reserved = await reservations.next();
   try {
     for (let next = await blocks.next(); next.done !== true; next = await blocks.next()) {
       reservations.endBlock();
-      const earlier = writes.at(-maxParallelWrites[waitsFor]);
-      if (earlier !== undefined) await orRelease(earlier, next.value);
+      const share = Math.max(minBlockShare, next.value.bytes / writing.blockBytes);
+      while (runningShare() + share > maxParallelWrites[waitsFor])
+        await orRelease(running.shift()?.written, next.value);
       const written = writeBlock({ context, session }, next.value, { signal, reserved, waitsFor });
       // The write is awaited below. If the body fails first, this rejection must not go unhandled.
       written.catch(() => undefined);
       writes.push(written);
+      running.push({ written, share });
       reserved = await reservations.next();
     }
     return await Promise.all(writes);
@@ -132,7 +154,7 @@ async function writeBlocks(writing: BodyWrite, { signal }: CallOptions): Promise
 }
 
 /** Waits for an earlier write. If that write fails, releases `block` and rethrows the error. */
-async function orRelease(earlier: Promise<unknown>, block: BodyBlock): Promise<void> {
+async function orRelease(earlier: Promise<unknown> | undefined, block: BodyBlock): Promise<void> {
   try {
     await earlier;
   } catch (error) {

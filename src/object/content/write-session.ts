@@ -29,10 +29,13 @@ export class WriteSession {
   readonly #written = new Map<BlockName, WrittenBlock>();
   /** Ends the session. Always call this function, even after a failure. */
   readonly end: () => void;
+  /** When the session began, on the monotonic clock. */
+  readonly beganMs: number;
 
   constructor(context: ObjectContext, placing: WritePolicy) {
     this.#context = context;
     this.#placing = placing;
+    this.beganMs = context.clock.monotonicMs();
     this.end = context.writes.begin();
   }
 

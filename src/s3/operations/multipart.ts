@@ -160,9 +160,9 @@ const completeMultipartUpload = {
 } as const satisfies Operation<ObjectTarget>;
 
 async function complete(call: Call<ObjectTarget>, completion: Completion): Promise<Reply> {
-  const { target, headers, store, signal } = call;
+  const { target, headers, store, signal, origin, requester } = call;
   const condition = writeCondition(headers);
-  const info = await store.completeUpload(uploadPath(call), completion, { signal, condition, origin: call.origin });
+  const info = await store.completeUpload(uploadPath(call), completion, { signal, condition, origin, requester });
   const document = {
     Location: call.url(),
     Bucket: target.bucket,

@@ -176,7 +176,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   },
   putPart: { args: 3, options: { requester: true, md5Etag: true, customerKey: true } },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
-  completeUpload: { args: 2, options: { origin: true, condition: true } },
+  completeUpload: { args: 2, options: { requester: true, origin: true, condition: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
   forward: { args: 2, options: { key: true, changes: true, body: true } },
