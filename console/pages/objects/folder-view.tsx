@@ -22,6 +22,7 @@ import { Breadcrumbs } from './breadcrumbs.tsx';
 import { approximate } from './bucket-size.ts';
 import { DeleteEffect } from './object-actions.tsx';
 import { ObjectList } from './object-list.tsx';
+import { useSaving } from './saving.ts';
 import { DropZone } from './upload/drop-zone.tsx';
 import { addUpload } from './upload/queue.ts';
 import { Uploads } from './upload/uploads.tsx';
@@ -47,14 +48,14 @@ export function FolderView({ bucket, folder, search, withDeleted }: Props) {
     for (const file of files) upload(file.name, file);
     resetChooser.current?.();
   };
+  const about = folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined);
+  const saving = useSaving(bucket, folder);
   const title = folder === '' ? bucket : nameOf(folder);
   return (
     <Page
       title={title}
       above={<Breadcrumbs bucket={bucket} folder={folder === '' ? undefined : folderOf(folder.slice(0, -1))} />}
-      description={
-        folder === '' && status !== undefined && describeBucket(status, versioning.data?.Status !== undefined)
-      }
+      description={[about, saving].filter(Boolean).join(' · ')}
       actions={
         <>
           {folder === '' && (status !== undefined || versioning.isSuccess) && (

@@ -27,7 +27,7 @@ function groupsOf(sizes: Sizes): Map<string, number> {
 test('the rule stays the same, so that new files share blocks with stored ones', () => {
   const small = Array.from({ length: 24 }, (_, index) => [`lora.${index}`, 32 * KiB] as const);
   const sizes = [...groupsOf([['a', 9 * MiB], ['bias', 10], ['b', large], ...small]).values()];
-  expect(sizes.map((bytes) => bytes / KiB)).toMatchInlineSnapshot();
+  expect(sizes).toEqual([9 * MiB, 10, large, 192 * KiB, 96 * KiB, 480 * KiB]);
 });
 
 test('each section is cut into blocks from its own start', () => {
