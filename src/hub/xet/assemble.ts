@@ -8,7 +8,7 @@ import type { XetSession } from './session.ts';
 import { type ShardFile, termsOf } from './shard.ts';
 import { chunkHeaderBytes, decodeChunk, maxChunkBytes, parseChunkHeader } from './xorb.ts';
 
-/** Other requests get a turn after each batch of decoded bytes. */
+/** Other requests get a turn after each term and each batch of decoded bytes. */
 const batchBytes = MiB;
 
 /** LZ4 alone expands data 255 times, and a file of zeros repeats one chunk of 128 KiB in each term. */
@@ -24,9 +24,9 @@ export async function checkExpansion(session: XetSession, files: readonly ShardF
   for (const file of files) {
     spareBytes += file.termCount * maxBytesPer.term - file.size;
     for (const { xorb } of termsOf(file)) {
+      if (++terms % 4096 === 0 || !seen.has(xorb)) await nextTurn();
       if (!seen.has(xorb)) spareBytes += maxBytesPer.xorbByte * (await session.storedBytes(xorb));
       seen.add(xorb);
-      if (++terms % 4096 === 0) await nextTurn();
     }
   }
   if (spareBytes >= 0) return;
@@ -40,6 +40,7 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
   const newBatch = () => Buffer.allocUnsafeSlow(Math.min(batchBytes, file.size));
   let [batch, filled] = [newBatch(), 0];
   for (const term of termsOf(file)) {
+    await nextTurn();
     await using reader = new ExactReader(await session.readChunks(term), `Xorb ${term.xorb}`);
     let leftBytes = term.bytes;
     for (let chunk = term.first; chunk < term.end; chunk++) {
@@ -62,6 +63,6 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
   if (filled > 0) yield { bytes: batch.subarray(0, filled), release: () => undefined };
 }
 
-function nextTurn(): Promise<void> {
+export function nextTurn(): Promise<void> {
   return new Promise(afterTurn);
 }

@@ -10,8 +10,9 @@
  * 4. The client commits the files by their SHA-256, as it does after an LFS upload.
  */
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
-import { eachBounded } from '../../base/async/promises.ts';
+import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import type { Clock } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import { newId, parseId } from '../../base/ids.ts';
 import { memoize } from '../../base/memoize.ts';
 import { MiB } from '../../base/units.ts';
@@ -23,11 +24,13 @@ import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';
 import { findWritable } from '../writable.ts';
-import { assemble, checkExpansion } from './assemble.ts';
+import { assemble, checkExpansion, nextTurn } from './assemble.ts';
 import { XetSession } from './session.ts';
 import { maxShardBytes, readShard, type Shard, type ShardFile } from './shard.ts';
 import { eventsReply, type Progress } from './shard-reply.ts';
 import { tokenReply, xetRepository, xetScope } from './tokens.ts';
+
+const filesAtOnce = 4;
 
 /** The work of one thread. One client gets at most half of each budget. */
 const budgetsOf = memoize((clock: Clock) => {
@@ -36,7 +39,7 @@ const budgetsOf = memoize((clock: Clock) => {
   return {
     shardBytes: new MemoryBudget({ ...shared, ...shards }),
     /** The unit is a file that is being assembled, which needs about 3 MiB besides the store's own buffers. */
-    files: new MemoryBudget({ ...shared, capacityBytes: 8, smallBytes: 0, reservedForSmallBytes: 0 }),
+    files: new MemoryBudget({ ...shared, capacityBytes: 2 * filesAtOnce, smallBytes: 0, reservedForSmallBytes: 0 }),
   };
 });
 
@@ -77,25 +80,40 @@ async function receiveShard(
   call.stopCountingAsLoad();
   const progress = { verified: 0, total: shard.files.length };
   const memory = held.move();
-  const work = storeFiles(call, upload, shard, progress).finally(() => memory.dispose());
+  const work = finishShard(call, upload, shard, progress).finally(() => memory.dispose());
   return await answer(work, progress);
 }
 
 /** Skips the files that the repository has, so a shard can be repeated even after its xorbs were discarded. */
-async function storeFiles(call: HubCall, { repository, session }: Upload, shard: Shard, progress: Progress) {
-  const bounds = { atOnce: 4, maxBytes: 4, bytesOf: () => 1 };
-  const missing: ShardFile[] = [];
-  await eachBounded(shard.files, bounds, async (file) => {
-    if ((await findContent(call, repository, file)) === undefined) missing.push(file);
-    else progress.verified += 1;
+async function finishShard(call: HubCall, upload: Upload, shard: Shard, progress: Progress): Promise<void> {
+  const missing = await findMissing(call, upload, shard.files);
+  progress.verified = shard.files.length - missing.length;
+  try {
+    await storeFiles(call, upload, missing, progress);
+  } catch (error) {
+    throwIfBug(error);
+    // An earlier attempt of the client may still have been running, and have discarded the xorbs when it finished.
+    if ((await findMissing(call, upload, missing)).length > 0) throw error;
+  }
+  await upload.session.finishShard(shard);
+}
+
+async function findMissing(call: HubCall, { repository }: Upload, files: readonly ShardFile[]): Promise<ShardFile[]> {
+  const found = await mapBounded(files, filesAtOnce, async (file) => {
+    // A local catalog answers without I/O, so other requests would not get a turn.
+    await nextTurn();
+    return await findContent(call, repository, file);
   });
-  await checkExpansion(session, missing);
-  await eachBounded(missing, bounds, async (file) => {
+  return files.filter((_, at) => found[at] === undefined);
+}
+
+async function storeFiles(call: HubCall, upload: Upload, files: readonly ShardFile[], progress: Progress) {
+  await checkExpansion(upload.session, files);
+  await eachBounded(files, { atOnce: filesAtOnce, maxBytes: filesAtOnce, bytesOf: () => 1 }, async (file) => {
     using _ = await share(call, 'files').acquireMore(1, call);
-    await storeIncoming(call, repository, file, assemble(session, file));
+    await storeIncoming(call, upload.repository, file, assemble(upload.session, file));
     progress.verified += 1;
   });
-  await session.finishShard(shard);
 }
 
 function share({ clock, bucket }: HubCall, name: 'shardBytes' | 'files') {

@@ -55,9 +55,9 @@ async function expectDownload(client: PythonTool, env: NodeJS.ProcessEnv) {
     expect((await readFile(join(target, name))).equals(content), name).toBe(true);
 }
 
-/** Every server of this kind offers the large files of the model over Xet. */
+/** Every server of this kind offers the large files of the model over Xet, and reports progress often. */
 async function startHub(options: Parameters<typeof startTestS3Api>[0] = {}) {
-  const api = await startTestS3Api({ ...options, limits: { maxPlainHubFileBytes: 2 ** 20 } });
+  const api = await startTestS3Api({ ...options, limits: { maxPlainHubFileBytes: 2 ** 20, lateReplyMs: 10 } });
   const { store } = api.storage;
   const query = { prefix: '', delimiter: '', after: undefined, limit: 1000 };
   const openUploads = async () => (await store.listUploads('bucket', query)).uploads;

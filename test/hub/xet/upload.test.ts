@@ -64,11 +64,21 @@ test('both versions of the route for shards work, and the second one reports pro
   const sent = async (version: string) => {
     const [upload, xorb] = [await begin(), newXorb(130_000)];
     await upload.sendXorb(xorb);
-    const file = fileOf(...Array.from({ length: 30 }, () => xorb.term()));
+    const file = fileOf(...Array.from({ length: 10 }, () => xorb.term()));
     return await (await upload.post(`/${version}/shards`, shardOf([file], [xorb.name]))).text();
   };
   expect(await sent('v1')).toBe('{"result":1}');
   expect(await sent('v2')).toMatch(/^(\{"type":"validating","verified":[01],"total":1}\n)+\{"type":"result"}\n$/);
+});
+
+test('a retry of a shard succeeds even if the first attempt finishes meanwhile', async () => {
+  const [upload, xorb] = [await begin(), newXorb()];
+  await upload.sendXorb(xorb);
+  const send = (...terms: ReturnType<typeof xorb.term>[]) =>
+    upload.sendShard([fileOf(...Array.from({ length: 100 }, () => terms).flat())], [xorb.name]);
+  // The retry describes the same file with three times as many terms, so that it is the slower one.
+  const attempts = [send(xorb.term()), send(xorb.term(0, 1), xorb.term(1, 2), xorb.term(2))];
+  expect(await Promise.all(attempts)).toEqual([done, done]);
 });
 
 test.each([
