@@ -87,12 +87,15 @@ async function download(endpoint: HttpEndpoint, file: HubFile, api: 'hub' | 's3'
   return (outcome.requests * file.size) / MiB / outcome.seconds;
 }
 
+async function start(cleanUp: AsyncDisposableStack, under: readonly string[]) {
+  return cleanUp.adopt(await startCopyset(directory, { copies: 1, under }), (server) => server.stop());
+}
+
 /** Each file gets a new process, whose peak of memory is read before it serves any download over S3. */
 async function measure(file: HubFile): Promise<string[]> {
   console.error(`Measuring ${file.path}`);
   await using cleanUp = new AsyncDisposableStack();
-  const { endpoint, pid, stop } = await startCopyset(directory, { copies: 1, under: pinnedTo([serverCore]) });
-  cleanUp.defer(stop);
+  const { endpoint, pid } = await start(cleanUp, pinnedTo([serverCore]));
   await download(endpoint, file, 'hub');
   const { peakRssMiB } = await usageOf(pid);
   await download(endpoint, file, 's3');
@@ -108,8 +111,9 @@ const folder = await mkdtemp(join(tmpdir(), 'copyset-hub-'));
 const directory = join(folder, 'store');
 const rows: string[][] = [];
 try {
-  const server = await startCopyset(directory, { copies: 1 });
-  await fill(server.endpoint).finally(() => server.stop());
+  await using filling = new AsyncDisposableStack();
+  await fill((await start(filling, [])).endpoint);
+  await filling.disposeAsync();
   for (const file of files) rows.push(await measure(file));
 } finally {
   await rm(folder, { recursive: true, force: true });

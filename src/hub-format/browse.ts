@@ -46,8 +46,10 @@ export const repositoryRoots = repositoryTypes.flatMap((type) =>
   [false, true].map((isPrivate) => ({ type, isPrivate, root: `${isPrivate ? 'private/' : ''}${type}/` })),
 );
 
+type Lister = Pick<BucketReader, 'list'>;
+
 /** Yields the folders that may hold a repository, below a prefix of the bucket or around it. */
-export async function* findPlaces(reader: BucketReader, prefix: string): AsyncGenerator<RepositoryPlace> {
+export async function* findPlaces(reader: Lister, prefix: string): AsyncGenerator<RepositoryPlace> {
   for (const { root, ...kind } of repositoryRoots) {
     if (!root.startsWith(prefix) && !prefix.startsWith(root)) continue;
     for await (const id of idsBelow(reader, root, prefix.slice(root.length)))
@@ -55,7 +57,7 @@ export async function* findPlaces(reader: BucketReader, prefix: string): AsyncGe
   }
 }
 
-async function* idsBelow(reader: BucketReader, root: string, path: string): AsyncGenerator<string> {
+async function* idsBelow(reader: Lister, root: string, path: string): AsyncGenerator<string> {
   const [owner, name = '', ...rest] = path.split('/');
   if (rest.length > 0) return yield owner === noOwner ? name : `${owner}/${name}`;
   for await (const { folders } of reader.list(root + path, false))

@@ -37,7 +37,7 @@ export function errorReply(error: CopysetError): Reply {
   const message = name === undefined ? failure.message : error.message;
   const headers = {
     ...(name === undefined ? failure.headers : { 'x-error-code': name }),
-    ...(failure.code === 'InvalidRange' && { 'content-range': `bytes */${error.details.bytes}` }),
+    ...(failure.code === 'InvalidRange' && { 'content-range': `bytes */${Number(error.details.bytes)}` }),
     ...(commit !== undefined && { 'x-repo-commit': commit }),
   };
   return hubFailureReply({ status: name ? hubErrors[name].status : failure.status, message, headers });

@@ -5,8 +5,9 @@ import type { HubBucket } from './hub-bucket.ts';
 
 const limit = 1000;
 
-async function* pagesOf({ store, name, options }: HubBucket, prefix: string, delimiter: string) {
-  for (let after: string | undefined = ''; after !== undefined; ) {
+/** Begins after the key or the folder `from`. */
+export async function* pagesOf({ store, name, options }: HubBucket, prefix: string, delimiter: string, from = '') {
+  for (let after: string | undefined = from; after !== undefined; ) {
     const page: ListPage = await store.list(name, { prefix, delimiter, after, limit }, options);
     yield page;
     after = page.next;

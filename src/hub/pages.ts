@@ -11,7 +11,7 @@ export function pageReply(call: HubCall, entries: readonly object[], next: NextP
   if (next === undefined) return jsonReply(entries);
   const query = new URLSearchParams(call.query);
   for (const [name, value] of Object.entries(next.query ?? {})) query.set(name, value);
-  return jsonReply(entries, { link: `<${call.endpoint}${next.path ?? call.path}?${query}>; rel="next"` });
+  return jsonReply(entries, { link: `<${call.endpoint}${next.path ?? call.path}?${query.toString()}>; rel="next"` });
 }
 
 /** Returns the number of entries that the client wants in one page, at most `max`. */

@@ -25,7 +25,7 @@ export type SideCall = {
   /** Charges the request to the fair share of its sender. */
   chargeTo(requester: Requester): void;
   /** Call this before waiting for another server. That wait would otherwise make this server refuse requests. */
-  stopCountingAsLoad(): void;
+  readonly stopCountingAsLoad: () => void;
 };
 
 export type HubApi = {

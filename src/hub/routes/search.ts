@@ -1,11 +1,11 @@
 /** Lists the repositories that the sender may list and read: first the public ones, and then the private ones. */
 import { isCopysetError } from '../../base/errors.ts';
+import { findPlaces, type ListedPage } from '../../hub-format/browse.ts';
 import { commitOfRevision } from '../../hub-format/documents.ts';
-import { findPlaces, searchPrefix } from '../../hub-format/find-repositories.ts';
-import { type RepositoryPlace, type RepositoryType, repositoryKey, repositoryPrefix } from '../../hub-format/layout.ts';
+import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
-import type { HubBucket } from '../hub-bucket.ts';
+import { pagesOf } from '../listings.ts';
 import { pageReply, pageSize } from '../pages.ts';
 import type { HubCall, Route } from '../route.ts';
 import { repositoryEntry } from './metadata.ts';
@@ -17,7 +17,7 @@ const maxExamined = 20_000;
 /** These filters need the contents of model cards. A list that ignored them would be wrong. */
 const unsupportedFilters = ['filter', 'pipeline_tag', 'apps', 'inference', 'inference_provider', 'num_parameters'];
 
-/** The cursor is the last repository of the page. It must never name one that the sender may not see. */
+/** The cursor is the prefix of the page's last repository. It must never name one that the sender may not see. */
 async function listRepositories(call: HubCall): Promise<Reply> {
   const { query } = call;
   const unsupported = unsupportedFilters.find((name) => query.has(name));
@@ -29,37 +29,33 @@ async function listRepositories(call: HubCall): Promise<Reply> {
   for await (const place of candidates(call)) {
     const entry = words.every((word) => place.id.toLowerCase().includes(word)) && (await describe(call, place));
     if (!entry) continue;
-    const cursor = `${place.isPrivate ? 'private' : 'public'}:${place.id}`;
+    const cursor = repositoryPrefix(place);
     if (entries.push(entry) === limit) return pageReply(call, entries, { query: { cursor } });
   }
   return pageReply(call, entries, undefined);
 }
 
 async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
-  const [part, after] = call.query.get('cursor')?.split(':') ?? [];
-  const scope = { type: call.params.type as RepositoryType, owner: call.query.get('author') ?? undefined };
+  const [cursor, author] = [call.query.get('cursor') ?? '', call.query.get('author')];
+  const prefix = `${call.params.type}/${author === null ? '' : `${author}/`}`;
   const isAnonymous = call.identity.kind === 'anonymous';
   // Otherwise anyone could make the server search a bucket that is not public.
-  if (isAnonymous) await call.require('s3:ListBucket', searchPrefix({ ...scope, isPrivate: false }));
+  if (isAnonymous) await call.require('s3:ListBucket', prefix);
+  const ownerOfCursor = cursor.replace(/[^/]+\/$/, '');
   let examined = 0;
-  async function* list(prefix: string, from: string) {
-    for await (const folder of listFolders(call.bucket, prefix, from)) {
-      if (++examined > maxExamined)
+  async function* list(folder: string): AsyncGenerator<ListedPage> {
+    // A listing that begins inside the folder of an owner would skip the rest of that folder.
+    const isAbove = ownerOfCursor !== folder && ownerOfCursor.startsWith(folder);
+    if (isAbove) yield { folders: [ownerOfCursor], objects: [] };
+    for await (const page of pagesOf(call.bucket, folder, '/', isAbove ? ownerOfCursor : cursor)) {
+      examined += page.commonPrefixes.length + page.objects.length;
+      if (examined > maxExamined)
         throw hubError('BadRequest', `The search has passed ${maxExamined} folders; name an \`author\``);
-      yield folder;
+      yield { folders: page.commonPrefixes, objects: [] };
     }
   }
-  if (part !== 'private') yield* findPlaces(list, { ...scope, isPrivate: false, after });
-  if (isAnonymous) return;
-  yield* findPlaces(list, { ...scope, isPrivate: true, after: part === 'private' ? after : undefined });
-}
-
-async function* listFolders({ store, name, options }: HubBucket, prefix: string, from: string) {
-  for (let after: string | undefined = from; after !== undefined; ) {
-    const page = await store.list(name, { prefix, delimiter: '/', after, limit: 1000 }, options);
-    yield* page.commonPrefixes;
-    after = page.next;
-  }
+  yield* findPlaces({ list }, prefix);
+  if (!isAnonymous) yield* findPlaces({ list }, `private/${prefix}`);
 }
 
 /** Resolves with undefined if the sender may not see the repository. One damaged document does not fail the list. */
