@@ -52,6 +52,8 @@ const repositorySchema = v.looseObject({
   tags: refsSchema,
   /** Commits that are still being written, or that are discarded and being removed. No ref may name them. */
   unlisted: v.optional(v.array(v.object({ commit: commitId, since: time, isDiscarded: v.optional(v.boolean()) }))),
+  /** Set while the objects of a deleted repository are being removed. */
+  isDeleted: v.optional(v.boolean()),
   /** Counts the changes of this document. */
   changes: v.optional(v.number()),
 });
@@ -70,9 +72,10 @@ export function lfsPointer({ sha256, size }: { readonly sha256: string; readonly
   return `version https://git-lfs.github.com/spec/v1\noid sha256:${sha256}\nsize ${size}\n`;
 }
 
-/** Returns the commit that a branch or a tag names. A commit id is returned as it is, even if it does not exist. */
-export function commitOfRevision({ branches, tags }: RepositoryDocument, revision: string): string | undefined {
-  if (isCommitId(revision)) return revision;
+/** Returns the commit that a branch or a tag names. A commit id that is not unlisted is returned unchecked. */
+export function commitOfRevision(document: RepositoryDocument, revision: string): string | undefined {
+  const { branches, tags, unlisted = [] } = document;
+  if (isCommitId(revision)) return unlisted.some(({ commit }) => commit === revision) ? undefined : revision;
   const find = (refs: RepositoryDocument['tags'], folder: string) =>
     refs.find(({ name }) => name === revision || `refs/${folder}/${name}` === revision)?.commit;
   return find(branches, 'heads') ?? find(tags, 'tags');

@@ -25,7 +25,8 @@ export async function readEither({ bucket }: HubCall, name: RepositoryName): Pro
 /** As on the Hub, a repository that the sender may not read looks like one that does not exist. */
 export async function findRepository(call: HubCall, name = nameOf(call)): Promise<Repository> {
   const repository = await readEither(call, name);
-  if (repository !== undefined && (await mayRead(call, repository))) return repository;
+  if (repository !== undefined && repository.document.isDeleted !== true && (await mayRead(call, repository)))
+    return repository;
   const advice = call.identity.kind === 'anonymous' ? `. ${tokenAdvice}` : '';
   if (repository?.document.isGated === true)
     throw hubError('GatedRepo', `${name.id} is gated, and needs a key that may read it${advice}`);

@@ -5,8 +5,10 @@ import { accessRoutes } from './routes/access.ts';
 import { commitRoutes } from './routes/commit.ts';
 import { downloadRoutes } from './routes/download.ts';
 import { historyRoutes } from './routes/history.ts';
+import { lfsRoutes } from './routes/lfs.ts';
 import { metadataRoutes } from './routes/metadata.ts';
 import { repositoryRoutes } from './routes/repositories.ts';
+import { revisionRoutes } from './routes/revisions.ts';
 import { searchRoutes } from './routes/search.ts';
 import { xetDownloadRoutes } from './xet/download.ts';
 import { xetUploadRoutes } from './xet/upload.ts';
@@ -18,6 +20,8 @@ export const routes: readonly Route[] = [
   ...accessRoutes,
   ...repositoryRoutes,
   ...commitRoutes,
+  ...lfsRoutes,
+  ...revisionRoutes,
   ...historyRoutes,
   ...searchRoutes,
   ...metadataRoutes,

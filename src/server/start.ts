@@ -54,7 +54,8 @@ import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
-import { serveS3 } from './serve-s3.ts';
+import { serveS3, storeOf } from './serve-s3.ts';
+import { startHubCleanup } from './start-hub-cleanup.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
@@ -116,13 +117,13 @@ async function startInto(
   const opened = await openStore(stack, options, call);
   const { shares, store, monitoring, site, catalog } = opened;
   const started = await startStorage(stack, opened, { ...options, ...call });
-  const { storage } = started;
   const account = new ServerAccount(opened, options, monitoring.log);
   const arbiter = connectArbiter(stack, options, monitoring.log);
   const parts = { ...opened, ...started, account, arbiter, options, log: monitoring.log };
   const sites = await connectSites(parts, call);
   stack.defer(() => sites.stop());
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
+  stack.adopt(startHubCleanup(storeOf({ ...started, sites }), parts), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const notifier = await connectWebhooks(stack, parts);
   const consoleAddress = consoleAddressOf(options);
@@ -130,7 +131,7 @@ async function startInto(
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const { endpoint, backend } = await announce(opened, s3.address, options);
-  warnAboutConfiguration(opened, storage, options);
+  warnAboutConfiguration(opened, started.storage, options);
   const writeQuorum = defaultQuorum(store.copies);
   const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress, adminUrl: () => admin };
   const service = createAdminService({
@@ -152,7 +153,7 @@ async function startInto(
   monitoring.show(service);
   monitoring.readiness.serve(
     () => [s3.problem(), site?.problem?.message],
-    () => [catalog.readOnlyReason(), writeProblem(storage, writeQuorum)],
+    () => [catalog.readOnlyReason(), writeProblem(started.storage, writeQuorum)],
   );
   return {
     endpoint,
@@ -166,7 +167,7 @@ async function startInto(
     get secretAccessKey() {
       return account.current.key.secretAccessKey;
     },
-    volumes: reachableVolumes(storage, site),
+    volumes: reachableVolumes(started.storage, site),
     service,
     failed: catalog.failed,
     drain: async () => {

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { AccessKey } from '../../src/access/credentials.ts';
 import { makeToken } from '../../src/hub-format/tokens.ts';
-import { type TestS3Api, testKey } from '../support/s3-api.ts';
+import { startTestS3Api, type TestS3Api, testKey } from '../support/s3-api.ts';
 
 export type Line = { readonly key: string; readonly value: object };
 
@@ -102,4 +102,12 @@ export class Uploader {
       files[rfilename] = await (await this.fetch(`/team/model/resolve/${body.sha}/${encodeURI(rfilename)}`)).text();
     return { commit: body.sha, files };
   }
+}
+
+/** Starts a server with the empty model. `await using` stops it. */
+export async function startWithModel() {
+  const api = await startTestS3Api();
+  const hub = Uploader.of(api);
+  await hub.create();
+  return Object.assign(hub, { api, store: api.storage.store, [Symbol.asyncDispose]: () => api[Symbol.asyncDispose]() });
 }

@@ -1,11 +1,14 @@
 /** Removes the objects of commits and uploads. */
 import { eachBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { commitKey, type RepositoryPlace, revisionPrefix } from '../../hub-format/layout.ts';
-import type { VersionInfo } from '../../object/store.ts';
-import type { HubBucket } from '../hub-bucket.ts';
+import { commitKey, type RepositoryPlace, repositoryKey, revisionPrefix } from '../../hub-format/layout.ts';
+import type { UploadInfo, VersionInfo } from '../../object/store.ts';
+import { type HubBucket, orMissing } from '../hub-bucket.ts';
 import { objectsBelow, versionsBelow } from '../listings.ts';
-import { changeRepository, type Writer } from './repository.ts';
+import { changeRepository, namedCommits, type Writer } from './repository.ts';
+
+/** What a removal needs. Its caller has checked the permissions. */
+export type Cleaner = Pick<Writer, 'bucket' | 'clock' | 'random'>;
 
 /** The bounds for calls of the store that carry no data. */
 export const inParallel = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
@@ -43,13 +46,41 @@ export async function removeCommit(bucket: HubBucket, place: RepositoryPlace, id
 }
 
 /** Takes commits off the list `unlisted`, after their objects have been removed. */
-export function forgetCommits(
-  writer: Pick<Writer, 'bucket' | 'clock' | 'random'>,
-  place: RepositoryPlace,
-  ids: ReadonlySet<string>,
-): Promise<void> {
+export function forgetCommits(writer: Cleaner, place: RepositoryPlace, ids: ReadonlySet<string>): Promise<void> {
   return changeRepository(writer, place, ({ document: { unlisted = [] } }) => {
     const others = unlisted.filter(({ commit }) => !ids.has(commit));
     return others.length === unlisted.length ? undefined : { unlisted: others };
   });
+}
+
+/** Removes the discarded commits of a repository, and then the repository itself if it is deleted. */
+export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): Promise<void> {
+  const { bucket } = writer;
+  const repository = await bucket.readRepository(place);
+  if (repository === undefined) return;
+  const { unlisted = [], isDeleted = false } = repository.document;
+  const ids = new Set(unlisted.filter((each) => each.isDiscarded === true).map((each) => each.commit));
+  // A mirror may have fetched a discarded commit again.
+  for (const id of ids.difference(new Set(namedCommits(repository.document)))) {
+    // The list can be forged over S3, so it must not be enough to destroy the versions of a finished commit.
+    const wasFinished = (await versionsBelow(bucket, commitKey(place, id)).next()).done !== true;
+    await removeCommit(bucket, place, id, wasFinished ? deleteBelow : purgeBelow);
+  }
+  if (!isDeleted) return await forgetCommits(writer, place, ids);
+  const condition = { ifMatch: [repository.etag] };
+  try {
+    await orMissing(bucket.store.delete(bucket.name, repositoryKey(place), { ...bucket.options, condition }));
+  } catch (error) {
+    // Another deletion has finished first, and the name is in use again.
+    if (!isCopysetError(error, 'precondition_failed')) throw error;
+  }
+}
+
+/** It is no error if the upload has just ended. */
+export async function abortUpload({ store, name, options }: HubBucket, { key, id }: UploadInfo): Promise<void> {
+  try {
+    await store.abortUpload({ bucket: name, key, id }, options);
+  } catch (error) {
+    if (!isCopysetError(error, 'not_found')) throw error;
+  }
 }

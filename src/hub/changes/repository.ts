@@ -35,7 +35,8 @@ export async function createRepository(writer: Writer, place: RepositoryPlace, a
 /** Reads the current document. Rejects if the repository was deleted since the request found it. */
 export async function readAgain(bucket: HubBucket, place: RepositoryPlace): Promise<Repository> {
   const repository = await bucket.readRepository(place);
-  if (repository === undefined) throw hubError('RepoNotFound', `${place.id} has just been deleted`);
+  if (repository === undefined || repository.document.isDeleted === true)
+    throw hubError('RepoNotFound', `${place.id} has just been deleted`);
   return repository;
 }
 
@@ -78,4 +79,9 @@ export function findBranch({ id, document }: Repository, branch: string): Reposi
   const found = document.branches.find(({ name }) => name === branch || `refs/heads/${name}` === branch);
   if (found !== undefined) return found;
   throw hubError('RevisionNotFound', `${id} has no branch ${branch}. Only a branch can be changed; create it first`);
+}
+
+/** Returns the ids of the commits that branches and tags name. */
+export function namedCommits({ branches, tags }: RepositoryDocument): string[] {
+  return [...branches, ...tags].map((ref) => ref.commit);
 }

@@ -2,14 +2,17 @@
 import * as v from 'valibot';
 import { isRepositoryId, type RepositoryName, repositoryKey, repositoryTypes } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
+import { deleteRepository } from '../changes/discard.ts';
 import { createRepository } from '../changes/repository.ts';
 import { hubError } from '../errors.ts';
+import { orMissing } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import { readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
+import { slowJsonReply } from '../slow-reply.ts';
 import { userName } from '../user-name.ts';
-import { repositoryUrl } from '../writable.ts';
+import { findWritable, repositoryUrl } from '../writable.ts';
 
 const nameSchema = v.object({ name: v.string(), organization: v.nullish(v.string()), type: v.nullish(v.string()) });
 
@@ -17,6 +20,10 @@ const visibilitySchema = v.object({
   private: v.nullish(v.boolean()),
   visibility: v.nullish(v.picklist(['public', 'private'])),
 });
+
+function wantsPrivate(body: v.InferOutput<typeof visibilitySchema>): boolean | undefined {
+  return body.visibility ? body.visibility === 'private' : (body.private ?? undefined);
+}
 
 /** A name without an owner belongs to the sender. */
 function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): RepositoryName {
@@ -38,10 +45,12 @@ async function create(call: HubCall): Promise<Reply> {
   const [owner = ''] = name.id.split('/');
   if (reservedOwners.includes(owner))
     throw hubError('BadRequest', `The owner ${owner} is reserved. Choose another one`);
-  const place = { ...name, isPrivate: body.private === true || body.visibility === 'private' };
+  const place = { ...name, isPrivate: wantsPrivate(body) ?? false };
   await call.require('s3:PutObject', repositoryKey(place));
   const url = repositoryUrl(call, name);
   const existing = await readEither(call, name);
+  if (existing?.document.isDeleted === true)
+    throw hubError('BadRequest', `${name.id} is still being deleted. Wait, or delete it again to finish that`);
   // Clients ignore status 409, and would go on to upload private files to the public repository.
   if (place.isPrivate && existing?.isPrivate === false)
     throw hubError('BadRequest', `${name.id} exists and is not private. Choose another name, or delete it first`);
@@ -50,6 +59,54 @@ async function create(call: HubCall): Promise<Reply> {
   return { ...jsonReply({ error: `${name.id} already exists`, url }), status: 409 };
 }
 
+/** Does not parse the document, so that a damaged or half-deleted repository can be deleted too. */
+async function remove(call: HubCall): Promise<Reply> {
+  const { store, name: bucket, options } = call.bucket;
+  const body = await readJson(call, nameSchema);
+  const name = nameInBody(call, body);
+  // A mirror may have a name without an owner.
+  for (const id of typeof body.organization === 'string' ? [name.id] : [name.id, body.name]) {
+    for (const place of [true, false].map((isPrivate) => ({ ...name, id, isPrivate }))) {
+      const key = repositoryKey(place);
+      if (!(await orMissing(store.head(bucket, key, options))) || !(await call.may('s3:GetObject', key))) continue;
+      await call.require('s3:DeleteObject', key);
+      const work = deleteRepository(call, place).then(() => ({}));
+      return await slowJsonReply(call, work);
+    }
+  }
+  throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${bucket}, or is private`);
+}
+
+const settingsSchema = v.strictObject(
+  {
+    ...visibilitySchema.entries,
+    gated: v.nullish(v.literal(false, 'Copyset cannot gate a repository; make it private')),
+  },
+  'Copyset does not support this setting',
+);
+
+/** Accepts only the settings that the repository already has. */
+async function changeSettings(call: HubCall): Promise<Reply> {
+  const { id, isPrivate } = await findWritable(call);
+  const body = await readJson(call, settingsSchema);
+  if ((wantsPrivate(body) ?? isPrivate) === isPrivate) return jsonReply({});
+  const problem = `The visibility of ${id} is part of its S3 keys, and cannot be changed`;
+  throw hubError('BadRequest', `${problem}. Upload its files to a new repository, and delete this one`);
+}
+
+function refuse(message: string): Route['handle'] {
+  return () => Promise.reject(hubError('BadRequest', message));
+}
+
+const noMove = refuse(
+  'Copyset cannot rename a repository. Upload its files under the new name, and delete the old one',
+);
+const noDiscussion = refuse('Copyset has no pull requests or discussions. Upload to a branch, with --revision NAME');
+
 export const repositoryRoutes: readonly Route[] = [
   { name: 'HubCreateRepository', methods: ['POST'], path: '/api/repos/create', isWrite: true, handle: create },
+  { name: 'HubDeleteRepository', methods: ['DELETE'], path: '/api/repos/delete', isWrite: true, handle: remove },
+  { name: 'HubSettings', methods: ['PUT'], path: '/api/:type/:id/settings', isWrite: true, handle: changeSettings },
+  { name: 'HubUnsupported', methods: ['POST'], path: '/api/repos/move', handle: noMove },
+  { name: 'HubUnsupported', methods: ['POST'], path: '/api/:type/:id/discussions', handle: noDiscussion },
 ];

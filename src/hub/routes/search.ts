@@ -65,7 +65,8 @@ async function describe(call: HubCall, place: RepositoryPlace): Promise<object |
   const repository = await call.bucket
     .readRepository(place)
     .catch((error: unknown) => (isCopysetError(error, 'format.damaged') ? undefined : Promise.reject(error)));
-  if (repository === undefined || repository.document.aliasOf !== undefined) return undefined;
+  if (repository === undefined || repository.document.aliasOf !== undefined || repository.document.isDeleted)
+    return undefined;
   const lastModified = new Date(repository.modifiedAtMs).toISOString();
   return { ...repositoryEntry(repository), sha: commitOfRevision(repository.document, 'main'), lastModified };
 }

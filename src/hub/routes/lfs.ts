@@ -1,0 +1,147 @@
+/**
+ * Receives large files with Git LFS (github.com/git-lfs/git-lfs/blob/main/docs/api/batch.md).
+ *
+ * 1. The client announces hashes and sizes, and gets URLs for the files that the repository lacks. It calls these URLs
+ *    without its token, so each of them carries a token that is valid for that one file.
+ * 2. It sends a file in one request, or in parts and then a completion. The parts belong to an open multipart upload,
+ *    which the completion reads once more to verify the hash.
+ */
+import * as v from 'valibot';
+import { mapBounded } from '../../base/async/promises.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { parseId, type UploadId } from '../../base/ids.ts';
+import { MiB } from '../../base/units.ts';
+import type { CompletedPart, UploadPath } from '../../object/store.ts';
+import type { Reply } from '../../s3/operation.ts';
+import { hubError, isHubError } from '../errors.ts';
+import type { Repository } from '../hub-bucket.ts';
+import {
+  findContent,
+  headersWithHash,
+  incomingKey,
+  type LargeFile,
+  storeIncoming,
+  streamedBody,
+  verified,
+} from '../incoming.ts';
+import { jsonReply } from '../replies.ts';
+import { checked, readJson } from '../request-body.ts';
+import type { HubCall, Route } from '../route.ts';
+import { slowJsonReply } from '../slow-reply.ts';
+import { findWritable } from '../writable.ts';
+
+const urlLifetimeMs = 48 * 60 * 60 * 1000;
+const maxPartBytes = 4096 * MiB;
+/** The reply to a batch has a URL for each part. */
+const maxPartsPerBatch = 30_000;
+
+/** A file has about 100 parts at most, unless they would be too large. */
+function partsOf(size: number) {
+  const partBytes = Math.min(maxPartBytes, Math.max(16, Math.ceil(size / 100 / MiB)) * MiB);
+  return { partBytes, count: Math.ceil(size / partBytes) };
+}
+
+const sha256 = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/));
+const size = v.pipe(v.number(), v.safeInteger(), v.minValue(0), v.maxValue(10_000 * maxPartBytes));
+
+const batchSchema = v.object({
+  operation: v.literal('upload', 'Copyset supports Git LFS only for uploads; download files with `hf download`'),
+  transfers: v.nullish(v.array(v.string()), []),
+  objects: v.pipe(v.array(v.object({ oid: sha256, size })), v.maxLength(1000)),
+});
+
+async function batch(call: HubCall): Promise<Reply> {
+  const repository = await findWritable(call);
+  const { transfers, objects } = await readJson(call, batchSchema);
+  await call.require('s3:PutObject', ...objects.map(({ oid }) => incomingKey(repository, oid)));
+  const mayUseParts = transfers.includes('multipart');
+  if (objects.reduce((sum, each) => sum + partsOf(each.size).count, 0) > maxPartsPerBatch)
+    throw hubError('TooLarge', 'These files are too large for one request. Upload fewer files at a time');
+  const answers = await mapBounded(objects, 16, async (object) => {
+    const file = { sha256: object.oid, size: object.size };
+    if ((await findContent(call, repository, file)) !== undefined) return object;
+    return {
+      ...object,
+      authenticated: true,
+      actions: { upload: await uploadAction(call, repository, file, mayUseParts) },
+    };
+  });
+  const transfer = mayUseParts ? 'multipart' : 'basic';
+  return jsonReply({ transfer, objects: answers }, { 'content-type': 'application/vnd.git-lfs+json' });
+}
+
+async function uploadAction(call: HubCall, repository: Repository, file: LargeFile, mayUseParts: boolean) {
+  const { store, name, options } = call.bucket;
+  const path = `/api/${repository.type}/${repository.id}/lfs/${file.sha256}/${file.size}`;
+  const token = call.scopedToken(path, urlLifetimeMs);
+  const urlOf = (rest: string) => `${call.endpoint}${path}${rest}${token === undefined ? '' : `?token=${token}`}`;
+  const { partBytes, count } = partsOf(file.size);
+  if (!mayUseParts || count <= 1) return { href: urlOf('') };
+  const headers = headersWithHash(file.sha256);
+  const id = await store.createUpload(name, incomingKey(repository, file.sha256), { ...options, headers });
+  const parts = Array.from({ length: count }, (_, at) => [at + 1, urlOf(`/${id}/${at + 1}`)] as const);
+  return { href: urlOf(`/${id}`), header: { chunk_size: String(partBytes), ...Object.fromEntries(parts) } };
+}
+
+const digits = v.pipe(v.string(), v.digits(), v.transform(Number));
+const fileSchema = v.object({ sha256, size: v.pipe(digits, size) });
+
+async function receiveFile(call: HubCall): Promise<Reply> {
+  await storeIncoming(call, await findWritable(call), checked(fileSchema, call.params), call.source);
+  return jsonReply({});
+}
+
+async function findUpload(call: HubCall) {
+  const repository = await findWritable(call);
+  const file = checked(fileSchema, call.params);
+  const id = parseId<UploadId>(call.params.upload ?? '');
+  if (id === undefined) throw hubError('BadRequest', 'The id of the upload is malformed');
+  const upload: UploadPath = { bucket: call.bucket.name, key: incomingKey(repository, file.sha256), id };
+  await call.require('s3:PutObject', upload.key);
+  return { repository, file, upload, ...partsOf(file.size) };
+}
+
+async function receivePart(call: HubCall): Promise<Reply> {
+  const { file, upload, partBytes, count } = await findUpload(call);
+  const number = checked(v.pipe(digits, v.minValue(1), v.maxValue(count)), call.params.part);
+  const body = streamedBody(call.source, Math.min(partBytes, file.size - (number - 1) * partBytes));
+  const { etag } = await call.bucket.store.putPart(upload, number, body, call.bucket.options);
+  return jsonReply({}, { etag: `"${etag}"` });
+}
+
+/** The client's list of parts is ignored, because the hash says more. */
+async function completeFile(call: HubCall): Promise<Reply> {
+  const { repository, file, upload, count } = await findUpload(call);
+  const { store, name, options } = call.bucket;
+  await call.readBody();
+  // The completion names the ETags that were read, so it fails if a part is replaced after its verification.
+  const parts: CompletedPart[] = [];
+  async function* readParts() {
+    for (let number = 1; number <= count; number++) {
+      const { info, buffers } = await store.get(name, upload.key, { ...options, part: { id: upload.id, number } });
+      parts.push({ number, etag: info.etag });
+      yield* buffers;
+    }
+  }
+  const complete = async () => {
+    try {
+      for await (const buffer of verified(readParts(), file)) buffer.release();
+      await store.completeUpload(upload, { parts, bytes: file.size }, options);
+    } catch (error) {
+      if (isHubError(error, 'BadRequest')) await store.abortUpload(upload, options);
+      const isRepeated = isCopysetError(error, 'not_found') && (await findContent(call, repository, file));
+      if (!isRepeated) throw error;
+    }
+    return {};
+  };
+  return await slowJsonReply(call, complete());
+}
+
+const file = '/api/:type/:id/lfs/:sha256/:size';
+
+export const lfsRoutes: readonly Route[] = [
+  { name: 'HubLfsBatch', methods: ['POST'], path: '/:repo.git/info/lfs/objects/batch', isWrite: true, handle: batch },
+  { name: 'HubLfsUpload', methods: ['PUT'], path: file, isWrite: true, handle: receiveFile },
+  { name: 'HubLfsUploadPart', methods: ['PUT'], path: `${file}/:upload/:part`, isWrite: true, handle: receivePart },
+  { name: 'HubLfsComplete', methods: ['POST'], path: `${file}/:upload`, isWrite: true, handle: completeFile },
+];

@@ -1,0 +1,57 @@
+/** Checks what a bucket holds for the model `team/model`, as an S3 client would see it. */
+import { expect } from 'vitest';
+import { systemClock } from '../../src/base/clock.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { graceMs, removeLeftovers } from '../../src/hub/changes/leftovers.ts';
+import { CommitCache, HubBucket, readBytes } from '../../src/hub/hub-bucket.ts';
+import { commitIds, objectsBelow, uploadsBelow } from '../../src/hub/listings.ts';
+import { commitOfRevision } from '../../src/hub-format/documents.ts';
+import { commitKey, repositoryKey, revisionPrefix } from '../../src/hub-format/layout.ts';
+import type { ObjectStore } from '../../src/object/store.ts';
+import { model } from './read-requests.ts';
+
+export type Files = Record<string, string>;
+
+export function bucketOf(store: ObjectStore, signal = new AbortController().signal): HubBucket {
+  return new HubBucket({ store, name: 'bucket', commits: new CommitCache() }, { signal });
+}
+
+/** Runs the cleanup as it would run after the grace period, or after `laterMs`. */
+export function cleanUp(store: ObjectStore, laterMs = graceMs + 60_000): Promise<void> {
+  const clock = { ...systemClock, wallMs: () => systemClock.wallMs() + laterMs };
+  return removeLeftovers({ store, clock, random: systemRandom, signal: new AbortController().signal });
+}
+
+/** Returns the files of all visible commits by their ids. Fails if one is incomplete, or if a ref names none. */
+export async function visibleCommits(store: ObjectStore) {
+  const bucket = bucketOf(store);
+  const document = (await bucket.readRepository(model))?.document;
+  const commits = new Map<string, Files>();
+  if (document === undefined || document.isDeleted) return { commits, main: undefined };
+  for await (const id of commitIds(bucket, model)) {
+    if (commitOfRevision(document, id) === undefined) continue;
+    const prefix = revisionPrefix(model, id);
+    const files: Files = {};
+    for await (const { key } of objectsBelow(bucket, prefix))
+      files[key.slice(prefix.length)] = String(await readBytes((await store.get('bucket', key)).buffers, 2 ** 20, key));
+    const listed = (await bucket.readCommit(model, id))?.files.map(({ path, size }) => [path, size]) ?? [];
+    const stored = Object.entries(files).map(([path, content]) => [path, Buffer.byteLength(content)]);
+    expect(Object.fromEntries(stored)).toEqual(Object.fromEntries(listed));
+    commits.set(id, files);
+  }
+  for (const { commit } of [...document.branches, ...document.tags]) expect([...commits.keys()]).toContain(commit);
+  return { commits, main: commits.get(commitOfRevision(document, 'main') ?? '') };
+}
+
+/** Returns the keys of the open uploads, and of the objects that belong to no visible commit. */
+export async function leftoversIn(store: ObjectStore): Promise<string[]> {
+  const { commits } = await visibleCommits(store);
+  const needed = new Set(commits.size > 0 ? [repositoryKey(model)] : []);
+  for (const [id, files] of commits) {
+    needed.add(commitKey(model, id));
+    for (const path of Object.keys(files)) needed.add(revisionPrefix(model, id) + path);
+  }
+  const objects = await Array.fromAsync(objectsBelow(bucketOf(store), ''));
+  const uploads = await Array.fromAsync(uploadsBelow(bucketOf(store), ''));
+  return [...objects.filter(({ key }) => !needed.has(key)), ...uploads].map(({ key }) => key);
+}
