@@ -1,8 +1,9 @@
 /**
  * Linux system calls that Node.js does not offer. They speed up downloads by sending file pages directly to a socket,
  * and by inspecting and reading the page cache. They are optional: without them, ordinary reads and writes are used. No
- * call blocks. File descriptors must stay open during a call.
+ * call blocks the event loop. File descriptors must stay open during a call.
  */
+import { openSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
 export type Libc = {
@@ -21,6 +22,11 @@ export type Libc = {
   acknowledge(socket: number): void;
   /** Whether the page cache holds the whole span (cachestat(2), Linux 6.5); false if unknown. */
   isResident(file: FileSpan): boolean;
+  /**
+   * Reads the span into the page cache without copying it, in a thread of the pool (sendfile(2) to /dev/null). Resolves
+   * with false if that fails, or if `isResident` does not work on this kernel.
+   */
+  load(file: FileSpan): Promise<boolean>;
   /**
    * Reads from the page cache only (preadv2(2), RWF_NOWAIT), up to the first missing page. `into` must not be shared
    * with other threads. Returns the bytes read, or `-errno`.
@@ -70,8 +76,11 @@ const clockIsUnsynchronized = 5;
 const statxFlags = { emptyPath: 0x1000, dontSync: 0x4000 } as const;
 const statxMask = { ctime: 0x80, inode: 0x100, size: 0x200 } as const;
 
+/** `async` runs the function in Node's thread pool. Its last argument is a callback. */
+type NativeFunction = ((...args: readonly unknown[]) => number) & { async(...args: readonly unknown[]): void };
+
 type Koffi = {
-  load(path: null): { func(prototype: string): (...args: readonly unknown[]) => number };
+  load(path: null): { func(prototype: string): NativeFunction };
   errno(): number;
   address(bytes: Uint8Array): bigint;
 };
@@ -133,7 +142,25 @@ function bind(koffi: Koffi): Libc {
       const state = adjtimex(Buffer.alloc(timexBytes));
       return state < 0 ? undefined : state !== clockIsUnsynchronized;
     },
+    load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
     ...bindFileStatus(lib),
+  };
+}
+
+function bindLoad(sendfile: NativeFunction, hasCachestat: (fd: number) => boolean): Libc['load'] {
+  let sink: number | undefined;
+  return async ({ fd, position, bytes }) => {
+    if (!hasCachestat(fd)) return false;
+    const offset = new BigInt64Array(new ArrayBuffer(8)).fill(BigInt(position));
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    try {
+      sink ??= openSync('/dev/null', 'w');
+      // The callback refers to `offset`, so that its memory lives until the kernel has updated it.
+      sendfile.async(sink, fd, offset, bytes, () => resolve(offset[0] === BigInt(position + bytes)));
+    } catch {
+      return false; // There is no /dev/null, or too many calls are running.
+    }
+    return await promise;
   };
 }
 

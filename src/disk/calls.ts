@@ -81,6 +81,8 @@ function limitFile(file: DiskFile, calls: CallLimiter): DiskFile {
     truncate: (bytes, options) => calls.run(() => file.truncate(bytes), options),
     size: (options) => calls.run(() => file.size(), options),
     cachedRange: (position, bytes) => file.cachedRange?.(position, bytes),
+    load: async (position, bytes, options) =>
+      file.load !== undefined && calls.run(async () => (await file.load?.(position, bytes)) === true, options),
     readCached: (into, position) => file.readCached?.(into, position) ?? false,
     changeMarker: () => file.changeMarker?.(),
     close: () => calls.close(file),

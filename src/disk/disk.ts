@@ -43,11 +43,16 @@ export type DiskFile = {
   truncate(bytes: number, options?: CallOptions): Promise<void>;
   size(options?: CallOptions): Promise<number>;
   /**
-   * Returns the file range to send with `sendfile`, if the range appears to be in the page cache. Only its beginning is
+   * Returns the file range to send with `sendfile`, if the range appears to be in the page cache. Only its end is
    * checked, so the sender must be prepared to wait for the device. The file descriptor is valid until `close`, and
    * later writes to the file change what the range contains. Drivers without file descriptors omit this method.
    */
   cachedRange?(position: number, bytes: number): FileSpan | undefined;
+  /**
+   * Reads a range into the page cache without copying it. Resolves with false if that is not possible or not faster
+   * than `read`, and also if the device fails; `read` then reports the error.
+   */
+  load?(position: number, bytes: number, options?: CallOptions): Promise<boolean>;
   /**
    * Fills `into` and returns true if the page cache contains all the bytes; otherwise returns false without waiting.
    */

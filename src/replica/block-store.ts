@@ -63,16 +63,24 @@ export type BlockStore = {
   write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
   /** Whether reads and writes in this class wait for local disks or, with volumes in S3 or HDFS, for the network. */
   waitReason(classId: ClassId): 'disks' | 'network';
+  /** The number of volumes over which the blocks of this class are spread; at least 1. */
+  volumeCount(classId: ClassId): number;
   /** Reads the whole block or a range of it. With `skipsTiers`, the read neither uses nor changes the cache tiers. */
   read(
     block: BlockLocation,
     options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean },
   ): Promise<Uint8Array>;
   /**
-   * Returns a file range that the kernel can send directly to a socket. Returns undefined unless the range was verified
-   * recently and is still in the page cache.
+   * Works like `read`, for a caller that prefers a file range. A local copy is then verified in the page cache, which
+   * needs less CPU time and no buffer. Other copies are returned as bytes.
    */
-  share(block: BlockLocation, range: ByteRange): SharedFileRange | undefined;
+  readOrShare(block: BlockLocation, range: ByteRange, options?: CallOptions): Promise<Uint8Array | SharedFileRange>;
+  /**
+   * Returns a file range that the kernel can send directly to a socket. Returns undefined unless the range was verified
+   * recently and is still in the page cache. With `verifies`, a range in the page cache is verified now if necessary,
+   * which blocks the thread for about 1 ms per 8 MiB.
+   */
+  share(block: BlockLocation, range: ByteRange, options?: { readonly verifies?: boolean }): SharedFileRange | undefined;
   /**
    * Reads and verifies the range synchronously, or returns undefined if the range is not in the page cache. This method
    * blocks the thread, so use it for at most a few hundred KiB.

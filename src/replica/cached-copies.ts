@@ -1,8 +1,9 @@
 /**
- * Reads copies that are in the page cache, without waiting for a disk. The kernel can send recently verified data
+ * Reads copies that are in the page cache, and loads copies into it. The kernel can send recently verified data
  * directly; other data is verified first. If no copy is in the page cache, the caller reads the block normally.
  */
 
+import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { ByteRange } from '../base/byte-range.ts';
 import type { Clock } from '../base/clock.ts';
@@ -12,7 +13,7 @@ import type { VolumeId } from '../base/ids.ts';
 import type { Random } from '../base/random.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SharedFileRange } from '../volume/page-cache.ts';
-import type { BlockSource, RecentChecksums, ResidentReader } from '../volume/read-block.ts';
+import { type BlockSource, loadBlockRange, type RecentChecksums, type ResidentReader } from '../volume/read-block.ts';
 import { chunkRange, payloadSpan } from '../volume/stored-form.ts';
 import type { VolumeRegistry } from './volume-registry.ts';
 
@@ -120,39 +121,63 @@ export function shareCopy(
   return undefined;
 }
 
+/**
+ * Loads a range of a copy into the page cache and verifies it there, so that `shareCopy` finds it. Resolves with false
+ * if that is not possible. Rejects with `block.damaged` or `format.unknown_version`.
+ */
+export async function loadCopy(
+  { resident, verified }: ReadContext,
+  volume: BlockSource,
+  address: BlockAddress,
+  { range, signal }: CallOptions & { readonly range: ByteRange },
+): Promise<boolean> {
+  if (!verified.isEnabled || !(await loadBlockRange(volume, address, range, { signal }))) return false;
+  const mark = placeMarker(verified, volume, address);
+  if (!resident.verify(volume, address, range)) return false;
+  mark(range);
+  return true;
+}
+
 type SyncReadRequest = { readonly holders: Copyset; readonly range: ByteRange };
 
 /** Returns undefined if no volume has a valid copy in the page cache. */
 export function readCopyNow(
   context: ReadContext,
   address: BlockAddress,
-  { holders, range }: SyncReadRequest,
+  request: SyncReadRequest,
 ): Uint8Array | undefined {
-  for (const id of holders) {
-    const bytes = readNowFrom(context, address, { id, range });
-    if (bytes !== undefined) return bytes;
-  }
-  return undefined;
+  return firstIntact(context, address, request, (volume) => context.resident.read(volume, address, request.range));
 }
 
-function readNowFrom(
-  { registry, resident, verified, onBadCopy }: ReadContext,
+/** Verifies a copy in the page cache, so that `shareCopy` finds it. Returns false if there is no valid one. */
+export function verifyCopyNow(context: ReadContext, address: BlockAddress, request: SyncReadRequest): boolean {
+  const verify = (volume: BlockSource) => context.resident.verify(volume, address, request.range) || undefined;
+  return context.verified.isEnabled && firstIntact(context, address, request, verify) === true;
+}
+
+/** Returns the first result of `verify` that is defined, and marks that copy as verified. Reports damaged copies. */
+function firstIntact<T>(
+  { registry, verified, onBadCopy }: ReadContext,
   address: BlockAddress,
-  { id, range }: { readonly id: VolumeId; readonly range: ByteRange },
-): Uint8Array | undefined {
-  const volume = registry.volume(id);
-  if (volume === undefined) return undefined;
-  const mark = placeMarker(verified, volume, address);
-  try {
-    const bytes = resident.read(volume, address, range);
-    if (bytes !== undefined) mark(range);
-    return bytes;
-  } catch (thrown) {
-    const error = toCopysetError(thrown);
-    if (error.code === 'block.damaged') onBadCopy(id, address, error);
-    else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
-    return undefined;
+  { holders, range }: SyncReadRequest,
+  verify: (volume: BlockSource) => T | undefined,
+): T | undefined {
+  for (const id of holders) {
+    const volume = registry.volume(id);
+    if (volume === undefined) continue;
+    const mark = placeMarker(verified, volume, address);
+    try {
+      const result = verify(volume);
+      if (result === undefined) continue;
+      mark(range);
+      return result;
+    } catch (thrown) {
+      const error = toCopysetError(thrown);
+      if (error.code === 'block.damaged') onBadCopy(id, address, error);
+      else if (error.code !== 'format.unknown_version') throw error; // the normal read reports a newer format
+    }
   }
+  return undefined;
 }
 
 /** The dependencies of all functions that read copies, whether from the page cache or from a volume. */

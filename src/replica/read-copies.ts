@@ -13,7 +13,7 @@ import type { Copyset } from '../layout/layout.ts';
 import { readBlockChunks, readBlockRange, readWholeBlock } from '../volume/read-block.ts';
 import type { Volume } from '../volume/volume.ts';
 import type { ReadContext } from './cached-copies.ts';
-import { placeMarker } from './cached-copies.ts';
+import { loadCopy, placeMarker } from './cached-copies.ts';
 import {
   type Candidate,
   onReadEvent,
@@ -34,9 +34,13 @@ export type ReadRequest = CallOptions & {
   readonly blockBytes?: number | undefined;
   /** Verify the whole block against its name, not only against checksums, because it will be copied. */
   readonly byName?: boolean;
+  /** Leave the range in the page cache if the volume can do that. The result is then `leftInPageCache`. */
+  readonly prefersPageCache?: boolean | undefined;
   /** The volumes on which a missing copy is an error. Other volumes may lack the block, for example during a move. */
   readonly owedOn?: Copyset;
 };
+
+export const leftInPageCache: Uint8Array = new Uint8Array(0);
 
 /**
  * The reason for aborting the slower reads. The error is created only once, because capturing a stack trace is slow.
@@ -194,13 +198,15 @@ async function askCopy(
  * repairs, and their data is never sent directly from a file.
  */
 async function readVerified(
-  { verified, checksums }: ReadContext,
+  context: ReadContext,
   volume: Volume,
   address: BlockAddress,
-  { range, byName = false, signal }: ReadRequest,
+  { range, byName = false, prefersPageCache = false, signal }: ReadRequest,
 ): Promise<Uint8Array> {
+  const { verified, checksums } = context;
   if (byName) return readWholeBlock(volume, address, { signal });
   if (range === undefined) return readBlockChunks(volume, address, { signal });
+  if (prefersPageCache && (await loadCopy(context, volume, address, { range, signal }))) return leftInPageCache;
   const mark = placeMarker(verified, volume, address);
   const bytes = await (isWhole(range)
     ? readBlockChunks(volume, address, { signal })

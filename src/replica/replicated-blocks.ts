@@ -20,9 +20,9 @@ import type {
   WrittenBlock,
 } from './block-store.ts';
 import type { ReadContext } from './cached-copies.ts';
-import { readCopyNow, shareCopy } from './cached-copies.ts';
+import { readCopyNow, shareCopy, verifyCopyNow } from './cached-copies.ts';
 import type { Layouts } from './layouts.ts';
-import { readCopies } from './read-copies.ts';
+import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
 import { withVolumeTimeout } from './volume-registry.ts';
 import { type WriteContext, writeCopies } from './write-copies.ts';
 
@@ -34,11 +34,14 @@ export type ReplicatedBlocksOptions = {
   readonly hash: NameHash;
 };
 
+type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'>;
+
 export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
   readonly #write: WriteContext;
   readonly #read: ReadContext;
   readonly #hash: NameHash;
+  readonly #volumeCounts = new WeakMap<ClassLayout, number>();
 
   constructor(options: ReplicatedBlocksOptions) {
     this.#layouts = options.layouts;
@@ -58,6 +61,14 @@ export class ReplicatedBlocks implements BlockStore {
     return copyset.some((id) => this.#read.registry.volume(id)?.isInEngine) ? 'network' : 'disks';
   }
 
+  volumeCount(classId: number): number {
+    const layout = this.#layouts.known(classId);
+    if (layout === undefined) return 1;
+    const count = this.#volumeCounts.get(layout) ?? Math.max(1, new Set(layout.copysets.flat()).size);
+    this.#volumeCounts.set(layout, count);
+    return count;
+  }
+
   async write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {
     const { name, classId } = block.address;
     const layout = this.#layouts.known(classId) ?? (await this.#layouts.refresh(classId, options));
@@ -72,7 +83,22 @@ export class ReplicatedBlocks implements BlockStore {
     return { ...written, ref: { name, bytes: block.payloadBytes }, classId, copyset, buffersReleased };
   }
 
-  async read(block: BlockLocation, options: CallOptions & { readonly range?: ByteRange } = {}): Promise<Uint8Array> {
+  read(block: BlockLocation, options: CallOptions & { readonly range?: ByteRange } = {}): Promise<Uint8Array> {
+    return this.#readAnyCopy(block, options);
+  }
+
+  async readOrShare(
+    block: BlockLocation,
+    range: ByteRange,
+    { signal }: CallOptions = {},
+  ): Promise<Uint8Array | SharedFileRange> {
+    const bytes = await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
+    if (bytes !== leftInPageCache) return bytes;
+    // Sharing fails if the file was written in the meantime, or if the layout does not list the volume.
+    return this.share(block, range) ?? (await this.#readAnyCopy(block, { signal, range }));
+  }
+
+  async #readAnyCopy(block: BlockLocation, options: ReadOptions): Promise<Uint8Array> {
     const before = this.#layouts.known(block.classId) ?? (await this.#layouts.refresh(block.classId, options));
     try {
       return await this.#readBy(before, block, options);
@@ -89,20 +115,22 @@ export class ReplicatedBlocks implements BlockStore {
   #readBy(
     layout: ClassLayout,
     block: BlockLocation,
-    { signal, range, fromAny = false }: CallOptions & { readonly range?: ByteRange; readonly fromAny?: boolean },
+    { signal, range, prefersPageCache, fromAny = false }: ReadOptions & { readonly fromAny?: boolean },
   ): Promise<Uint8Array> {
     const placed = holdersOf(layout, block.name);
     const owedOn = layout.moving.has(partitionOf(block.name)) ? [] : placed;
     const lastResort = fromAny ? this.#read.registry.others(placed) : [];
     const holders = [...placed, ...lastResort];
-    const request = { signal, range, blockBytes: block.bytes, holders, lastResort, owedOn };
+    const request = { signal, range, prefersPageCache, blockBytes: block.bytes, holders, lastResort, owedOn };
     return readCopies(this.#read, addressOf(block), request);
   }
 
-  share(block: BlockLocation, range: ByteRange): SharedFileRange | undefined {
+  share(block: BlockLocation, range: ByteRange, { verifies = false } = {}): SharedFileRange | undefined {
     const layout = this.#layouts.known(block.classId);
     if (layout === undefined) return undefined;
-    return shareCopy(this.#read, addressOf(block), { holders: holdersOf(layout, block.name), range });
+    const [address, request] = [addressOf(block), { holders: holdersOf(layout, block.name), range }];
+    const share = () => shareCopy(this.#read, address, request);
+    return share() ?? (verifies && verifyCopyNow(this.#read, address, request) ? share() : undefined);
   }
 
   readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {

@@ -1,4 +1,5 @@
 /** The optional interface for serving downloads from the page cache (docs/decisions/sendfile.md). */
+import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { FileSpan } from '../base/libc.ts';
 import type { StoredRange } from './stored-form.ts';
@@ -12,8 +13,13 @@ export type SharedFileRange = { readonly span: FileSpan; release(): void };
  */
 export type BlockPlace = string;
 
-/** Reads that only a volume in local files can offer. They never wait, and callers can always fall back to `read`. */
+/** Reads that only a volume in local files can offer. Only `load` waits. Callers can always fall back to `read`. */
 export type PageCache = {
+  /**
+   * Reads stored bytes from the disk into the page cache, without copying or verifying them. Resolves with false if
+   * that did not work; `read` then gets the bytes or reports the problem.
+   */
+  load?(address: BlockAddress, range: StoredRange, options?: CallOptions): Promise<boolean>;
   /** Returns the copy's current location, or undefined if the block is missing or the location is not known at once. */
   placeOf(address: BlockAddress): BlockPlace | undefined;
   /**

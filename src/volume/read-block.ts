@@ -18,6 +18,7 @@ import {
   findMisplacement,
   isProven,
   payloadOf,
+  type StoredHeader,
   storedBytesOf,
   storedHeaderBytes,
 } from './stored-form.ts';
@@ -140,13 +141,8 @@ type ExpectedRange = {
 
 /** Returns the range within `data`. Throws `block.damaged` unless everything matches, or `format.unknown_version`. */
 function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRange): Uint8Array {
-  const { volume, address, range, payloadBytes, span } = expected;
-  const header = decodeHeader(head);
-  if (header === undefined) throw damaged(volume, address, 'its header is damaged');
-  const misplaced = findMisplacement(header, { address, volumeId: volume.id });
-  if (misplaced !== undefined) throw damaged(volume, address, misplaced);
-  if (header.payloadBytes !== payloadBytes)
-    throw damaged(volume, address, `it holds ${header.payloadBytes} bytes, not ${payloadBytes}`);
+  const { volume, address, range, span } = expected;
+  const header = verifiedHeader(head, expected);
   if (data.byteLength !== span.data.to - span.data.from || !chunksMatch(data, table, header.checksum)) {
     throw damaged(volume, address, `chunks from ${span.firstChunk} do not match their checksums`);
   }
@@ -154,8 +150,46 @@ function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRang
   return data.subarray(start, start + range.to - range.from);
 }
 
+function verifiedHeader(
+  head: Uint8Array,
+  { volume, address, payloadBytes }: Pick<ExpectedRange, 'volume' | 'address' | 'payloadBytes'>,
+): StoredHeader {
+  const header = decodeHeader(head);
+  if (header === undefined) throw damaged(volume, address, 'its header is damaged');
+  const misplaced = findMisplacement(header, { address, volumeId: volume.id });
+  if (misplaced !== undefined) throw damaged(volume, address, misplaced);
+  if (header.payloadBytes !== payloadBytes)
+    throw damaged(volume, address, `it holds ${header.payloadBytes} bytes, not ${payloadBytes}`);
+  return header;
+}
+
 /** Bytes [from, to) of a block of `of` bytes. */
 type Range = { readonly from: number; readonly to: number; readonly of: number };
+
+/**
+ * Loads a range into the page cache, with the header and the checksums that are needed to verify it. Resolves with
+ * false if the volume cannot do that.
+ */
+export async function loadBlockRange(
+  { pageCache }: BlockSource,
+  address: BlockAddress,
+  range: Range,
+  options: CallOptions = {},
+): Promise<boolean> {
+  const load = pageCache?.load?.bind(pageCache);
+  if (load === undefined) return false;
+  const { data, table } = chunkSpan(range.of, range.from, range.to);
+  const [hasStart, hasEnd] = [data.from === storedHeaderBytes, data.to === storedHeaderBytes + range.of];
+  const spans = [
+    ...(hasStart ? [] : [{ from: 0, to: storedHeaderBytes }]),
+    ...(hasEnd ? [] : [table]),
+    { from: hasStart ? 0 : data.from, to: hasEnd ? table.to : data.to },
+  ];
+  return (await Promise.all(spans.map((span) => load(address, span, options)))).every(Boolean);
+}
+
+/** `verify` copies this many bytes at a time. They stay in the CPU's second-level cache until they are checked. */
+const stepBytes = 8 * chunkBytes;
 
 /** The maximum number of chunks in one synchronous read, which blocks the event loop. */
 const maxChunks = 64;
@@ -169,9 +203,33 @@ export class ResidentReader {
   /** These buffers are reused by every read. They are allocated outside the heap, because the kernel writes to them. */
   readonly #head = Buffer.allocUnsafeSlow(storedHeaderBytes);
   readonly #table = Buffer.allocUnsafeSlow(maxChunks * 4);
+  readonly #step = Buffer.allocUnsafeSlow(stepBytes);
 
   constructor(memory: ReadBufferPool) {
     this.#memory = memory;
+  }
+
+  /**
+   * Verifies a range without keeping its bytes, which blocks the thread for about 1 ms per 8 MiB. Returns false if the
+   * range is not in the page cache. Throws `block.damaged` or `format.unknown_version`.
+   */
+  verify(volume: BlockSource, address: BlockAddress, range: Range): boolean {
+    const { pageCache } = volume;
+    // The range's last byte is checked first, so that nothing is verified in vain while the range is still arriving.
+    if (!pageCache?.readNow(address, storedHeaderBytes + range.to - 1, this.#step.subarray(0, 1))) return false;
+    if (!pageCache.readNow(address, 0, this.#head)) return false;
+    const { checksum } = verifiedHeader(this.#head, { volume, address, payloadBytes: range.of });
+    const span = chunkSpan(range.of, range.from, range.to);
+    const table = Buffer.allocUnsafeSlow(span.table.to - span.table.from);
+    if (!pageCache.readNow(address, span.table.from, table)) return false;
+    for (let from = span.data.from; from < span.data.to; from += stepBytes) {
+      const data = this.#step.subarray(0, span.data.to - from);
+      if (!pageCache.readNow(address, from, data)) return false;
+      const first = (from - span.data.from) / chunkBytes;
+      if (!chunksMatch(data, table.subarray(4 * first, 4 * (first + stepBytes / chunkBytes)), checksum))
+        throw damaged(volume, address, `chunks from ${span.firstChunk + first} do not match their checksums`);
+    }
+    return true;
   }
 
   /**

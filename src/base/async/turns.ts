@@ -20,7 +20,17 @@ export type Turns = {
   /** Whether a transfer of this size is large enough to need a turn. */
   isNeededFor(bytes: number): boolean;
   /** Waits for a turn. Turns are granted in order of arrival. */
-  take(bytes: number, options: CallOptions & { readonly waitsFor: WaitReason }): Promise<Turn>;
+  take(bytes: number, options: TurnRequest): Promise<Turn>;
+};
+
+type TurnRequest = CallOptions & {
+  /** What the transfer waits for first. */
+  readonly waitsFor: WaitReason;
+  /**
+   * The number of volumes over which such transfers are spread. The capacity then applies to each volume, so that all
+   * of them can work at once, and even a small transfer takes a turn.
+   */
+  readonly volumes?: number | undefined;
 };
 
 export type TurnLimits = {
@@ -42,9 +52,10 @@ export function newTurns({ capacityBytes, minBytes, timeoutMs }: TurnLimits, clo
   const isNeededFor = (bytes: number) => bytes >= minBytes;
   return {
     isNeededFor,
-    take: async (bytes, { waitsFor, signal }) => {
-      if (!isNeededFor(bytes)) return noTurn;
-      const permit = await semaphore.acquire(Math.min(bytes, capacityBytes), { signal });
+    take: async (bytes, { waitsFor, volumes, signal }) => {
+      if (volumes === undefined && !isNeededFor(bytes)) return noTurn;
+      const weight = Math.ceil(Math.max(bytes, minBytes) / (volumes ?? 1));
+      const permit = await semaphore.acquire(Math.min(weight, capacityBytes), { signal });
       return turnOf(permit, waitsFor, (reason) => clock.timer(timeoutMs[reason], () => permit.release()));
     },
   };
@@ -67,9 +78,7 @@ function turnOf(permit: Permit, first: WaitReason, startTimer: (reason: WaitReas
   return { waitFor, release, [Symbol.dispose]: release };
 }
 
-type MemoryRequest = CallOptions & {
-  /** What the transfer waits for first. */
-  readonly waitsFor: WaitReason;
+type MemoryRequest = TurnRequest & {
   /** Set if nothing was sent or received yet, so that the request can still be rejected with `busy`. */
   readonly isFirst: boolean;
 };
@@ -81,15 +90,15 @@ export type BodyPermit = Turn & Reservation;
 export async function acquireMemory(
   { memory, turns }: { readonly memory: BodyMemory; readonly turns: Turns },
   bytes: number,
-  { waitsFor, isFirst, signal }: MemoryRequest,
+  { waitsFor, volumes, isFirst, signal }: MemoryRequest,
 ): Promise<BodyPermit> {
   const wanted = Math.min(bytes, memory.maxBytes);
   const held =
     memory.tryAcquire(wanted) ??
     (await (isFirst ? memory.acquire(wanted, { signal }) : memory.acquireMore(wanted, { signal })));
-  if (!turns.isNeededFor(wanted)) return { ...held, waitFor: () => undefined };
+  if (volumes === undefined && !turns.isNeededFor(wanted)) return { ...held, waitFor: () => undefined };
   try {
-    return combinePermits(held, await turns.take(wanted, { waitsFor, signal }));
+    return combinePermits(held, await turns.take(wanted, { waitsFor, volumes, signal }));
   } catch (error) {
     held.release();
     throw error;

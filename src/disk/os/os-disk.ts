@@ -21,6 +21,7 @@ import {
 } from '../disk.ts';
 import { absolutePath, compareNames, splitNames } from '../path.ts';
 import { lockFile } from './lock.ts';
+import { hasEnoughReadAhead } from './read-ahead-size.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
@@ -181,7 +182,10 @@ async function freeSpace(absolute: string): Promise<DiskSpace> {
   return { totalBytes: blocks * bsize, freeBytes: bavail * bsize, device: String(dev) };
 }
 
-/** How much of a range `cachedRange` checks. If the start is in the page cache, the rest most likely is too. */
+/**
+ * How much of a range `cachedRange` checks. If the end is in the page cache, the rest most likely is too. The beginning
+ * says less, because the kernel reads ahead into it from the previous block.
+ */
 const probeBytes = 64 * 1024;
 
 class OsFile implements DiskFile {
@@ -192,6 +196,7 @@ class OsFile implements DiskFile {
   #descriptorUsers = 0;
   #onUnused: (() => void) | undefined;
   #closing: Promise<void> | undefined;
+  #isLoadFast: Promise<boolean> | undefined;
 
   constructor(handle: FileHandle, path: string, { direct }: { readonly direct: boolean }) {
     this.#handle = handle;
@@ -221,8 +226,24 @@ class OsFile implements DiskFile {
 
   cachedRange(position: number, bytes: number): FileSpan | undefined {
     const span = { fd: this.#handle.fd, position, bytes };
-    const start = { ...span, bytes: Math.min(bytes, probeBytes) };
-    return this.#closing === undefined && libc?.isResident(start) ? span : undefined;
+    const endBytes = Math.min(bytes, probeBytes);
+    const end = { ...span, position: position + bytes - endBytes, bytes: endBytes };
+    return this.#closing === undefined && libc?.isResident(end) ? span : undefined;
+  }
+
+  load(position: number, bytes: number, options?: CallOptions): Promise<boolean> {
+    const load = async () => {
+      this.#isLoadFast ??= this.#handle.stat({ bigint: true }).then(
+        ({ dev }) => hasEnoughReadAhead(dev),
+        () => false,
+      );
+      if (libc === undefined || !(await this.#isLoadFast) || this.#closing !== undefined) return false;
+      const start = libc.load;
+      return await this.#withDescriptor<boolean>((fd, done) => {
+        void start({ fd, position, bytes }).then((isLoaded) => done(null, isLoaded));
+      });
+    };
+    return this.#call('read', load, options);
   }
 
   /**
@@ -253,8 +274,8 @@ class OsFile implements DiskFile {
   }
 
   /**
-   * Runs a write or a sync on the raw descriptor. The callback functions of `node:fs` need much less CPU time than the
-   * methods of `FileHandle`.
+   * Runs a call on the raw descriptor. The callback functions of `node:fs` need much less CPU time than the methods of
+   * `FileHandle`.
    */
   #withDescriptor<T>(start: (fd: number, done: (error: Error | null, result: T) => void) => void): Promise<T> {
     return new Promise((resolve, reject) => {

@@ -49,6 +49,16 @@ export class CachedBlocks extends ReplicatedBlocks {
       : bytes.subarray(wanted.from - range.from, wanted.to - range.from);
   }
 
+  /** The cache tiers need the bytes, so nothing is shared if there are any. */
+  override async readOrShare(
+    ...[block, range, options]: Parameters<ReplicatedBlocks['readOrShare']>
+  ): ReturnType<ReplicatedBlocks['readOrShare']> {
+    if (this.#tiers.length > 0) return this.read(block, { signal: options?.signal, range });
+    const result = await super.readOrShare(block, range, options);
+    if (result instanceof Uint8Array) this.#countRead('volumes', result.byteLength, block.bucket);
+    return result;
+  }
+
   async #readTiers(block: BlockLocation, options: PartOptions): Promise<Uint8Array | undefined> {
     for (const [at, tier] of this.#tiers.entries()) {
       const cached = await tier.get(block.name, options);
@@ -67,9 +77,9 @@ export class CachedBlocks extends ReplicatedBlocks {
     return bytes;
   }
 
-  override share(block: BlockLocation, range: ByteRange): ReturnType<ReplicatedBlocks['share']> {
-    const shared = super.share(block, range);
-    if (shared !== undefined) this.#countRead('volumes', shared.span.bytes, block.bucket);
+  override share(...args: Parameters<ReplicatedBlocks['share']>): ReturnType<ReplicatedBlocks['share']> {
+    const shared = super.share(...args);
+    if (shared !== undefined) this.#countRead('volumes', shared.span.bytes, args[0].bucket);
     return shared;
   }
 

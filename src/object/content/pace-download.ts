@@ -8,7 +8,7 @@
  */
 import type { ObjectContext } from '../context.ts';
 import type { ObjectReader, Piece, PooledBuffer } from '../store.ts';
-import { ownedBuffer } from './read-content.ts';
+import { ownedBuffer } from './resident-buffers.ts';
 
 type Range = ObjectReader['range'];
 type PaceContext = Pick<ObjectContext, 'clock' | 'memory' | 'readMemory'>;

@@ -4,16 +4,23 @@
  */
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { Awaitable } from '../../base/async/promises.ts';
-import type { Permit } from '../../base/async/semaphore.ts';
-import { acquireMemory } from '../../base/async/turns.ts';
-import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import { acquireMemory, type BodyPermit } from '../../base/async/turns.ts';
 import type { Content } from '../../catalog/records/version.ts';
-import type { BlockLocation } from '../../replica/block-store.ts';
+import type { BlockLocation, BlockStore } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 import type { BlockPart } from '../read-ahead/pieces.ts';
 import type { FileRange, Piece, PooledBuffer } from '../store.ts';
 import { maxCachedBytes, minSharedBytes } from './block-sizes.ts';
 import { onlyReference, type PlacedRef, type WalkOptions, walkContent } from './manifest.ts';
+import { inWindow, type Releasable, type WindowPart } from './read-window.ts';
+import {
+  ownedBuffer,
+  type ResidentPart,
+  residentBufferBytes,
+  residentBuffers,
+  residentPart,
+  residentWhole,
+} from './resident-buffers.ts';
 
 export type Window = {
   readonly from: number;
@@ -23,6 +30,9 @@ export type Window = {
   /** Whether the response has already begun, so that the read must wait for memory instead of being rejected. */
   readonly hasBegun?: boolean;
 };
+
+/** Verifying a part in the page cache blocks the thread. A larger part is sent in small buffers instead. */
+const maxVerifiedNowBytes = 16 * 2 ** 20;
 
 /** Yields bytes [from, to) of the content in pooled buffers. Stops all work when the consumer stops. */
 export function readContent(
@@ -46,12 +56,14 @@ export async function* readPieces(
   const fetchRead = (part: RequestedPart) => fetchBuffer(context, part, { ...options, maxCachedBytes: minSharedBytes });
   const fetchPiece = async (part: RequestedPart): Promise<Piece | ResidentPart> => {
     if (isSmall(part)) return fetchRead(part);
-    const resident = shareFileRange(context, part, fetchRead) ?? residentPart(context, part, fetchLater(fetchRead));
+    const bytes = part.range.to - part.range.from;
+    const isLarge = bytes > residentBufferBytes && !context.readAhead?.held(part);
+    const share = context.blocks.share(part.block, part.range, { verifies: isLarge && bytes <= maxVerifiedNowBytes });
+    if (share !== undefined) return fileRangeOf(context, part, { share, fetchRest: fetchRead });
+    const resident = residentPart(context, part, fetchLater(fetchRead));
     if (resident !== undefined) return resident;
-    const buffer = await fetchRead(part);
-    const read = shareFileRange(context, part, fetchRead);
-    if (read !== undefined) buffer.release();
-    return read ?? buffer;
+    if (isLarge) return fetchLargePiece(context, part, { ...options, fetchRest: fetchRead });
+    return preferShared(context, part, { buffer: await fetchRead(part), fetchRest: fetchRead });
   };
   const fetch = (part: RequestedPart) => withReadAhead(context, part, { ...options, fetch: fetchPiece });
   for await (const piece of inOrder(context, content, { ...options, window, fetch })) {
@@ -117,9 +129,9 @@ export function readWhole(
 
 /**
  * A part of a block that a read needs. While the first part is being fetched, the response has not begun, so the
- * request can still be rejected with `busy`.
+ * request can still be rejected with `busy`. An extra part is fetched only because the download's window has grown.
  */
-type RequestedPart = BlockPart & { readonly isFirst: boolean };
+type RequestedPart = BlockPart & { readonly isFirst: boolean; readonly isExtra?: boolean };
 
 /** Wraps `fetch` for a response that has already begun, and that therefore must not be rejected with `busy`. */
 function fetchLater<T>(fetch: Fetch<T>): (part: BlockPart) => Promise<T> {
@@ -131,18 +143,7 @@ function isSmall({ range }: BlockPart): boolean {
   return range.to - range.from < minSharedBytes;
 }
 
-type Releasable = { release(): void };
-
 type Fetch<T> = (part: RequestedPart) => Promise<T>;
-
-function partsOf<T>(content: Content, window: Window, fetch: Fetch<T>): (placed: PlacedRef) => Promise<T> {
-  let isFirst = window.hasBegun !== true;
-  return (placed) => {
-    const part = partOf(content, window, { placed, isFirst });
-    isFirst = false;
-    return fetch(part);
-  };
-}
 
 type RequestedRef = { readonly placed: PlacedRef; readonly isFirst: boolean };
 
@@ -152,34 +153,20 @@ function partOf({ classId }: Content, window: Window, { placed: { ref, at }, isF
   return { block: { name: ref.name, classId, bucket: window.bucket }, range: { from, to, of: ref.bytes }, isFirst };
 }
 
-/** How many blocks are fetched while an earlier block is being sent. Storage engines have higher latency than disks. */
-const blocksAhead = { disks: 1, network: 3 } as const;
-
-async function* inOrder<T extends Releasable>(
+function inOrder<T extends Releasable>(
   context: ObjectContext,
   content: Content,
   { window, fetch, signal }: CallOptions & { readonly window: Window; readonly fetch: Fetch<T> },
 ): AsyncGenerator<T> {
-  const ahead = blocksAhead[context.blocks.waitReason(content.classId)];
-  const fetchPart = partsOf(content, window, fetch);
-  const fetching: Promise<T>[] = [];
-  try {
+  async function* parts(): AsyncGenerator<WindowPart<T>> {
+    let isFirst = window.hasBegun !== true;
     for await (const placed of walkWithCachedNodes(context, content, { signal, ...window })) {
-      const piece = fetchPart(placed);
-      // The piece is awaited below. If an earlier block fails first, this rejection must not go unhandled.
-      piece.catch(() => undefined);
-      fetching.push(piece);
-      if (fetching.length > ahead) yield await (fetching.shift() as Promise<T>);
-    }
-    for (let next = fetching.shift(); next !== undefined; next = fetching.shift()) yield await next;
-  } finally {
-    for (const unread of fetching) {
-      unread.then(
-        (piece) => piece.release(),
-        () => undefined, // A failed fetch has nothing to release.
-      );
+      const part = partOf(content, window, { placed, isFirst });
+      isFirst = false;
+      yield { bytes: part.range.to - part.range.from, fetch: (isExtra) => fetch({ ...part, isExtra }) };
     }
   }
+  return inWindow(context, content.classId, parts());
 }
 
 /** Fetches a part after any running prefetch of it has finished, and then tells read-ahead that the part was used. */
@@ -200,10 +187,48 @@ function shareFileRange(
   part: RequestedPart,
   fetchRest: Fetch<PooledBuffer>,
 ): FileRange | undefined {
-  const { blocks } = context;
-  const { block, range } = part;
-  const share = blocks.share(block, range);
-  if (share === undefined) return undefined;
+  const share = context.blocks.share(part.block, part.range);
+  return share && fileRangeOf(context, part, { share, fetchRest });
+}
+
+type WithRest = { readonly fetchRest: Fetch<PooledBuffer> };
+
+/** Exchanges a buffer that was just read for its range in the page cache, if it is there. */
+function preferShared(
+  context: ObjectContext,
+  part: RequestedPart,
+  { buffer, fetchRest }: WithRest & { readonly buffer: PooledBuffer },
+): Piece {
+  const shared = shareFileRange(context, part, fetchRest);
+  if (shared !== undefined) buffer.release();
+  return shared ?? buffer;
+}
+
+/** Reads a part from a volume. Memory is reserved first, because only a local copy can stay in the page cache. */
+async function fetchLargePiece(
+  context: ObjectContext,
+  part: RequestedPart,
+  { fetchRest, signal }: CallOptions & WithRest,
+): Promise<Piece> {
+  const permit = await reserveFor(context, part, { signal });
+  const read = await context.blocks.readOrShare(part.block, part.range, { signal }).catch((error: unknown) => {
+    permit.release();
+    throw error;
+  });
+  if (read instanceof Uint8Array) {
+    permit.waitFor('client');
+    const buffer = ownedBuffer(read, { permit, readMemory: context.readMemory });
+    return preferShared(context, part, { buffer, fetchRest });
+  }
+  permit.release();
+  return fileRangeOf(context, part, { share: read, fetchRest });
+}
+
+function fileRangeOf(
+  context: ObjectContext,
+  { block, range }: BlockPart,
+  { share, fetchRest }: WithRest & { readonly share: NonNullable<ReturnType<BlockStore['share']>> },
+): FileRange {
   const rest = (sent: number) =>
     residentBuffers(context, { block, range: { ...range, from: range.from + sent } }, fetchLater(fetchRest));
   return { span: share.span, rest, release: () => share.release() };
@@ -224,15 +249,28 @@ function cachedBuffer(
 
 type FetchOptions = CallOptions & { readonly maxCachedBytes: number };
 
+function reserveFor(
+  context: ObjectContext,
+  { block, range, isFirst, isExtra = false }: RequestedPart,
+  { signal }: CallOptions,
+): Promise<BodyPermit> {
+  throwIfAborted(signal);
+  const bytes = range.to - range.from;
+  // Extra parts need a turn however small they are. Otherwise many windows together could overflow a disk's queue.
+  const needsTurn = isExtra || context.turns.isNeededFor(bytes);
+  const waitsFor = needsTurn ? context.blocks.waitReason(block.classId) : 'disks';
+  const volumes = needsTurn ? context.blocks.volumeCount(block.classId) : undefined;
+  return acquireMemory(context, bytes, { waitsFor, isFirst, volumes, signal });
+}
+
 async function fetchBuffer(
   context: ObjectContext,
-  { block, range, isFirst }: RequestedPart,
+  part: RequestedPart,
   { signal, maxCachedBytes: cached }: FetchOptions,
 ): Promise<PooledBuffer> {
-  throwIfAborted(signal);
+  const { block, range } = part;
   const { from, to, of } = range;
-  const waitsFor = context.turns.isNeededFor(to - from) ? context.blocks.waitReason(block.classId) : 'disks';
-  const permit = await acquireMemory(context, to - from, { waitsFor, isFirst, signal });
+  const permit = await reserveFor(context, part, { signal });
   try {
     if (of <= cached) {
       const bytes = (await readCached(context, { block, of }, { signal })).subarray(from, to);
@@ -267,103 +305,3 @@ async function readCached(
   context.cache.put(block.name, bytes);
   return bytes;
 }
-
-/** A part of a block that is in the page cache. Call `release` only if `buffers` is never read. */
-type ResidentPart = { readonly buffers: AsyncIterable<PooledBuffer>; release(): void };
-
-type FetchRest = (part: BlockPart) => Promise<PooledBuffer>;
-
-/**
- * Reads a part synchronously from the page cache, for data that cannot be sent directly from its file. The buffers are
- * small enough to stay in the CPU cache while they are read, verified and sent. Returns undefined if the part is
- * probably not entirely in the page cache; the caller then reads it normally.
- */
-function residentPart(
-  context: ObjectContext,
-  part: BlockPart,
-  fetchRest: FetchRest,
-): PooledBuffer | ResidentPart | undefined {
-  const { block, range } = part;
-  const bytes = range.to - range.from;
-  if (context.readAhead?.held(part) || !endsInMemory(context, part)) return undefined;
-  const first = residentBuffer(context, part);
-  if (first === undefined || first.bytes.byteLength === bytes) return first;
-  const rest = { block, range: { ...range, from: range.from + first.bytes.byteLength } };
-  return { buffers: prependBuffer(first, residentBuffers(context, rest, fetchRest)), release: () => first.release() };
-}
-
-async function* prependBuffer(first: PooledBuffer, rest: AsyncIterable<PooledBuffer>): AsyncGenerator<PooledBuffer> {
-  yield first;
-  yield* rest;
-}
-
-/** Yields a part from the page cache, buffer by buffer. After a page cache miss, the rest is read normally. */
-async function* residentBuffers(
-  context: ObjectContext,
-  { block, range }: BlockPart,
-  fetchRest: FetchRest,
-): AsyncGenerator<PooledBuffer> {
-  let { from } = range;
-  while (from < range.to) {
-    const rest = { block, range: { ...range, from } };
-    const buffer = residentBuffer(context, rest) ?? (await fetchRest(rest));
-    from += buffer.bytes.byteLength;
-    yield buffer;
-  }
-}
-
-/** Returns the whole part if it fits into one buffer. */
-function residentWhole(context: ObjectContext, part: BlockPart): PooledBuffer | undefined {
-  const { from, to } = part.range;
-  return to > slabEnd(from) ? undefined : residentBuffer(context, part);
-}
-
-/**
- * Whether the part's last byte is in the page cache. Files are read in order, so the rest is then probably there too.
- */
-function endsInMemory({ blocks, readMemory }: ObjectContext, { block, range }: BlockPart): boolean {
-  const end = blocks.readNow(block, { ...range, from: range.to - 1 });
-  if (end !== undefined) readMemory.give(end);
-  return end !== undefined;
-}
-
-/** Reads the first buffer of a part. Returns undefined if that would have to wait for memory or for a disk. */
-function residentBuffer(
-  { blocks, memory, readMemory }: ObjectContext,
-  { block, range }: BlockPart,
-): PooledBuffer | undefined {
-  const to = Math.min(range.to, slabEnd(range.from));
-  const permit = memory.tryAcquire(to - range.from);
-  if (permit === undefined) return undefined;
-  const bytes = blocks.readNow(block, { ...range, to });
-  if (bytes !== undefined) return ownedBuffer(bytes, { permit, readMemory });
-  permit.release();
-  return undefined;
-}
-
-/**
- * Returns where the buffer that starts at `from` ends. Buffers end at chunk boundaries, so no chunk is verified twice.
- */
-function slabEnd(from: number): number {
-  return from - (from % residentBufferBytes) + residentBufferBytes;
-}
-
-/**
- * Wraps bytes that have a single reader. Releasing the result returns the memory to the pool of read buffers, so
- * `bytes` must not be used anywhere else.
- */
-export function ownedBuffer(
-  bytes: Uint8Array,
-  { permit, readMemory }: { readonly permit: Permit; readonly readMemory: ReadBufferPool },
-): PooledBuffer {
-  const release = () => {
-    readMemory.give(bytes);
-    permit.release();
-  };
-  return { bytes, release, abandon: () => permit.release() };
-}
-
-/**
- * How many bytes are read from the page cache at a time. A buffer of this size stays in the CPU cache until it is sent.
- */
-export const residentBufferBytes = 512 * 1024;

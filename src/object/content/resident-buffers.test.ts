@@ -12,7 +12,7 @@ import { seededRandom } from '../../base/random.ts';
 import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { scanRepairQueue } from '../../catalog/repair-queue.ts';
 import type { Piece, PooledBuffer } from '../store.ts';
-import { residentBufferBytes } from './read-content.ts';
+import { residentBufferBytes } from './resident-buffers.ts';
 
 const blockBytes = 4 * residentBufferBytes;
 const buffers = 8;

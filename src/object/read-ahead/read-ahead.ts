@@ -223,10 +223,13 @@ export class ReadAhead {
     const { signal } = this.#stopped;
     if (this.#isShareable(piece.part)) return false;
     if (range.of <= maxCachedBytes && cache.get(block.name) !== undefined) return false;
-    const bytes = await blocks.read(block, { signal, range });
-    this.#fetchedBytes.add(bytes.byteLength);
-    if (this.#isShareable(piece.part)) readMemory.give(bytes);
-    else piece.bytes = bytes;
+    const read = await (range.of > minSharedBytes
+      ? blocks.readOrShare(block, range, { signal })
+      : blocks.read(block, { signal, range }));
+    this.#fetchedBytes.add(range.to - range.from);
+    if (!(read instanceof Uint8Array)) read.release();
+    else if (this.#isShareable(piece.part)) readMemory.give(read);
+    else piece.bytes = read;
     return true;
   }
 

@@ -45,6 +45,7 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
       if (code !== 'request.aborted') errors.add(1, { ...labels, code });
       throw error;
     };
+    const { pageCache } = volume;
     return wrapVolume(volume, {
       put: async (block, options) => {
         const startedMs = clock.monotonicMs();
@@ -62,7 +63,15 @@ export function volumeMeter(metrics: Metrics, clock: Clock): (volume: Volume) =>
         readSeconds.observe((clock.monotonicMs() - startedMs) / 1000);
         return bytes;
       },
-      pageCache: volume.pageCache && meteredPageCache(volume.pageCache, shared.with(labels), readNow.with(labels)),
+      pageCache: pageCache && {
+        ...meteredPageCache(pageCache, shared.with(labels), readNow.with(labels)),
+        load: async (address, range, options) => {
+          const startedMs = clock.monotonicMs();
+          const isLoaded = (await pageCache.load?.(address, range, options).catch(countError)) === true;
+          if (isLoaded) readSeconds.observe((clock.monotonicMs() - startedMs) / 1000);
+          return isLoaded;
+        },
+      },
     });
   };
 }

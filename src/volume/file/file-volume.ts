@@ -109,6 +109,20 @@ export class FileVolume implements Volume, PageCache {
     return frame === undefined ? undefined : this.#placeOf(frame);
   }
 
+  async load(address: BlockAddress, { from, to }: StoredRange, options: CallOptions = {}): Promise<boolean> {
+    this.#admit(options);
+    const frame = this.#find(address);
+    if (frame === undefined || to > frame.storedBytes) return false;
+    const position = frame.position + frameHeaderBytes + from;
+    const load = async (file: DiskFile) => (await file.load?.(position, to - from, options)) === true;
+    try {
+      return await this.#parts.segments.use(frame.segment, load, options);
+    } catch (error) {
+      if (isCopysetError(error, 'disk.not_found', 'disk.io')) return false;
+      throw error;
+    }
+  }
+
   share(address: BlockAddress, { from, to }: StoredRange): SharedFileRange | undefined {
     const frame = this.#closing === undefined ? this.#find(address) : undefined;
     if (frame === undefined || to > frame.storedBytes) return undefined;
