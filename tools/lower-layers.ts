@@ -155,7 +155,7 @@ export const lowerModules = {
     purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
   },
   hub: {
-    imports: ['hub-format', 'sigv4', 'access', 'object', 's3'],
+    imports: ['observe', 'admin', 'hub-format', 'hub-client', 'sigv4', 'access', 'object', 's3'],
     purpose: ['The Hugging Face Hub API on top of the object API.', 'The port of the S3 API serves it below `/_hf/`.'],
   },
 } as const satisfies Record<string, Module>;

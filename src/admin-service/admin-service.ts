@@ -1,6 +1,7 @@
 /** Implements the admin API (src/admin/contract.ts). */
 
 import type { AdminService, CacheTierStatus, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
+import type { MirrorStatus } from '../admin/mirror-status.ts';
 import type { SiteStatus } from '../admin/site-status.ts';
 import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -131,6 +132,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const lifecycle = await lifecycleHealth(storage.context, buckets, options);
   const encryption = await encryptionStatus(parts, options);
   const events = await parts.notifier.report(options);
+  const mirror = parts.mirror?.status();
   const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
   const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
   const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
@@ -147,7 +149,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...sites.fields,
     ...facts,
     ...early,
-    warnings: [...early.warnings, ...sites.warnings, ...lifecycle.warnings],
+    warnings: [...early.warnings, ...sites.warnings, ...lifecycle.warnings, ...mirrorWarnings(mirror, buckets)],
     problems: [
       ...problems.map((problem) => withVolumeNames(problem, volumes)),
       ...sites.problems,
@@ -155,10 +157,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
       ...encryptionProblems(encryption, byNode),
       ...events.problems,
     ],
-    backups,
-    webhooks: events.webhooks,
-    lifecycle: lifecycle.statuses,
-    encryption,
+    ...{ backups, mirror, encryption, webhooks: events.webhooks, lifecycle: lifecycle.statuses },
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
@@ -167,6 +166,15 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
     jobs: siteJobs(parts, reports),
   };
+}
+
+function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { readonly name: string }[]): string[] {
+  if (mirror === undefined) return [];
+  const { bucket, lastRequest } = mirror;
+  if (!buckets.some(({ name }) => name === bucket))
+    return [`The bucket for the mirror does not exist. Create it with \`copyset mb s3://${bucket}\`.`];
+  if (lastRequest?.error === undefined) return [];
+  return [`The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`];
 }
 
 async function siteStatus(

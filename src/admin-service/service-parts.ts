@@ -5,6 +5,7 @@ import type { CatalogService } from '../admin/catalog-service.ts';
 import type { ConsoleService } from '../admin/console-service.ts';
 import type { CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import type { MirrorStatus } from '../admin/mirror-status.ts';
 import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
 import type { Backups } from '../backup/service/backups.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
@@ -59,6 +60,8 @@ export type ServiceParts = {
   readonly console: ConsoleService;
   readonly backups: Backups;
   readonly notifier: Notifier;
+  /** Undefined unless a bucket mirrors another hub. */
+  readonly mirror?: { status(): MirrorStatus } | undefined;
   readonly targets: Targets;
   readonly sites: Sites;
   readonly arbiter?: Arbiter | undefined;

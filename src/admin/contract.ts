@@ -23,6 +23,7 @@ import type { GroupService, GroupStatus } from './group-service.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
 import type { LocalityService } from './locality-service.ts';
+import type { MirrorStatus } from './mirror-status.ts';
 import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
@@ -203,6 +204,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly backups?: BackupStatus | undefined;
   readonly targets?: readonly TargetStatus[] | undefined;
   readonly webhooks?: readonly WebhookStatus[] | undefined;
+  readonly mirror?: MirrorStatus | undefined;
   readonly jobs: readonly JobProgress[];
 };
 

@@ -12,6 +12,7 @@ import { edgeOptions } from './edge-options.ts';
 import { encryptionOptions } from './encryption-options.ts';
 import { eventOptions } from './event-options.ts';
 import { hubCommandOptions } from './hub-command-options.ts';
+import { hubOptions } from './hub-options.ts';
 import { initialVolumes } from './initial-volumes.ts';
 import { type Option, option, optional } from './option.ts';
 import { roleOptions } from './role-options.ts';
@@ -342,6 +343,7 @@ export const options = {
     'whether large objects get their MD5 as ETag; `off` makes uploads faster, but some clients need `on`, the default',
   ),
   ...hubCommandOptions,
+  ...hubOptions,
   ...schedulingOptions,
   ...siteOptions,
   ...edgeOptions,

@@ -17,6 +17,7 @@ const hubErrors = {
   StaleParent: { status: 412, code: 'precondition_failed' },
   TooLarge: { status: 413, code: 'request.too_large' },
   FileDamaged: { status: 500, code: 'format.damaged' },
+  UpstreamFailed: { status: 502, code: 'hub.unreachable' },
 } as const satisfies Record<string, { readonly status: number; readonly code: ErrorCode }>;
 
 type HubErrorName = keyof typeof hubErrors;

@@ -21,9 +21,12 @@ import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
 import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { CommitCache, HubBucket, readBytes } from './hub-bucket.ts';
+import { type AskHome, questionOf } from './mirror/at-replica.ts';
+import type { MirrorSettings } from './mirror/contract.ts';
+import { MirroredReads } from './mirror/mirrored-reads.ts';
 import { Permissions } from './permissions.ts';
 import { newStreamBudget } from './request-lines.ts';
-import type { Route } from './route.ts';
+import type { HubCall, Route } from './route.ts';
 import { findRoute } from './routes.ts';
 
 export class Hub implements HubApi {
@@ -32,8 +35,10 @@ export class Hub implements HubApi {
   readonly #credentials: CredentialFinder;
   readonly #memory: BodyMemory;
   readonly #commits = new CommitCache();
+  readonly #mirror: MirroredReads | undefined;
 
-  constructor(api: S3Api, options: S3ApiOptions) {
+  constructor(api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings) {
+    this.#mirror = mirror && new MirroredReads(mirror);
     this.#api = api;
     this.#memory = newStreamBudget(options.clock, options.limits.maxHoldWaitMs);
     this.#options = options;
@@ -64,7 +69,8 @@ export class Hub implements HubApi {
     const requester = { key: outcome.accessKeyId ?? '', address: client.address };
     request.chargeTo(requester);
     const sites = await this.#findSites(name, request);
-    const forwardToHome = () => this.#forward(request, { route, name, sites, isEdgesOwn });
+    const forwarding = { route, name, sites, isEdgesOwn };
+    const forwardToHome = () => this.#forward(request, forwarding);
     const { replicaOf } = sites;
     if (replicaOf !== undefined && (route.isWrite || replicaOf.isIncomplete))
       return await (forwardToHome() ?? Promise.reject(hasMoved(replicaOf.home)));
@@ -74,7 +80,8 @@ export class Hub implements HubApi {
     const permissions = new Permissions(request, { ...facts, authorizer: this.#api.authorizer });
     using held = new DisposableStack();
     try {
-      return await route.handle({
+      const call: HubCall = {
+        isWrite: route.isWrite === true,
         ...{ method, path, headers, params, query, identity, sites, clock, limits },
         ...{ source, signal, outcome, stopCountingAsLoad, forwardToHome },
         may: (action, ...keys) => permissions.may(action, keys),
@@ -86,7 +93,10 @@ export class Hub implements HubApi {
         memory: this.#memory.forRequester(requester),
         endpoint: endpointOf(request, name),
         bucket: new HubBucket({ store, name, commits: this.#commits }, { signal, requester, origin }),
-      });
+      };
+      const askHome: AskHome = (asked, { signal: own = signal }) =>
+        isEdgesOwn ? undefined : this.#forward(questionOf(request, `/_hf/${name}${asked}`, own), forwarding);
+      return await (this.#mirror?.serve(call, route, askHome) ?? route.handle(call));
     } catch (error) {
       // The client is told that the repository does not exist, but the audit log must show the refusal.
       if (permissions.lastRefusal && isHubError(error, 'RepoNotFound')) outcome.error = permissions.lastRefusal();

@@ -1,4 +1,5 @@
 /** Finds the repository and the revision that a request names, and checks that its sender may read them. */
+import type { CopysetError } from '../base/errors.ts';
 import { memoize } from '../base/memoize.ts';
 import { type Commit, commitOfRevision, type HubFile } from '../hub-format/documents.ts';
 import { isRepositoryId, type RepositoryName, type RepositoryType, repositoryKey } from '../hub-format/layout.ts';
@@ -15,7 +16,10 @@ export function nameOf({ params: { type, id = '' } }: Pick<HubCall, 'params'>): 
 }
 
 /** A private repository comes first, so that nobody can hide it behind a public one of the same name. */
-export async function readEither({ bucket }: HubCall, name: RepositoryName): Promise<Repository | undefined> {
+export async function readEither(
+  { bucket }: Pick<HubCall, 'bucket'>,
+  name: RepositoryName,
+): Promise<Repository | undefined> {
   return (
     (await bucket.readRepository({ ...name, isPrivate: true })) ??
     (await bucket.readRepository({ ...name, isPrivate: false }))
@@ -24,13 +28,24 @@ export async function readEither({ bucket }: HubCall, name: RepositoryName): Pro
 
 /** As on the Hub, a repository that the sender may not read looks like one that does not exist. */
 export async function findRepository(call: HubCall, name = nameOf(call)): Promise<Repository> {
-  const repository = await readEither(call, name);
+  const named = await readEither(call, name);
+  const repository = call.isWrite ? named : await followAlias(call, named);
   if (repository !== undefined && repository.document.isDeleted !== true && (await mayRead(call, repository)))
     return repository;
+  throw unreadable(call, name, repository?.document.isGated === true);
+}
+
+/** A mirror has an alias for each other name under which clients have asked for a repository. */
+export async function followAlias(call: HubCall, named: Repository | undefined): Promise<Repository | undefined> {
+  const id = named?.document.aliasOf;
+  return named === undefined || id === undefined ? named : await readEither(call, { type: named.type, id });
+}
+
+/** The error for a repository that does not exist, or that the sender may not read. */
+export function unreadable(call: HubCall, name: RepositoryName, isGated: boolean): CopysetError {
   const advice = call.identity.kind === 'anonymous' ? `. ${tokenAdvice}` : '';
-  if (repository?.document.isGated === true)
-    throw hubError('GatedRepo', `${name.id} is gated, and needs a key that may read it${advice}`);
-  throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${call.bucket.name}, or is private${advice}`);
+  if (isGated) return hubError('GatedRepo', `${name.id} is gated, and needs a key that may read it${advice}`);
+  return hubError('RepoNotFound', `${name.id} does not exist in bucket ${call.bucket.name}, or is private${advice}`);
 }
 
 export async function mayRead(call: HubCall, repository: Repository): Promise<boolean> {

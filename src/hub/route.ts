@@ -9,9 +9,10 @@ import type { Random } from '../base/random.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { SideCall } from '../s3/hub-api.ts';
 import type { S3Limits } from '../s3/limits.ts';
-import type { Reply } from '../s3/operation.ts';
+import type { BuffersBody, Reply } from '../s3/operation.ts';
 import type { HeaderFields } from '../s3/request.ts';
 import type { HubBucket } from './hub-bucket.ts';
+import type { MirroredFile } from './mirror/contract.ts';
 
 export type Route = {
   /** The name of the operation in logs and metrics. It begins with `Hub`. */
@@ -34,6 +35,7 @@ export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's
 /** An authenticated request. */
 export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' | 'outcome'> & {
   readonly method: string;
+  readonly isWrite: boolean;
   /** The undecoded path below the endpoint. */
   readonly path: string;
   readonly headers: HeaderFields;
@@ -70,4 +72,6 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   scopedToken(scope: string, lifetimeMs: number): string | undefined;
   /** Returns the reply of the bucket's home, or undefined if this site is the home or must not forward the request. */
   forwardToHome(): Promise<Reply> | undefined;
+  /** Set if the repository is a mirror that can fetch a missing file. It reads the bytes [from, to) as they arrive. */
+  readonly fetchFile?: (file: MirroredFile, range: { from: number; to: number }) => Promise<BuffersBody['reader']>;
 };

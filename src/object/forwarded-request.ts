@@ -44,6 +44,14 @@ export type ForwardedReply = {
   readonly body: AsyncIterable<Piece>;
 };
 
+/** The functions that the server adds to the store. S3 threads reach the main thread through them. */
+export type ServerCalls = {
+  /** Sends a request to another site. */
+  readonly forward?: Forward;
+  /** Calls the mirror of the hub. hub/mirror/contract.ts describes the messages. */
+  readonly askMirror?: (message: unknown, options?: CallOptions) => Promise<unknown>;
+};
+
 /** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */
 export type Forward = (
   request: ForwardedRequest,

@@ -44,7 +44,7 @@ import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
-import type { Forward } from './forwarded-request.ts';
+import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
@@ -317,9 +317,9 @@ export type CopySource = ObjectPath &
 /** Checks the source; if it throws or rejects, the copy fails with that error. */
 export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
 
-export type ObjectStore = AppLocks & {
-  /** Sends a request to another site. The server adds this function to the store. */
-  readonly forward?: Forward;
+export type ObjectStore = AppLocks & ServerCalls & ObjectCalls;
+
+type ObjectCalls = {
   createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
   changeBucket(name: string, change: BucketChange, options?: BucketChangeOptions): Promise<BucketInfo>;
   deleteBucket(name: string, options?: CallOptions): Promise<void>;

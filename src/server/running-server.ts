@@ -109,6 +109,12 @@ type OwnOptions = {
   readonly webhooks?: readonly WebhookSpec[] | undefined;
   readonly webhookSecrets?: string | undefined;
   readonly maxWaitingEvents?: number | undefined;
+  /** The hub that `hubBucket` mirrors. config/hub-options.ts explains these options. */
+  readonly hubUpstream?: string | undefined;
+  readonly hubTokenFile?: string | undefined;
+  readonly hubBucket?: string | undefined;
+  readonly hubRepositories?: readonly string[] | undefined;
+  readonly hubRefreshMs?: number | undefined;
   /** How long running requests may continue after shutdown begins. */
   readonly drainTimeoutMs: number;
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error';

@@ -4,6 +4,7 @@ import { platform } from 'node:process';
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { StoreStatus } from '../admin/contract.ts';
 import { systemClock } from '../base/clock.ts';
+import type { Mirror } from '../hub/mirror/mirror.ts';
 import { createObjectStore } from '../object/object-store.ts';
 import type { ObjectStore } from '../object/store.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
@@ -38,6 +39,7 @@ type ServeS3Options = {
   readonly options: ServerOptions;
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
+  readonly mirror?: Mirror | undefined;
 };
 
 export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
@@ -59,7 +61,8 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
 async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
   const { threads, s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
   const { key, accountId, dataKey, console } = parts;
-  const settings = { key, accountId, dataKey, console, httpServer, domains, trustedProxies, region, signatureV2, tls };
+  const front = { httpServer, domains, trustedProxies, region, signatureV2, tls };
+  const settings = { ...front, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
   const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
   const server = await (wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted));
   const forwarded = serveReplicas(parts, settings);
@@ -70,8 +73,16 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
   return { ...server, setAccount };
 }
 
-export function storeOf({ storage, sites }: Pick<ServeS3Options, 'storage' | 'sites'>): ObjectStore {
-  return { ...sites.replication.guard(createObjectStore(storage.context)), forward: sites.forward };
+type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
+
+export function storeOf(parts: StoreParts): ObjectStore {
+  return { ...ownStoreOf(parts), forward: parts.sites.forward };
+}
+
+/** Returns a store that cannot forward requests to other sites. */
+function ownStoreOf({ storage, sites, mirror }: StoreParts): ObjectStore {
+  const store = sites.replication.guard(createObjectStore(storage.context));
+  return { ...store, ...(mirror && { askMirror: mirror.answer.bind(mirror) }) };
 }
 
 /**
@@ -80,7 +91,7 @@ export function storeOf({ storage, sites }: Pick<ServeS3Options, 'storage' | 'si
  */
 function serveReplicas(parts: ServeS3Options, settings: S3Settings) {
   const { storage, sites, monitoring } = parts;
-  const { api, setAccount } = apiOnStore(sites.replication.guard(createObjectStore(storage.context)), settings);
+  const { api, setAccount } = apiOnStore(ownStoreOf(parts), settings);
   const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
   const options: ForwardedOptions = {
     ...api,

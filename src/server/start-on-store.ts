@@ -6,11 +6,14 @@ import type { MessagePort } from 'node:worker_threads';
 import { type AccessKey, type Account, storeCredentials } from '../access/credentials.ts';
 import { systemClock } from '../base/clock.ts';
 import { systemRandom } from '../base/random.ts';
+import type { MirrorSettings } from '../hub/mirror/contract.ts';
 import type { ObjectStore } from '../object/store.ts';
 import { bucketRules } from '../s3/bucket-rules.ts';
 import type { Address, Certificate, HttpServerChoice, HttpServerStatus } from '../s3/http/http-server.ts';
 import type { RequestRecord } from '../s3/http/request-record.ts';
+import type { HubApi } from '../s3/hub-api.ts';
 import type { S3Limits } from '../s3/limits.ts';
+import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
 import { type S3Options, type S3Server, startS3 } from '../s3/server.ts';
 import { deserializeError, type SerializedError, serializeError } from './threads/messages.ts';
 
@@ -27,6 +30,8 @@ export type S3Settings = {
   readonly signatureV2: 'on' | 'off';
   readonly tls?: Certificate | undefined;
   readonly console?: S3Options['console'];
+  /** Set if a bucket mirrors another hub. */
+  readonly mirror?: MirrorSettings | undefined;
 };
 
 type ThreadOptions = Pick<S3Options, 'log' | 'listen' | 'waiting' | 'limits' | 'sharesBodies'>;
@@ -46,11 +51,12 @@ export async function startOnStore(
 }
 
 /** Loads the code of the hub, which most stores never need. */
-export const openHub: S3Options['openHub'] = async (s3Api, options) =>
-  new (await import('../hub/hub.ts')).Hub(s3Api, options);
+export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings): Promise<HubApi> {
+  return new (await import('../hub/hub.ts')).Hub(s3Api, options, mirror);
+}
 
 /** Returns the options of an S3 API on the store, and the function that changes its root key and account id. */
-export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...settings }: S3Settings) {
+export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, mirror, ...settings }: S3Settings) {
   const open = ({ key: root, accountId }: Account) => ({
     accountId,
     credentials: storeCredentials({ root, accountId, dataKey, store }),
@@ -64,7 +70,7 @@ export function apiOnStore(store: ObjectStore, { key, accountId, dataKey, ...set
     accountId: () => current.accountId,
     clock: systemClock,
     random: systemRandom,
-    openHub,
+    openHub: (s3Api, options) => openHub(s3Api, options, mirror),
   };
   const setAccount = (account: Account) => {
     current = open(account);

@@ -44,6 +44,7 @@ import { connectBackups } from './backups/connect-backups.ts';
 import { connectCatalogCopies } from './connect-catalog-copies.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
 import { connectKeys } from './connect-keys.ts';
+import { connectMirror } from './connect-mirror.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { connectTargets } from './connect-targets.ts';
 import { connectWebhooks } from './connect-webhooks.ts';
@@ -126,19 +127,19 @@ async function startInto(
   stack.adopt(startHubCleanup(storeOf({ ...started, sites }), parts), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const notifier = await connectWebhooks(stack, parts);
-  const consoleAddress = consoleAddressOf(options);
-  const s3 = await serveS3({ ...parts, ...account.current, sites, limits: shares.s3Api, console: consoleAddress });
+  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites }));
+  const console = consoleAddressOf(options);
+  const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
   stack.defer(() => s3.drain(options.drainTimeoutMs));
   const { endpoint, backend } = await announce(opened, s3.address, options);
   warnAboutConfiguration(opened, started.storage, options);
   const writeQuorum = defaultQuorum(store.copies);
-  const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress, adminUrl: () => admin };
+  const host: ConsoleHost = { ...parts, sites, endpoint, consoleAddress: console, adminUrl: () => admin };
   const service = createAdminService({
     console: consoleService(host),
-    signOn: options.signOn,
     ...storageParts(opened, started),
-    history: opened.history,
+    ...{ signOn: options.signOn, history: opened.history },
     catalogCopies: connectCatalogCopies(stack, parts),
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
@@ -147,7 +148,7 @@ async function startInto(
     endpoint: () => endpoint,
     front: () => s3.status(),
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    ...{ sites, arbiter, backups, notifier, targets: connectTargets(stack, parts) },
+    ...{ sites, arbiter, backups, notifier, mirror, targets: connectTargets(stack, parts) },
   });
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);

@@ -12,6 +12,7 @@ import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
+import { printMirror } from './mirror-line.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
@@ -92,6 +93,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),
     printWebhooks(store.webhooks),
+    printMirror(store.mirror, systemClock.wallMs()),
     describeUploads(store.openUploads),
     store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',
     describeCatalogCopies(store),

@@ -76,7 +76,7 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace): 
     if (!isCopysetError(error, 'format.damaged') && !isQuotaError(error)) throw error;
     await deleteBelow(bucket, repositoryPrefix(place));
   };
-  for await (const upload of uploadsBelow(bucket, incomingPrefix(place))) await abortUpload(bucket, upload);
+  for await (const upload of uploadsBelow(bucket, repositoryPrefix(place))) await abortUpload(bucket, upload);
   await purgeBelow(bucket, incomingPrefix(place));
   await mark(writer, place, all, { isDeleted: true, branches: [], tags: [] }).catch(removeUnmarked);
   await finishRemovals(writer, place);

@@ -1,6 +1,7 @@
 /**
  * Removes what interrupted uploads, commits and deletions have left in a bucket. Other applications may use the same
- * bucket, so this code touches only folders named `.hub/incoming/` and the commits that a repository lists as unlisted.
+ * bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as unlisted,
+ * and the open uploads of a mirror.
  */
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
@@ -9,6 +10,7 @@ import {
   isRepositoryId,
   noOwner,
   type RepositoryPlace,
+  repositoryPrefix,
   repositoryTypes,
 } from '../../hub-format/layout.ts';
 import type { BucketInfo, ObjectStore } from '../../object/store.ts';
@@ -72,7 +74,11 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
 
 async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeMs: number): Promise<void> {
   await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-  const { unlisted = [], isDeleted } = (await cleaner.bucket.readRepository(place))?.document ?? {};
+  const { unlisted = [], isDeleted, upstream } = (await cleaner.bucket.readRepository(place))?.document ?? {};
+  if (upstream !== undefined) {
+    for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
+      if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);
+  }
   if (isDeleted === true) return await finishRemovals(cleaner, place);
   if (unlisted.length === 0) return;
   // A commit that is still running sees the mark, and fails instead of becoming visible without its files.

@@ -61,8 +61,16 @@ async function sendFile(call: HubCall, found: FoundFile): Promise<Reply> {
   return { status, headers, body: { kind: 'buffers', bytes, reader: await readFile(call, found, asked) } };
 }
 
-export async function readFile(call: HubCall, { key, file }: FoundFile, range: RangeRequest | undefined) {
+export async function readFile(call: HubCall, found: FoundFile, range: RangeRequest | undefined) {
+  const { repository, commit, key, file } = found;
   const reader = await openFile(call, { key, file, range });
+  if (reader === undefined && repository.document.upstream !== undefined) {
+    const { type, id, isPrivate } = repository;
+    const target = { place: { type, id, isPrivate }, commit: commit.id, file };
+    if (call.fetchFile !== undefined) return await call.fetchFile(target, resolveRange(range, file.size));
+    const problem = `${file.path} of ${id} has not been fetched, and this server may not fetch it`;
+    throw hubError('FileDamaged', `${problem}. Its options hub-upstream and hub-repositories decide that`);
+  }
   if (reader === undefined) {
     const problem = `s3://${call.bucket.name}/${key} was deleted or replaced over S3`;
     throw hubError('FileDamaged', `${problem}. Restore that object, or upload the file in a new commit`);

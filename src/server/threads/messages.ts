@@ -180,6 +180,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
   forward: { args: 2, options: { key: true, changes: true, body: true } },
+  askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: {} },
   acquireLock: { args: 1, options: { owner: true } },
   renewLock: { args: 1, options: {} },

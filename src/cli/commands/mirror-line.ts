@@ -1,0 +1,14 @@
+/** The line of `status` about the hub's mirror. */
+import type { MirrorStatus } from '../../admin/mirror-status.ts';
+import { counted } from '../../base/counted.ts';
+import { printDuration } from '../../command/print.ts';
+
+export function printMirror(mirror: MirrorStatus | undefined, nowMs: number): string {
+  if (mirror === undefined) return '';
+  const { upstream, bucket, lastRequest: last, fetches } = mirror;
+  const ago = `${printDuration(Math.max(0, nowMs - (last?.atMs ?? 0)))} ago`;
+  const health = last?.error === undefined ? `answered ${ago}` : `failed ${ago}`;
+  const work = fetches === 0 ? '' : `; fetching ${counted(fetches, 'file')}`;
+  const state = last === undefined ? 'has not been asked yet' : health;
+  return `Bucket ${bucket} mirrors ${upstream}, which ${state}${work}\n`;
+}

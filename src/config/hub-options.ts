@@ -1,0 +1,34 @@
+/** The part of the table of options (options.ts) for the mirror of the hub. */
+import { option, optional } from './option.ts';
+import { anyText, duration, list, path, type ValueType } from './value.ts';
+
+/** `status` and clients see the URL, so it must not contain a password. */
+const hubUrl: ValueType<string> = {
+  form: 'URL',
+  advice: 'write the URL of a hub without a password, such as https://huggingface.co',
+  read: (text) => (/^https?:\/\/[^@?#\s]+$/.test(text) && URL.canParse(text) ? text : undefined),
+  print: String,
+};
+
+const repositoryPattern: ValueType<string> = {
+  form: 'OWNER/NAME',
+  advice: 'write OWNER/NAME for models and datasets/OWNER/NAME for data sets, where each part may have one *',
+  read: (text) => (/^(?!.*\*[^/]*\*)(?:datasets\/)?[\w.*-]+\/[\w.*-]+$/.test(text) ? text : undefined),
+  print: String,
+};
+
+export const hubOptions = {
+  hubUpstream: optional(hubUrl, 'hub from which missing models and data sets are fetched: `https://huggingface.co`'),
+  hubTokenFile: optional(path, 'file with the token for `hub-upstream`; private and gated repositories need one'),
+  hubBucket: option(anyText('BUCKET'), 'hub', 'the bucket that mirrors `hub-upstream`'),
+  hubRepositories: option(
+    list(repositoryPattern),
+    [],
+    'repositories that may be fetched, such as `meta-llama/*` or `datasets/*/*`; by default all',
+  ),
+  hubRefreshMs: option(
+    duration(0, 30 * 86_400_000),
+    60_000,
+    'how long a mirrored branch is served before `hub-upstream` is asked for its current commit',
+  ),
+} as const;

@@ -1,0 +1,88 @@
+/**
+ * Serves a read of the bucket that mirrors. At the bucket's home, the revision is stored first, and the route then
+ * finds it in the bucket like any other. A sender causes only fetches of what it may read. at-replica.ts serves the
+ * other sites.
+ */
+
+import { commitOfRevision } from '../../hub-format/documents.ts';
+import { isCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
+import type { Reply } from '../../s3/operation.ts';
+import { isHubError } from '../errors.ts';
+import type { Repository } from '../hub-bucket.ts';
+import { followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
+import type { HubCall, Route } from '../route.ts';
+import { xetRepository } from '../xet/tokens.ts';
+import { type AskHome, AtReplica } from './at-replica.ts';
+import { askMirror, isAllowed, isMirror, type MirrorSettings, type RevisionName } from './contract.ts';
+import { followFetch } from './follow-fetch.ts';
+
+export class MirroredReads {
+  readonly #settings: MirrorSettings;
+  readonly #atReplica: AtReplica;
+
+  constructor(settings: MirrorSettings) {
+    this.#settings = settings;
+    this.#atReplica = new AtReplica(settings);
+  }
+
+  /** Any request may be given. One that has nothing to do with the mirror goes straight to its route. */
+  async serve(call: HubCall, route: Route, askHome: AskHome): Promise<Reply> {
+    const name = route.isWrite || call.bucket.name !== this.#settings.bucket ? undefined : repositoryOf(call);
+    if (name === undefined) return await route.handle(call);
+    const { revision = 'main' } = call.params;
+    const repository = await followAlias(call, await readEither(call, name));
+    const { type, id } = repository ?? name;
+    const wanted = { name: { type, id }, revision };
+    if (!(await this.#mayFetch(call, wanted.name, repository))) return await route.handle(call);
+    const commit = repository && (await storedCommit(call, repository, revision));
+    if (call.sites.replicaOf !== undefined)
+      return await this.#atReplica.serve(call, route, { ...wanted, commit, askHome });
+    // A stored commit is served without waiting for the upstream, so the request still counts as load.
+    if (commit === undefined || !isCommitId(revision)) call.stopCountingAsLoad();
+    if (repository === undefined) await this.#add(call, wanted);
+    else await askMirror(call.bucket, 'update', { ...wanted, isStored: commit !== undefined });
+    return await route.handle({ ...call, fetchFile: (file, range) => followFetch(call, file, range) });
+  }
+
+  async #mayFetch(call: HubCall, name: RepositoryName, stored: Repository | undefined): Promise<boolean> {
+    if (stored !== undefined)
+      return isMirror(stored) && isAllowed(this.#settings, name) && (await mayRead(call, stored));
+    // Only the upstream knows to whom a name without an owner belongs.
+    if (name.id.includes('/') && !isAllowed(this.#settings, name)) return false;
+    const may = (isPrivate: boolean) => call.may('s3:GetObject', repositoryKey({ ...name, isPrivate }));
+    return (await may(false)) || (await may(true));
+  }
+
+  /** Stores the first revision of a repository, if the sender may read it in the place where it belongs. */
+  async #add(call: HubCall, { name, revision }: RevisionName): Promise<void> {
+    const describe = (asked: string) => askMirror(call.bucket, 'describe', { name, revision: asked });
+    let missing: unknown;
+    const info = await describe(revision)
+      .catch((error: unknown) => {
+        if (revision === 'main' || !isHubError(error, 'RevisionNotFound')) throw error;
+        // That error would reveal that a private repository exists.
+        missing = error;
+        return describe('main');
+      })
+      .catch((error: unknown) => {
+        throw isHubError(error, 'RepoNotFound', 'RevisionNotFound') ? unreadable(call, name, false) : error;
+      });
+    const isPrivate = info.isPrivate || info.isGated;
+    const keys = [name.id, info.id].map((id) => repositoryKey({ ...name, id, isPrivate }));
+    if (!isAllowed(this.#settings, { ...name, id: info.id })) throw unreadable(call, name, false);
+    if (!(await call.may('s3:GetObject', ...keys))) throw unreadable(call, name, info.isGated && !info.isPrivate);
+    if (missing !== undefined) throw missing;
+    await askMirror(call.bucket, 'update', { name, revision, info, isStored: false });
+  }
+}
+
+/** Returns the repository that the path names. Xet downloads have it in a single segment. */
+function repositoryOf(call: HubCall): RepositoryName | undefined {
+  if (call.path.startsWith('/xet/read/')) return xetRepository(call);
+  return call.params.id === undefined ? undefined : nameOf(call);
+}
+
+async function storedCommit({ bucket }: HubCall, repository: Repository, revision: string) {
+  const id = commitOfRevision(repository.document, revision);
+  return id === undefined ? undefined : (await bucket.readCommit(repository, id))?.id;
+}

@@ -1,0 +1,115 @@
+/**
+ * Decides when the upstream is asked about a revision. Requests for the same revision share one question and its
+ * answer. A client whose revision is stored hardly waits for the upstream, and never sees its failures.
+ */
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { deadline, settlesWithin } from '../../base/clock.ts';
+import { dropOldest } from '../../base/recent-ids.ts';
+import type { RevisionInfo } from '../../hub-client/answers.ts';
+import { refusalOf } from '../../hub-client/failure.ts';
+import { isCommitId } from '../../hub-format/layout.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import type { MirrorContext } from './context.ts';
+import type { Cause, RevisionName, Update } from './contract.ts';
+import { FairSlots } from './fair-slots.ts';
+import { makePrivate } from './make-private.ts';
+import { storeRevision } from './store-revision.ts';
+
+/** How long a stored branch waits for news. Clients give up after ten seconds, and a replica may be in between. */
+const maxWaitMs = 2000;
+/** How long a refusal and another failure are repeated to clients whose revision is not stored. */
+const keptMs = { refusal: 10_000, failure: 1000 };
+const maxQuestions = 10_000;
+const describeTimeoutMs = 60_000;
+
+type Question<T> = {
+  readonly answer: Promise<T>;
+  readonly askedAtMs: number;
+  ended?: { readonly atMs: number; readonly kind: 'success' | keyof typeof keptMs };
+};
+
+export class Revisions {
+  readonly #context: MirrorContext;
+  readonly #slots = new FairSlots('questions to the upstream hub', 16);
+  readonly #descriptions = new Map<string, Question<RevisionInfo>>();
+  readonly #updates = new Map<string, Question<void>>();
+
+  constructor(context: MirrorContext) {
+    this.#context = context;
+  }
+
+  describe(request: RevisionName, cause: Cause, { signal }: CallOptions): Promise<RevisionInfo> {
+    const question = this.#ask(
+      this.#descriptions,
+      { request, cause, keptMs: { ...keptMs, success: keptMs.refusal } },
+      (bucket) => this.#describe(request, bucket.options),
+    );
+    return raceAbort(question.answer, signal);
+  }
+
+  async update(request: Update, cause: Cause, { signal }: CallOptions): Promise<undefined> {
+    const { clock, upstream, settings } = this.#context;
+    const { refreshMs: ms } = settings;
+    const kept = request.isStored ? { success: ms, refusal: ms, failure: ms } : { ...keptMs, success: 0 };
+    const question = this.#ask(this.#updates, { request, cause, keptMs: kept }, (bucket) =>
+      this.#update(request, bucket),
+    );
+    if (!request.isStored) await raceAbort(question.answer, signal);
+    // A commit never changes. The upstream is still asked, because the repository may have become gated.
+    else if (question.ended === undefined && !isCommitId(request.revision) && upstream.last?.error === undefined) {
+      const leftMs = question.askedAtMs + maxWaitMs - clock.monotonicMs();
+      if (leftMs > 0) await settlesWithin(question.answer, leftMs, { clock, signal });
+    }
+    return undefined;
+  }
+
+  /** Returns the running or recent question about the revision, or starts a new one. */
+  #ask<T>(
+    questions: Map<string, Question<T>>,
+    { request, cause, keptMs: kept }: Asking,
+    work: (bucket: HubBucket) => Promise<T>,
+  ) {
+    const { clock, settings, run } = this.#context;
+    const key = `${request.name.type}/${request.name.id} ${request.revision}`;
+    const askedAtMs = clock.monotonicMs();
+    const earlier = questions.get(key);
+    const { ended } = earlier ?? {};
+    if (earlier && (!ended || askedAtMs - ended.atMs < Math.min(kept[ended.kind], settings.refreshMs))) return earlier;
+    const answer = run(cause, (bucket) => this.#slots.use(cause, () => work(bucket), bucket.options));
+    const question: Question<T> = { answer, askedAtMs };
+    const end = (kind: keyof Asking['keptMs']) => {
+      question.ended = { atMs: clock.monotonicMs(), kind };
+    };
+    answer.then(
+      () => end('success'),
+      (error: unknown) => end(refusalOf(error) === undefined ? 'failure' : 'refusal'),
+    );
+    questions.delete(key);
+    dropOldest(questions.set(key, question), maxQuestions);
+    return question;
+  }
+
+  async #describe({ name, revision }: RevisionName, options: CallOptions): Promise<RevisionInfo> {
+    const { upstream, clock } = this.#context;
+    upstream.throwIfPaused();
+    using limit = deadline(clock, describeTimeoutMs, 'the request to the upstream hub', options);
+    return await upstream.metadata.describe(name, revision, { signal: limit.signal });
+  }
+
+  async #update(request: Update, bucket: HubBucket): Promise<void> {
+    try {
+      const info = request.info ?? (await this.#describe(request, bucket.options));
+      await storeRevision(this.#context, bucket, { ...request, info });
+    } catch (error) {
+      if (refusalOf(error) === 'GatedRepo') await makePrivate(bucket, request.name, { isGated: true });
+      throw error;
+    }
+  }
+}
+
+type Asking = {
+  readonly request: RevisionName;
+  readonly cause: Cause;
+  /** For how long each kind of result is good enough for this request. */
+  readonly keptMs: Readonly<Record<'success' | keyof typeof keptMs, number>>;
+};

@@ -1,0 +1,77 @@
+/** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
+import { CopysetError } from '../../base/errors.ts';
+import type { RevisionInfo } from '../../hub-client/answers.ts';
+import type { RepositoryDocument } from '../../hub-format/documents.ts';
+import { isCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import { readEither } from '../lookup.ts';
+import type { MirrorContext } from './context.ts';
+import { isMirror, type RevisionName } from './contract.ts';
+import { makePrivate } from './make-private.ts';
+
+/** Clients choose which branches and tags are stored. Beyond this number, the one that was changed longest ago goes. */
+const maxRefs = 1000;
+const maxAttempts = 10;
+
+type Described = RevisionName & { readonly info: RevisionInfo };
+
+export async function storeRevision(context: MirrorContext, bucket: HubBucket, request: Described): Promise<void> {
+  const { name, revision, info } = request;
+  const named = await readEither({ bucket }, name);
+  // A repository that is stored keeps its name after a rename, because S3 clients use its keys.
+  const target = named === undefined || named.document.aliasOf !== undefined ? { ...name, id: info.id } : name;
+  if (info.isPrivate || info.isGated) await makePrivate(bucket, target, info);
+  const stored = await readEither({ bucket }, target);
+  const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
+  const empty = emptyDocument(context, info);
+  if (stored === undefined || isMirror(stored)) {
+    if ((await bucket.readCommit(place, info.commit)) === undefined) await storeCommit(context, bucket, place, info);
+    const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
+    await changeMirror(bucket, place, (document) => withRef(own(document), revision, info.commit));
+  }
+  if (target.id === name.id) return;
+  const alias = { ...name, isPrivate: named?.isPrivate ?? place.isPrivate };
+  const isSettled = ({ aliasOf = target.id }: RepositoryDocument) => aliasOf === target.id;
+  await changeMirror(bucket, alias, (document) =>
+    document && isSettled(document) ? document : { ...empty, aliasOf: target.id },
+  );
+}
+
+function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate }: RevisionInfo): RepositoryDocument {
+  const createdAt = new Date(clock.wallMs()).toISOString();
+  const gate = isGated && !isPrivate && { isGated };
+  return { format: 1, createdAt, upstream: upstream.metadata.endpoint, ...gate, branches: [], tags: [] };
+}
+
+async function storeCommit(context: MirrorContext, bucket: HubBucket, place: RepositoryPlace, info: RevisionInfo) {
+  const { metadata } = context.upstream;
+  const files = await metadata.listFiles(place, info.commit, { signal: bucket.options.signal });
+  const nowMs = context.clock.wallMs();
+  const createdAt = new Date(Math.max(0, Math.min(nowMs, info.modifiedAtMs ?? nowMs))).toISOString();
+  const title = `Mirrored from ${metadata.endpoint}`;
+  await bucket.writeCommit(place, { format: 1, id: info.commit, title, createdAt, files });
+}
+
+type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;
+
+/** Writes nothing if `change` returns its argument, or if a local repository has taken the name. */
+async function changeMirror(bucket: HubBucket, place: RepositoryPlace, change: Change): Promise<void> {
+  for (let attempts = 0; attempts < maxAttempts; attempts++) {
+    const stored = await readEither({ bucket }, place);
+    if (stored !== undefined && (!isMirror(stored) || stored.isPrivate !== place.isPrivate)) return;
+    const document = change(stored?.document);
+    if (document === stored?.document || (await bucket.writeRepository(stored ?? place, document))) return;
+  }
+  throw new CopysetError('busy', `The mirror of ${place.id} has changed ${maxAttempts} times during one request`);
+}
+
+/** The upstream does not say whether a plain name is a branch or a tag. It is stored as a branch. */
+function withRef(document: RepositoryDocument, revision: string, commit: string): RepositoryDocument {
+  const list = revision.startsWith('refs/tags/') ? 'tags' : 'branches';
+  const name = revision.replace(/^refs\/(?:heads|tags)\//, '');
+  const refs = document[list];
+  if (isCommitId(revision) || refs.some((ref) => ref.name === name && ref.commit === commit)) return document;
+  const others = refs.filter((ref) => ref.name !== name);
+  if (others.length >= maxRefs) others.splice(others[0]?.name === 'main' ? 1 : 0, 1);
+  return { ...document, [list]: [...others, { name, commit }] };
+}

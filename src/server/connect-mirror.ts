@@ -1,0 +1,37 @@
+/** Starts the hub's mirror, if the operator has named an upstream. */
+import { readFile } from 'node:fs/promises';
+import { systemClock } from '../base/clock.ts';
+import { CopysetError } from '../base/errors.ts';
+import { systemRandom } from '../base/random.ts';
+import { hubOptions } from '../config/hub-options.ts';
+import { checkBucketName } from '../object/names.ts';
+import type { ObjectStore } from '../object/store.ts';
+import { mirrorMetrics } from './monitoring/mirror-metrics.ts';
+import type { Monitoring } from './monitoring/monitoring.ts';
+import type { ServerOptions } from './running-server.ts';
+
+type Parts = { readonly options: ServerOptions; readonly monitoring: Monitoring };
+
+/** The upstream is not asked, so that its outage cannot delay the start. */
+export async function connectMirror(stack: AsyncDisposableStack, parts: Parts, store: ObjectStore) {
+  const { hubUpstream: url, hubTokenFile, hubRepositories: repositories = [] } = parts.options;
+  const { hubBucket: bucket = hubOptions.hubBucket.default } = parts.options;
+  const { hubRefreshMs: refreshMs = hubOptions.hubRefreshMs.default } = parts.options;
+  const { log, metrics } = parts.monitoring;
+  const counters = mirrorMetrics(metrics);
+  if (url === undefined) return undefined;
+  checkBucketName(bucket);
+  const token = hubTokenFile && (await readToken(hubTokenFile));
+  const services = { store, log, counters, clock: systemClock, random: systemRandom };
+  const { Mirror } = await import('../hub/mirror/mirror.ts');
+  const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
+  return stack.adopt(mirror, () => mirror.stop());
+}
+
+async function readToken(path: string): Promise<string> {
+  const text = await readFile(path, 'utf8').catch((cause: Error) => {
+    throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}`, { cause });
+  });
+  if (/^[!-~]+$/.test(text.trim())) return text.trim();
+  throw new CopysetError('request.invalid', `${path} must contain a token for the upstream hub, and nothing else`);
+}

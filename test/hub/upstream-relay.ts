@@ -1,0 +1,87 @@
+/** Stands between a mirror and its upstream. It records requests, and can refuse, stall, cut or corrupt responses. */
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import type { AddressInfo } from 'node:net';
+
+export type Relayed = { readonly path: string; readonly range: string | undefined; readonly token: string | undefined };
+
+export class UpstreamRelay implements Disposable {
+  readonly requests: Relayed[] = [];
+  /** Answers all requests with this status instead, or closes their connections, or never answers them. */
+  failure: number | 'reset' | 'hang' | undefined;
+  /** The next download ends after this many bytes. */
+  cutAfter: number | undefined;
+  /** Flips a bit in each download. */
+  corrupts = false;
+  /** Is added to each description of a revision. */
+  description: object = {};
+  /** Maps old names of repositories to their current ones. */
+  readonly renamed = new Map<string, string>();
+  readonly #target: string;
+  readonly #server: Server;
+  #stall: { readonly bytes: number; readonly until: Promise<void> } | undefined;
+
+  private constructor(target: string) {
+    this.#target = target;
+    this.#server = createServer((request, response) => {
+      this.#relay(request, response).catch(() => response.destroy());
+    }).listen(0, '127.0.0.1');
+  }
+
+  /** `target` is the endpoint of a hub. */
+  static async start(target: string): Promise<UpstreamRelay> {
+    const relay = new UpstreamRelay(target);
+    await once(relay.#server, 'listening');
+    return relay;
+  }
+
+  get url(): string {
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  /** Returns one line for each download so far: the name of the file, and the range if there was one. */
+  get downloads(): string[] {
+    const files = this.requests.filter(({ path }) => path.includes('/resolve/'));
+    return files.map(({ path, range = '' }) => `${path.split('/').at(-1)} ${range}`.trim());
+  }
+
+  /** The next download stops after this many bytes, until the returned function is called. */
+  stallAfter(bytes: number): () => void {
+    const { promise: until, resolve } = Promise.withResolvers<void>();
+    this.#stall = { bytes, until };
+    return resolve;
+  }
+
+  [Symbol.dispose](): void {
+    this.#server.close().closeAllConnections();
+  }
+
+  async #relay({ url: path = '', headers }: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { range, authorization } = headers;
+    this.requests.push({ path, range, token: authorization?.replace('Bearer ', '') });
+    if (this.failure === 'hang') return;
+    if (this.failure === 'reset') return void response.destroy();
+    if (this.failure !== undefined) return void response.writeHead(this.failure).end();
+    for (const [old, current] of this.renamed)
+      if (path.includes(`/models/${old}/`))
+        return void response.writeHead(307, { location: path.replace(old, current) }).end();
+    const sent = { 'accept-encoding': 'identity', ...(range && { range }), ...(authorization && { authorization }) };
+    const answer = await fetch(this.#target + path, { headers: sent });
+    const kept = [...answer.headers].filter(([name]) => /^(?:content-range$|x-error-)/.test(name));
+    response.writeHead(answer.status, { ...Object.fromEntries(kept), 'x-xet-hash': 'of the upstream' });
+    if (answer.ok && path.includes('/revision/'))
+      response.end(JSON.stringify({ ...((await answer.json()) as object), ...this.description }));
+    else if (answer.ok && path.includes('/resolve/')) await this.#sendFile(await answer.bytes(), response);
+    else response.end(await answer.bytes());
+  }
+
+  async #sendFile(bytes: Uint8Array, response: ServerResponse): Promise<void> {
+    const [stall, cutAfter] = [this.#stall, this.cutAfter];
+    [this.#stall, this.cutAfter] = [undefined, undefined];
+    if (this.corrupts) bytes[0] = (bytes[0] ?? 0) ^ 1;
+    if (cutAfter !== undefined) return void response.write(bytes.subarray(0, cutAfter), () => response.socket?.end());
+    if (stall !== undefined) response.write(bytes.subarray(0, stall.bytes));
+    await stall?.until;
+    response.end(bytes.subarray(stall?.bytes ?? 0));
+  }
+}
