@@ -18,6 +18,7 @@ const programs = {
   'bench:calls': ['bench/calls/main.ts'],
   'bench:engines': ['bench/engines/main.ts'],
   'bench:repair': ['bench/repair/main.ts'],
+  'bench:cluster': ['bench/cluster/main.ts'],
   'bench:nodes': ['bench/nodes/main.ts'],
   'bench:sites': ['bench/sites/main.ts'],
   'bench:backup': ['bench/backup/main.ts'],

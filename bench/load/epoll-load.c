@@ -3,7 +3,9 @@
  * beforehand, changes their bodies, lets the kernel discard the responses, and measures the time. plan.ts writes the file
  * with the requests, and program.ts starts this program.
  *
- *   epoll-load PLAN PORT CONNECTIONS MILLISECONDS LIMIT [cut]
+ *   epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut]
+ *
+ * The connections go to the hosts in turn.
  *
  * The requests are repeated until the time is over or LIMIT (unless 0) requests were sent. Requests in progress are then
  * completed, or with `cut` cancelled and counted. The result is one line of JSON. The latency includes only successful
@@ -42,11 +44,13 @@ enum {
   max_head_bytes = 16384,
   chunk_bytes = 1 << 18,
   statuses = 600,
+  max_servers = 64,
   stalled_after_ms = 120000,
 };
 
 struct connection {
   int fd;
+  struct sockaddr_in server;
   enum { idle, sending, in_head, in_sized_body, in_chunked_body } state;
   const struct request *request;
   uint64_t started_ns, sent_bytes, stamped_bytes, received_bytes, left_bytes;
@@ -61,7 +65,8 @@ struct connection {
 static const char *plan;
 static const struct request *requests;
 static uint64_t request_count, sent_requests, limit, started_ns, ended_ns, deadline_ns, run_stamp, next_stamp;
-static struct sockaddr_in server;
+static struct sockaddr_in servers[max_servers];
+static int server_count;
 static int epoll, active;
 static float *took_ms;
 static uint64_t took_count, took_capacity;
@@ -96,7 +101,7 @@ static void fill_randomly(unsigned char *bytes, size_t count, uint64_t seed) {
 static void open_connection(struct connection *to) {
   int one = 1;
   to->fd = socket(AF_INET, SOCK_STREAM, 0);
-  if (to->fd < 0 || connect(to->fd, (struct sockaddr *)&server, sizeof server) < 0) fail("connect");
+  if (to->fd < 0 || connect(to->fd, (struct sockaddr *)&to->server, sizeof to->server) < 0) fail("connect");
   setsockopt(to->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
   if (fcntl(to->fd, F_SETFL, O_NONBLOCK) < 0) fail("fcntl");
   struct epoll_event event = {.events = EPOLLIN | EPOLLOUT | EPOLLET, .data.ptr = to};
@@ -282,6 +287,7 @@ static void run(int connections) {
   for (int at = 0; at < connections; at++) {
     all[at].window = allocate(window_bytes);
     fill_randomly(all[at].window, window_bytes, run_stamp + at * 0x9e3779b97f4a7c15ull);
+    all[at].server = servers[at % server_count];
     open_connection(&all[at]);
   }
   started_ns = now_ns(CLOCK_MONOTONIC);
@@ -345,10 +351,23 @@ static void print_outcome(void) {
   printf("}}\n");
 }
 
+static void read_servers(char *text) {
+  char *port = strchr(text, ':');
+  errno = EINVAL;
+  if (port == NULL) fail(text);
+  *port++ = 0;
+  for (char *host = strtok(text, ","); host != NULL && server_count < max_servers; host = strtok(NULL, ",")) {
+    struct sockaddr_in *server = &servers[server_count++];
+    *server = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(atoi(port))};
+    if (inet_pton(AF_INET, host, &server->sin_addr) != 1) fail(host);
+  }
+  if (server_count == 0) fail("no host");
+}
+
 int main(int count, char **values) {
   cuts = count == 7 && strcmp(values[6], "cut") == 0;
   if (count != 6 && !cuts)
-    return fprintf(stderr, "Error: use: epoll-load PLAN PORT CONNECTIONS MILLISECONDS LIMIT [cut]\n"), 2;
+    return fprintf(stderr, "Error: use: epoll-load PLAN HOST,...:PORT CONNECTIONS MILLISECONDS LIMIT [cut]\n"), 2;
   int file = open(values[1], O_RDONLY);
   struct stat about;
   if (file < 0 || fstat(file, &about) < 0) fail(values[1]);
@@ -356,9 +375,7 @@ int main(int count, char **values) {
   if (plan == MAP_FAILED) fail("mmap");
   memcpy(&request_count, plan, sizeof request_count);
   requests = (const struct request *)(plan + sizeof request_count);
-  server.sin_family = AF_INET;
-  server.sin_port = htons(atoi(values[2]));
-  server.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
+  read_servers(values[2]);
   deadline_ns = strtoull(values[4], NULL, 10) * 1000000ull;
   limit = strtoull(values[5], NULL, 10);
   run_stamp = now_ns(CLOCK_REALTIME);

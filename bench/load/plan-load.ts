@@ -5,16 +5,17 @@
 import { type FileHandle, open } from 'node:fs/promises';
 import { setTimeout as wait } from 'node:timers/promises';
 import { percentile } from '../statistics.ts';
-import { loopback } from '../targets/server-process.ts';
 import { BodyMaker } from './bodies.ts';
 import { HttpConnection } from './http-connection.ts';
 import { type Row, readAt, readRows } from './plan.ts';
 import type { PlanOutcome } from './program.ts';
 
-const [planPath = '', ...rest] = process.argv.slice(2);
-const numbers = rest.slice(0, 4);
-const [cuts, isTls] = ['cut', 'tls'].map((flag) => rest.includes(flag, 4));
-const [port = 0, connections = 0, milliseconds = 0, limit = 0] = numbers.map(Number);
+const [planPath = '', servers = '', ...rest] = process.argv.slice(2);
+const numbers = rest.slice(0, 3);
+const [cuts, isTls] = ['cut', 'tls'].map((flag) => rest.includes(flag, 3));
+const [hostList = '', portText] = servers.split(':');
+const [hosts, port] = [hostList.split(','), Number(portText)];
+const [connections = 0, milliseconds = 0, limit = 0] = numbers.map(Number);
 
 class Tally {
   readonly tookMs: number[] = [];
@@ -63,12 +64,13 @@ async function run(file: FileHandle): Promise<PlanOutcome> {
   const startedMs = performance.now();
   const left = turns(rows, startedMs + milliseconds);
   const tally = new Tally();
-  const work = Array.from({ length: connections }, async () => {
+  const work = Array.from({ length: connections }, async (_, at) => {
+    const host = hosts[at % hosts.length] as string;
     const bodies = new Bodies(file);
-    let connection = await HttpConnection.open(loopback, port, isTls);
+    let connection = await HttpConnection.open(host, port, isTls);
     const reopen = async () => {
       connection.close();
-      connection = await HttpConnection.open(loopback, port, isTls);
+      connection = await HttpConnection.open(host, port, isTls);
     };
     for (const { row, number } of left) {
       const body = await bodies.of(row, number);

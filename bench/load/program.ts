@@ -32,6 +32,8 @@ export type LoadProgram = { readonly command: readonly string[]; readonly isNati
 
 export type PlanRun = {
   readonly plan: string;
+  /** The connections go to these addresses in turn. The default is the loopback address. */
+  readonly hosts?: readonly string[];
   readonly port: number;
   readonly connections: number;
   readonly milliseconds: number;
@@ -64,13 +66,13 @@ export function loadProgram(cacheFolder: string, { compiler = 'cc' } = {}): Load
 /** `under` is a command that starts another one, such as `taskset`. */
 export async function runPlan(
   { command }: LoadProgram,
-  { plan, port, connections, milliseconds, limit = 0, cuts = false, isTls = false }: PlanRun,
+  { plan, hosts = ['127.0.0.1'], port, connections, milliseconds, limit = 0, cuts = false, isTls = false }: PlanRun,
   { under = [], signal }: { readonly under?: readonly string[]; readonly signal: AbortSignal },
 ): Promise<PlanOutcome> {
-  const numbers = [port, connections, milliseconds, limit].map(String);
+  const numbers = [connections, milliseconds, limit].map(String);
   const program = isTls ? nodeProgram : command;
   const flags = [...(cuts ? ['cut'] : []), ...(isTls ? ['tls'] : [])];
-  const [file = '', ...args] = [...under, ...program, plan, ...numbers, ...flags];
+  const [file = '', ...args] = [...under, ...program, plan, `${hosts.join()}:${port}`, ...numbers, ...flags];
   try {
     const { stdout } = await execute(file, args, { signal });
     return JSON.parse(stdout) as PlanOutcome;

@@ -1,25 +1,19 @@
 /**
- * Measures a site of three nodes on local disks: `npm run bench:nodes -- [--quick] [--repeats N] [--catalog URL]
- * [--write]`. It compares PUT and GET with a single process, kills and stops each node under load, and reports the peak
- * memory of the nodes. The exit code is 1 if a request has failed.
+ * Measures a site of three nodes on local disks: `npm run bench:nodes -- [--quick] [--catalog URL] [--write]`. It
+ * kills and stops each node under load, and reports the peak memory of the nodes. The exit code is 1 if a request has
+ * failed.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { KiB, MiB } from '../../src/base/units.ts';
-import { S3Client } from '../../test/support/client.ts';
-import { startDev } from '../../test/support/dev-process.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { bucket } from '../load/endpoint.ts';
 import { loadText, machine } from '../machine.ts';
-import { accessTo, compareLoad, type Effort, type Load, type ObjectAccess } from '../object-rates.ts';
 import { writeResult } from '../results-file.ts';
 import { formatFixed, formatWhole } from '../statistics.ts';
 import { measureOutage, type Phases, type TimedRequest } from './outage.ts';
-import { Site, type SiteNode } from './site.ts';
-
-type Server = Pick<SiteNode, 'target' | 'client'>;
+import { Site } from './site.ts';
 
 const budgetMiB = 512;
 /** A node may use this much in addition to its memory budget. */
@@ -28,45 +22,10 @@ const memory = ['--memory-bytes', `${budgetMiB}MiB`];
 /** This is longer than the slowest acceptable request, and long enough for another node to become the coordinator. */
 const downMs = 12_000;
 
-const loads: readonly Load[] = [
-  { name: '4 KiB', bytes: 4 * KiB, objects: 1500, warmUpObjects: 3000, atOnce: 24 },
-  { name: '64 MiB', bytes: 64 * MiB, objects: 6, warmUpObjects: 3, atOnce: 6 },
-];
-
 const endings = [
   { name: 'killed', signal: 'SIGKILL', goalMs: 10_000 },
   { name: 'stopped cleanly', signal: 'SIGTERM', goalMs: 2_000 },
 ] as const;
-
-/**
- * Sends each request to the next server, as a load balancer does. A large object gets a new connection: preparing the
- * bodies blocks this process for so long that it could miss the server closing an idle one.
- */
-function accessInTurn(servers: readonly Server[], { bytes }: Load): ObjectAccess {
-  let turn = 0;
-  const withNext = async <T>(request: (access: ObjectAccess) => Promise<T>) => {
-    const { target, client } = servers[turn++ % servers.length] as Server;
-    using fresh = bytes > MiB ? new S3Client(target) : undefined;
-    return await request(accessTo(fresh ?? client, bucket));
-  };
-  return {
-    put: (key, body) => withNext((access) => access.put(key, body)),
-    get: (key) => withNext((access) => access.get(key)),
-  };
-}
-
-async function speedTable(site: Site, directory: string, effort: Effort): Promise<string> {
-  await using single = await startDev(directory, '--volumes', '3', ...memory);
-  using client = new S3Client(single.ready);
-  await client.createBucket(bucket);
-  const rows: string[][] = [];
-  for (const load of loads) {
-    console.error(`Measuring objects of ${load.name}`);
-    const other = accessInTurn([{ target: single.ready, client }], load);
-    rows.push(...(await compareLoad({ ours: accessInTurn(site.nodes, load), other }, load, effort)));
-  }
-  return markdownTable(['request', 'three nodes', 'one process', 'ratio (least .. most)'], rows);
-}
 
 /** Ends each of the nodes in both ways. One of them is the coordinator. */
 async function outageTable(site: Site, names: readonly string[]): Promise<string> {
@@ -116,11 +75,9 @@ const { values } = parseArgs({
   options: {
     quick: { type: 'boolean', default: false },
     write: { type: 'boolean', default: false },
-    repeats: { type: 'string', default: '3' },
     catalog: { type: 'string' },
   },
 });
-const effort = values.quick ? { repeats: 1, share: 1 / 6 } : { repeats: Number(values.repeats), share: 1 };
 const loadBefore = loadText();
 await using cleanUp = new AsyncDisposableStack();
 const folder = await mkdtemp(join(tmpdir(), 'copyset-bench-nodes-'));
@@ -133,12 +90,11 @@ cleanUp.defer(() => {
 });
 await site.untilSafe();
 await site.nodes[0]?.client.createBucket(bucket);
-const speed = await speedTable(site, join(folder, 'single'), effort);
 const names = site.nodes.map(({ name }) => name);
 const outages = await outageTable(site, values.quick ? names.slice(0, 1) : names);
 await site.recordPeaks();
 isComplete = true;
 const about = `${machine()}; load average before ${loadBefore}, after ${loadText()}`;
-const result = [outages, memoryTable(site), speed, about].join('\n\n');
+const result = [outages, memoryTable(site), about].join('\n\n');
 console.log(result);
 if (values.write) await writeResult('nodes', result);

@@ -1,16 +1,13 @@
 /** A site of three nodes with one volume each, started with `copyset dev --nodes`. */
 import { join } from 'node:path';
-import { setTimeout as wait } from 'node:timers/promises';
 import { connectAdmin } from '../../src/admin/client.ts';
 import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { type DevProcess, startDev } from '../../test/support/dev-process.ts';
 import type { NodeEvent, SiteReady } from '../../test/support/dev-site.ts';
+import { until } from '../../test/support/until.ts';
 import { usageOf } from '../process-usage.ts';
 
 export type SiteNode = { readonly name: string; readonly target: S3Target; readonly client: S3Client };
-
-const safeWithinMs = 300_000;
-const pollMs = 250;
 
 export class Site {
   readonly nodes: readonly SiteNode[];
@@ -82,9 +79,4 @@ export class Site {
     const lines = this.#parent.out.split('\n').slice(1, -1);
     return lines.map((line) => JSON.parse(line) as NodeEvent).findLast((event) => event.name === name);
   }
-}
-
-async function until(what: string, isDone: () => Promise<boolean>): Promise<void> {
-  for (const startedMs = performance.now(); !(await isDone()); await wait(pollMs))
-    if (performance.now() > startedMs + safeWithinMs) throw new Error(`waited ${safeWithinMs / 1000} s for ${what}`);
 }

@@ -5,11 +5,11 @@
 import { realpathSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { expect } from 'vitest';
 import { findPostgres } from '../../../src/storage/catalog/local-postgres.ts';
 import { installIfPossible } from '../../../tools/engines/debian.ts';
 import { whyNoEtcd } from '../../../tools/engines/etcd.ts';
 import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
+import { until } from '../../support/until.ts';
 import type { Machine } from './machine.ts';
 import type { Network } from './network.ts';
 
@@ -130,9 +130,12 @@ async function waitForLeader(members: readonly Machine[], find: FindLeader): Pro
   let leader: Machine | undefined;
   const isFound = async () => {
     leader = members[await find(members)];
-    return leader !== undefined || members.map(({ name, log }) => `${name}:\n${log.slice(-3_000)}`).join('\n');
+    return leader !== undefined;
   };
-  await expect.poll(isFound, { timeout: 180_000, interval: 250 }).toBe(true);
+  await until('a leader', isFound, { withinMs: 180_000 }).catch((cause: unknown) => {
+    const logs = members.map(({ name, log }) => `${name}:\n${log.slice(-3_000)}`);
+    throw new Error(`the database has no leader\n${logs.join('\n')}`, { cause });
+  });
   return leader as Machine;
 }
 

@@ -10,8 +10,8 @@ import { mkdir } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { expect } from 'vitest';
 import { hasEnded } from '../../../tools/engines/child.ts';
+import { until } from '../../support/until.ts';
 
 /** Runs a command, and returns its output. Rejects if it fails. */
 export async function run([program = '', ...args]: readonly string[]): Promise<string> {
@@ -91,7 +91,7 @@ export class Machine {
 
   /** Sends the signal to all programs on the machine. */
   signal(signal: NodeJS.Signals): void {
-    for (const pid of this.#programs()) signalIfRunning(pid, signal);
+    for (const pid of this.programs()) signalIfRunning(pid, signal);
     if (signal === 'SIGSTOP') return;
     // nsenter stops itself when its child is stopped.
     for (const pid of processesIn('net', namespaceOf(this.pid, 'net'))) signalIfRunning(pid, 'SIGCONT');
@@ -99,11 +99,11 @@ export class Machine {
 
   /** Kills all programs on the machine, and waits until they have ended. Its network interface keeps answering. */
   async killPrograms(): Promise<void> {
-    const remaining = () => {
+    const haveEnded = () => {
       this.signal('SIGKILL');
-      return this.#programs();
+      return this.programs().length === 0;
     };
-    await expect.poll(remaining, { timeout: 60_000 }).toEqual([]);
+    await until(`the programs of ${this.name} to end`, haveEnded, { withinMs: 60_000, pollMs: 50 });
   }
 
   async stop(): Promise<void> {
@@ -114,7 +114,7 @@ export class Machine {
   }
 
   /** The process ids of the machine's programs as the test sees them, without its first process. */
-  #programs(): number[] {
+  programs(): number[] {
     const all = processesIn('pid', namespaceOf(this.pid, 'pid_for_children'));
     const input = linkOf(`/proc/${this.pid}/fd/0`);
     return all.filter((pid) => linkOf(`/proc/${pid}/fd/0`) !== input);

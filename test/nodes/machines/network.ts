@@ -95,6 +95,21 @@ export class Network {
     return { device, address: this.#addressOf(host), mac: `02:00:00:00:01:${host.toString(16).padStart(2, '0')}` };
   }
 
+  /** Limits the machine's link in both directions. Each end queues packets for 20 ms, and then drops them. */
+  async limit(machine: Machine, megabitsPerSecond: number): Promise<void> {
+    const bucket = ['root', 'tbf', 'rate', `${megabitsPerSecond}mbit`, 'burst', '256kb', 'latency', '20ms'];
+    const port = `port${this.#number}-${machine.address.split('.').at(-1)}`;
+    await run(['tc', 'qdisc', 'replace', 'dev', port, ...bucket]);
+    await run([...machine.under, 'tc', 'qdisc', 'replace', 'dev', 'eth0', ...bucket]);
+  }
+
+  /** Makes all new connections use CUBIC, which is the default of Linux, whatever this machine has chosen. */
+  async useCubic(): Promise<void> {
+    const change = ['ip', 'route', 'change', `${this.#addressOf(0)}/24`, 'congctl', 'cubic', 'dev'];
+    await run([...change, this.#switch]);
+    for (const { under } of this.#machines) await run([...under, ...change, 'eth0']);
+  }
+
   /** No packet passes between the two groups. */
   async cut(left: readonly Machine[], right: readonly Machine[]): Promise<void> {
     await Promise.all([this.dropPackets(left, right), this.dropPackets(right, left)]);

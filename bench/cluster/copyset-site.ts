@@ -1,0 +1,53 @@
+/** A site of Copyset with default settings: one volume in each node, three copies, and a replicated catalog. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { type AdminClient, connectAdmin } from '../../src/admin/client.ts';
+import type { DatabaseKind } from '../../test/nodes/machines/databases.ts';
+import type { Machine } from '../../test/nodes/machines/machine.ts';
+import type { Network } from '../../test/nodes/machines/network.ts';
+import { until } from '../../test/support/until.ts';
+import { serviceKey } from '../../tools/engines/s3-services.ts';
+import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';
+
+const program = fileURLToPath(new URL('../../bin/copyset.mjs', import.meta.url));
+
+/** The site ends with its network. */
+export async function startCopyset(network: Network, count: number, catalog: DatabaseKind): Promise<Cluster> {
+  const database = await catalog.start(network);
+  const nodes = await addNodes(network, count);
+  await database.leader();
+  const secret = join(network.folder, 'secret');
+  await writeFile(secret, serviceKey.secretAccessKey);
+  for (const node of nodes) {
+    node.launch([
+      ...[process.execPath, program, 'serve', '--catalog', database.url, '--listen', `0.0.0.0:${s3Port}`],
+      ...['--dir', join(node.local, 'data'), '--volumes', join(node.local, 'volume')],
+      ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],
+    ]);
+  }
+  const site = { title: 'Copyset', network, nodes, catalog: database.machines };
+  await untilSafe(site);
+  await untilWritable(site);
+  return site;
+}
+
+export function adminOf({ files }: Machine): AdminClient {
+  return connectAdmin(join(files, 'data'));
+}
+
+/** Waits until every node uses all volumes, and no data lacks a copy or is being moved. */
+export async function untilSafe({ nodes }: Cluster): Promise<void> {
+  for (const node of nodes) {
+    const isSafe = async () => {
+      const status = await adminOf(node)
+        .status({})
+        .catch(() => undefined); // The node may still be starting.
+      const active = status?.volumes.filter(({ state }) => state === 'active').length;
+      return active === nodes.length && status?.safety === 'safe' && status.isRebalancing !== true;
+    };
+    await until(`${node.name} to report that the data is safe`, isSafe).catch((cause: unknown) => {
+      throw new Error(`the site is not safe\n${node.log.slice(-3_000)}`, { cause });
+    });
+  }
+}

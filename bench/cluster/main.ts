@@ -1,0 +1,144 @@
+/**
+ * Measures how a site scales, and compares it with other clusters. It needs root.
+ *
+ *   npm run bench:cluster -- [--quick] [--json] [--write] [--repeats N] [--seconds S] [--scaling-seconds S]
+ *                            [--only NAME,...] [--workloads TEXT,...] [--catalog etcd|postgres] [--dir PATH]
+ *
+ * `--only` selects sites for scaling and stores for the comparison. `--workloads` keeps the workloads whose names
+ * contain one of the texts. `--write` replaces the sections of the parts that ran.
+ */
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { parseArgs } from 'node:util';
+import { type DatabaseKind, etcdMembers, patroniPair } from '../../test/nodes/machines/databases.ts';
+import { Network, whyNoNetwork } from '../../test/nodes/machines/network.ts';
+import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
+import { loadText, machine } from '../machine.ts';
+import { installPeer } from '../peers/packages.ts';
+import { peerRows, peerTable } from '../peers/report.ts';
+import { writeResult } from '../results-file.ts';
+import { addNodes, type Cluster, untilWritable } from './cluster.ts';
+import { clusterWorkloads, compare } from './compare.ts';
+import { startCopyset } from './copyset-site.ts';
+import { type IdleRow, measureIdle } from './idle.ts';
+import { otherStores } from './other-stores.ts';
+import { idleTable, requestCosts, requestCostTable, scalingTable } from './report.ts';
+import { measureReads, measureWrites, prepareScaling, type ScalingRow } from './scaling.ts';
+
+const siteSizes: Readonly<Record<string, number>> = { 'scaling-3': 3, 'scaling-6': 6 };
+const names = [...Object.keys(siteSizes), 'copyset', ...Object.keys(otherStores)];
+const catalogs: Readonly<Record<string, DatabaseKind>> = { etcd: etcdMembers, postgres: patroniPair };
+const resultsFile = new URL('../../docs/results/cluster.json', import.meta.url);
+
+function readOptions(args: readonly string[]) {
+  const text = { type: 'string' } as const;
+  const options = { ...commonOptions, only: text, workloads: text, catalog: text, 'scaling-seconds': text };
+  const { values } = parseArgs({ args: [...args], options });
+  const only = values.only?.split(',') ?? names;
+  const unknown = only.find((name) => !names.includes(name));
+  if (unknown !== undefined) throw new Error(`--only names "${unknown}"; there are: ${names.join(', ')}`);
+  const catalog = catalogs[values.catalog ?? 'etcd'];
+  if (catalog === undefined) throw new Error('--catalog must be etcd or postgres');
+  const texts = values.workloads?.split(',') ?? [''];
+  const workloads = clusterWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
+  if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
+  const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 45)));
+  const common = readCommon(values, { repeats: 3, seconds: 2, quickSeconds: 0.5 });
+  const missing = whyNoNetwork() ?? catalog.whyMissing();
+  if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
+  return { ...common, only, catalog, workloads, scalingMs: scalingSeconds * 1000 };
+}
+
+type Options = ReturnType<typeof readOptions>;
+
+const created: Network[] = [];
+
+async function createNetwork(): Promise<Network> {
+  const network = await Network.create();
+  created.push(network);
+  return network;
+}
+
+/** Deletes the files of all machines, which can be many gigabytes. The running measurement then fails. */
+async function interrupt(): Promise<void> {
+  process.on('uncaughtException', () => undefined);
+  await Promise.allSettled(created.map((network) => network[Symbol.asyncDispose]()));
+  process.exit(130);
+}
+
+/** The link is the limit here, and not the machine, so the sites need not take turns. */
+async function measureScaling({ only, catalog, scalingMs }: Options) {
+  const [scaling, idle]: [ScalingRow[], IdleRow[]] = [[], []];
+  for (const count of only.flatMap((name) => siteSizes[name] ?? [])) {
+    console.error(`Measuring ${count} nodes with limited links`);
+    await using network = await createNetwork();
+    const site = await startCopyset(network, count, catalog);
+    idle.push(await measureIdle(site, scalingMs / 3));
+    await prepareScaling(site);
+    scaling.push(await measureReads(site, (scalingMs * 2) / 3), await measureWrites(site, scalingMs));
+  }
+  return { scaling, idle };
+}
+
+/** Installs the other stores, which must happen before this process leaves the real network. */
+async function installOthers({ only }: Options) {
+  const installed = [];
+  for (const [name, store] of Object.entries(otherStores).filter(([each]) => only.includes(each))) {
+    const found = await installPeer(store.package);
+    if ('missing' in found) throw new Error(`${name} cannot be installed: ${found.missing}. Leave it out with --only.`);
+    installed.push({ name, store, ...found });
+  }
+  return installed;
+}
+
+async function compareClusters(options: Options, others: Awaited<ReturnType<typeof installOthers>>) {
+  await using networks = new AsyncDisposableStack();
+  const clusters = new Map<string, Cluster>();
+  if (options.only.includes('copyset'))
+    clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), 3, options.catalog));
+  for (const { name, store, program, version } of others) {
+    const network = networks.use(await createNetwork());
+    const cluster = { title: store.title(version), network, nodes: await addNodes(network, 3), catalog: [] };
+    await store.launch(program, cluster.nodes);
+    await untilWritable(cluster);
+    clusters.set(name, cluster);
+  }
+  const samples = clusters.size === 0 ? [] : await compare(clusters, options.workloads, options);
+  const titles = Array.from(clusters.values(), ({ title }) => title);
+  return { rows: peerRows(samples, titles), costs: requestCosts(samples) };
+}
+
+/** Keeps the results of the parts that did not run. */
+async function saveResults(results: object): Promise<void> {
+  await mkdir(new URL('.', resultsFile), { recursive: true });
+  const before = JSON.parse(await readFile(resultsFile, 'utf8').catch(() => '{}')) as object;
+  const rounded = (_: string, value: unknown) => (typeof value === 'number' ? Number(value.toPrecision(4)) : value);
+  await writeFile(resultsFile, `${JSON.stringify({ ...before, ...results }, rounded, 2)}\n`);
+}
+
+const options = optionsOrExit(readOptions);
+process.env.TMPDIR = options.dir; // The machines keep their files in the temporary folder.
+const others = await installOthers(options);
+process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
+const loadBefore = loadText();
+const { scaling, idle } = await measureScaling(options);
+const { rows, costs } = await compareClusters(options, others);
+const load = `load average before ${loadBefore}, after ${loadText()}`;
+const about = `catalog in ${options.catalog.name}; ${machine()}; ${load}`;
+const effort = `median of ${options.repeats} runs of ${options.cellMs / 1000} s`;
+const sections = [
+  ['scaling', scaling.length > 0 ? [scalingTable(scaling)] : []],
+  ['clusters', rows.length > 0 ? [peerTable(rows), effort] : []],
+  [
+    'site-costs',
+    [...(costs.length > 0 ? [requestCostTable(costs)] : []), ...(idle.length > 0 ? [idleTable(idle)] : [])],
+  ],
+] as const;
+const results = {
+  ...(scaling.length > 0 && { scaling: { about, rows: scaling, idle } }),
+  ...(rows.length > 0 && { clusters: { about: `${effort}; ${about}`, rows, costs } }),
+};
+console.log(options.json ? JSON.stringify(results) : [...sections.flatMap(([, parts]) => parts), about].join('\n\n'));
+if (options.write) {
+  for (const [name, parts] of sections) if (parts.length > 0) await writeResult(name, [...parts, about].join('\n\n'));
+  await saveResults(results);
+}
