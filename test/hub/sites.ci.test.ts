@@ -1,8 +1,9 @@
 /** Downloads from a hub at a replica and at an edge, also while the other site cannot be reached. */
 import { afterAll, expect, test } from 'vitest';
 import { commitKey } from '../../src/hub-format/layout.ts';
-import { startJoinedSites } from '../support/joined-sites.ts';
+import { startJoinedSites, TestSite } from '../support/joined-sites.ts';
 import { TestEdge } from '../support/test-edge.ts';
+import { Reader, startUpstream } from './mirror-setup.ts';
 import {
   allow,
   configPath,
@@ -81,6 +82,20 @@ test("the edge's key and anonymous clients cannot write through an edge, whateve
   for (const ask of [edge.own, edge.anonymous]) expect((await ask(...create)).status).toBe(403);
   expect((await edge.root(...create)).status).toBe(200);
   expect(isLocal(await edge.own('/api/models/team/new/refs'))).toBe(true);
+});
+
+test('a request at an edge makes a mirror fetch a file, which the edge then serves itself', async () => {
+  await using upstream = await startUpstream();
+  await upstream.add('acme/model', { 'w.bin': 'w'.repeat(5000), 'later.bin': 'later' });
+  await using mirror = await TestSite.start('mirror', upstream.settings);
+  await mirror.client().createBucket({ Bucket: 'hub' });
+  await using edge = await TestEdge.start(mirror.admin, 'mirrored', ['hub']);
+  const reader = new Reader(edge.status.endpoint, edge.grant);
+  expect(await reader.text('acme/model/resolve/main/w.bin')).toBe('w'.repeat(5000));
+  await expect
+    .poll(async () => (await reader.get('acme/model/resolve/main/w.bin')).headers.has('x-copyset-view-age'))
+    .toBe(true);
+  expect(await reader.text('acme/model/resolve/main/later.bin')).toBe('later');
 });
 
 test('a replica serves downloads while the home is down, and says why it cannot accept a change', async () => {
