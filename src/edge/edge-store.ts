@@ -177,11 +177,13 @@ class Reads {
       }
       return whole.subarray(range?.from, range?.to);
     };
-    const blocks: Pick<BlockStore, 'read' | 'share' | 'readNow' | 'waitReason'> = {
+    const blocks: Pick<BlockStore, 'read' | 'readOrShare' | 'share' | 'readNow' | 'waitReason' | 'volumeCount'> = {
       read: readBlock,
+      readOrShare: (block, range, options) => readBlock(block, { ...options, range }),
       share: ({ name }, range) => cache.share(name, range),
       readNow: ({ name }, range) => cache.readNow(name, range),
       waitReason: () => 'disks',
+      volumeCount: () => 1,
     };
     const own = { ...context, memory: read.memory, blocks: blocks as BlockStore };
     return new ContentReader(own, read.path, { ...read, record });
