@@ -71,13 +71,14 @@ test.skipIf(missing.length > 0)(title, { timeout: 600_000 }, async () => {
   await expect.poll(() => terminal.shown, { timeout: 60_000 }).toContain('Ctrl-C');
   const [settings = '', ...commands] = indentedLines(terminal.shown.slice(terminal.shown.indexOf('Paste')));
 
-  const see = 'aws s3 ls s3://models; aws s3 rb --force s3://models';
+  const see = 'aws s3 ls s3://models; aws s3 rb --force s3://models; echo $HF_ENDPOINT';
   const pasted = await shell([`PATH=${dirname(aws)}:$PATH`, settings, ...commands, see]);
   expect(pasted).toMatchObject({ code: 0, out: expect.stringContaining(' README.md\n') as unknown });
+  expect(pasted.out).toMatch(/\/_hf\/hub\n$/);
 
   const flow = [boto3, join(root, 'test', 'clients', 'boto3_flow.py'), folder].join(' ');
   // clients/boto3.test.ts runs the same program.
-  if (isFullRun) expect(await shell([settings, `AWS_DEFAULT_REGION=$AWS_REGION ${flow}`])).toMatchObject({ code: 0 });
+  if (isFullRun) expect(await shell([settings, flow])).toMatchObject({ code: 0 });
 
   const status = [settings, commands[0], 'copyset status'].join('\n');
   expect(JSON.parse((await shell([status])).out)).toMatchObject({ state: 'serving', underReplicatedBlocks: 0 });

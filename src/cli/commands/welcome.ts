@@ -130,6 +130,8 @@ function shellSetup(
   const variables = Object.entries({
     AWS_ENDPOINT_URL: reachable(endpoint),
     AWS_REGION: region,
+    // Version 1 of the AWS CLI and boto3 read only this variable.
+    AWS_DEFAULT_REGION: region,
     AWS_ACCESS_KEY_ID: accessKeyId,
     AWS_SECRET_ACCESS_KEY: secretAccessKey,
     COPYSET_DIR: directory,
@@ -148,5 +150,20 @@ Then try any S3 client. Without the AWS CLI, write \`copyset\` in place of \`aws
   aws s3 mb s3://models
   aws s3 cp README.md s3://models/
   copyset status
+
+${hubSteps(options)}`;
+}
+
+/** The line is separate from `shellSetup`, because it takes the user's Hugging Face clients away from their hub. */
+function hubSteps({ hubUpstream, hubBucket = 'hub' }: ServerOptions): string {
+  const bucket = shellWord(hubBucket);
+  const mirror =
+    hubUpstream === undefined
+      ? 'To mirror public models, too, start with `--hub-upstream https://huggingface.co`.'
+      : `It fetches missing models from ${hubUpstream}, and keeps them.`;
+  return `This line makes \`hf\` and \`transformers\` in that terminal use the store as their Hugging Face Hub.
+${mirror}
+
+  copyset mb ${bucket} && eval "$(copyset hub token ${bucket} --export)"
 `;
 }
