@@ -2,10 +2,16 @@
  * Reads repositories as an S3 client, for the commands and the console. Nothing here makes a mirror fetch anything, so
  * the results describe what the bucket holds. An access key sees only the repositories that it may read.
  */
-import { type Commit, type HubFile, parseCommit, parseRepository, type RepositoryDocument } from './documents.ts';
+import {
+  type Commit,
+  commitOfRevision,
+  type HubFile,
+  parseCommit,
+  parseRepository,
+  type RepositoryDocument,
+} from './documents.ts';
 import {
   commitKey,
-  isCommitId,
   isRepositoryId,
   noOwner,
   type RepositoryName,
@@ -70,7 +76,8 @@ export async function readRepository(
 ): Promise<StoredRepository | undefined> {
   const key = repositoryKey(place);
   const text = await reader.readText(key);
-  return text === undefined ? undefined : { ...place, document: parseRepository(text, key) };
+  const document = text === undefined ? undefined : parseRepository(text, key);
+  return document === undefined || document.isDeleted === true ? undefined : { ...place, document };
 }
 
 /** Finds the repository that the Hub API serves under this name: a private one comes first, and aliases count. */
@@ -89,11 +96,11 @@ export async function readCommit(reader: BucketReader, place: RepositoryPlace, i
 }
 
 /** Returns the ids of all stored commits, newest first. The commits of a mirror have no parents that lead to them. */
-export async function listCommits(reader: BucketReader, place: RepositoryPlace): Promise<string[]> {
-  const pages = await Array.fromAsync(reader.list(`${repositoryPrefix(place)}.hub/commits/`, false));
+export async function listCommits(reader: BucketReader, repository: StoredRepository): Promise<string[]> {
+  const pages = await Array.fromAsync(reader.list(`${repositoryPrefix(repository)}.hub/commits/`, false));
   return newestFirst(pages.flatMap(({ objects }) => objects))
     .map(({ key }) => key.slice(key.lastIndexOf('/') + 1, -'.json'.length))
-    .filter(isCommitId);
+    .filter((id) => commitOfRevision(repository.document, id) === id);
 }
 
 /** Returns the id of the commit to show by default. A mirror has no `main` if clients have asked only for commits. */

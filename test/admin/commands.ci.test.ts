@@ -40,6 +40,7 @@ const lines: Readonly<Record<string, string>> = {
   'role create': 'ops --admin full',
   'role set': 'ops --admin full',
   'volume set': 'v1 --kind nvme',
+  'hub rm': 'team/model --yes',
   cp: 's3://models/a s3://models/b',
   mv: 's3://models/a s3://models/b',
   sync: 's3://models/a s3://models/b',
@@ -61,6 +62,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
   path: '/dev/null/none',
   url: '/dev/null/none',
   size: '1GB',
+  repository: 'team/model',
   rate: '1MB',
   state: 'on',
 };

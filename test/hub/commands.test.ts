@@ -5,9 +5,10 @@ import { parseHubLocation } from '../../src/cli/hub/hub-location.ts';
 import { hashOf } from '../../src/hub-format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../src/hub-format/layout.ts';
 import { CommandSandbox } from '../support/command-sandbox.ts';
+import { TestSite } from '../support/joined-sites.ts';
 import { runCommand, runWithText } from '../support/run-command.ts';
 import { storeRepository } from './stored-repository.ts';
-import { Uploader } from './uploader.ts';
+import { lines, Uploader } from './uploader.ts';
 
 const model = { type: 'models', id: 'team/model', isPrivate: true } as const;
 const weights = randomBytes(3 * 2 ** 20).toString('hex');
@@ -64,6 +65,45 @@ test('hub ls and hub path describe what the bucket holds and the key may read', 
   ]);
   expect((await hub('ls', 'team/')).lines).toMatchObject([{ repository: 'team/model' }]);
   expect((await path('datasets/texts')).code).toBe(2);
+});
+
+test('hub prune and hub rm delete only with --yes', async () => {
+  await using sandbox = await CommandSandbox.start();
+  const hub = (...args: string[]) => sandbox.run('hub', ...args, '--bucket', 'bucket');
+  const uploader = Uploader.of(sandbox.api);
+  await uploader.create();
+  const old = (await uploader.commit([lines.file('a', '1')])).body.commitOid;
+  await uploader.commit([lines.file('a', '2')]);
+
+  const prune = ['prune', 'team/model', '--keep', '0'];
+  expect(await hub(...prune)).toMatchObject({ code: 3, last: { wouldDelete: [{}, {}], kept: 1 } });
+  expect(await uploader.read(old)).toBeDefined();
+  expect(await hub(...prune, '--yes')).toMatchObject({ code: 0, last: { deleted: [{}, {}] } });
+  expect(await uploader.read(old)).toBeUndefined();
+
+  expect((await hub('rm', 'team/model')).code).toBe(3);
+  expect((await hub('rm', 'team/model@main', '--yes')).code).toBe(2);
+  expect((await uploader.read())?.files).toEqual({ a: '2' });
+  expect((await hub('rm', 'team/model', '--yes')).code).toBe(0);
+  expect(await sandbox.api.keys()).toEqual([]);
+  expect((await hub('rm', 'team/model', '--yes')).err).toContain('does not exist');
+});
+
+test('hub pull fetches the chosen files that a mirror lacks', async () => {
+  await using upstream = await CommandSandbox.start();
+  await storeRepository(upstream.api.storage.store, { ...model, isPrivate: false }, contents);
+  await upstream.writeFiles({ token: Uploader.of(upstream.api).token });
+  const hubUpstream = `${upstream.proxy.endpoint}/_hf/bucket`;
+  await using site = await TestSite.start('mirror', { hubUpstream, hubTokenFile: upstream.path('token') });
+  await site.admin.createBucket({ bucket: 'hub' });
+  const hub = (...args: string[]) => runCommand(['hub', ...args, '--dir', site.directory]);
+
+  expect((await hub('pull', 'team/model', '--exclude', 'onnx/*')).last).toMatchObject({ objects: 2, failed: 0 });
+  expect((await hub('ls')).last).toMatchObject({ traits: ['model', 'mirror'], missingBytes: weights.length });
+  expect((await hub('path', 'team/model', '--json')).err).toContain('`copyset hub pull team/model@');
+  expect((await hub('pull', 'team/model')).last).toMatchObject({ objects: 1, unchanged: 2 });
+  expect((await hub('ls')).last).toMatchObject({ missingFiles: 0 });
+  expect(await hub('pull', 'team/other')).toMatchObject({ code: 2, err: expect.stringContaining('hub-upstream') });
 });
 
 test.for([

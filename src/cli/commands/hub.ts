@@ -65,10 +65,28 @@ const path = defineCommand({
   },
 });
 
+const pull = defineCommand({
+  name: 'hub pull',
+  text: 'make a mirror fetch the files of a revision that it lacks; they are not sent to this machine',
+  arguments: [revisionArgument],
+  options: ['exclude', 'include', 'dryRun', 'parallel', ...hubOptionNames],
+  run: async (call, context) => (await import('../hub/pull.ts')).pullRevision(call, context),
+});
+
+const repositoryArgument = { name: 'repository', text: '[datasets/]OWNER/NAME' };
+
+const prune = defineCommand({
+  name: 'hub prune',
+  text: 'list the old commits of a repository that no branch or tag names, and delete them with --yes',
+  arguments: [repositoryArgument],
+  options: ['keptCommits', 'yes', ...hubOptionNames],
+  run: async (call, context) => (await import('../hub/clean-up.ts')).pruneRepository(call, context),
+});
+
 const rm = defineCommand({
   name: 'hub rm',
-  text: 'show what a repository holds, and delete it with all its revisions if --yes is given',
-  arguments: [{ name: 'repository', text: '[datasets/]OWNER/NAME' }],
+  text: 'delete a repository with all its revisions; needs --yes',
+  arguments: [repositoryArgument],
   options: ['yes', ...hubOptionNames],
   run: async (call, context) => (await import('../hub/clean-up.ts')).removeRepository(call, context),
 });
@@ -78,4 +96,4 @@ function printForShell(text: string, value: object, { options }: Call<'json'>, {
   terminal.out(`${options.json ? JSON.stringify(value) : text}\n`);
 }
 
-export const hubCommands: readonly Command[] = [token, ls, path, rm];
+export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm];

@@ -1,29 +1,63 @@
-/** The commands that delete from a hub. The server does the work, so that no client sees half of a repository. */
+/**
+ * The commands that delete from a hub. The server does the work, so that no client sees half of a commit. Without
+ * --yes they only show what they would delete, and return `notMet`, so that scripts notice.
+ */
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../command/command.ts';
-import { listCommits, printName } from '../../hub-format/browse.ts';
-import { connectS3 } from '../connect-s3.ts';
+import { type Column, printBytes, printTable } from '../../command/print.ts';
+import { printName } from '../../hub-format/browse.ts';
+import type { RepositoryName } from '../../hub-format/layout.ts';
+import type { PruneResult } from '../../hub-format/prune.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
-import { readerOf, requireRepository } from './stored-hub.ts';
+import { parseRevisionName } from './hub-location.ts';
 
-/** Without --yes, it returns `notMet`, so that scripts notice that nothing was deleted. */
-export async function removeRepository(call: Call<HubOptionName | 'yes'>, context: CommandContext): Promise<ExitCode> {
-  const [text = ''] = call.args;
-  if (text.includes('@'))
-    throw new CopysetError('request.invalid', '`copyset hub rm` deletes all revisions; name only the repository');
+/** The server would guess a missing owner, which is too risky for a delete. */
+function wholeRepository(text = ''): RepositoryName {
+  const { revision, ...name } = parseRevisionName(text);
+  if (revision === undefined && name.id.includes('/')) return name;
+  throw new CopysetError('request.invalid', `expected [datasets/]OWNER/NAME without a revision, not "${text}"`);
+}
+
+const columns: readonly Column<PruneResult['removed'][number]>[] = [
+  { head: 'COMMIT', cell: ({ id }) => id.slice(0, 8) },
+  { head: 'CREATED', cell: ({ createdAt }) => createdAt.replace(/\.\d+Z$/, 'Z') },
+  { head: 'SIZE', cell: ({ bytes }) => printBytes(bytes), right: true },
+  { head: 'TITLE', cell: ({ title }) => title },
+];
+
+export async function pruneRepository(
+  call: Call<HubOptionName | 'yes' | 'keptCommits'>,
+  context: CommandContext,
+): Promise<ExitCode> {
+  const { yes, keptCommits: keep } = call.options;
+  const { type, id } = wholeRepository(call.args[0]);
   await using hub = await connectHub(call, context);
-  using client = await connectS3(call, context);
-  const reader = readerOf(client, hub.bucket);
-  const repository = await requireRepository(reader, text);
-  const name = printName(repository);
+  const reply = await hub.send('POST', `/api/${type}/${id}/prune`, { json: { keep, dryRun: !yes } });
+  const { removed, kept } = JSON.parse(reply) as PruneResult;
+  const count = counted(removed.length, 'commit');
+  const summary = yes
+    ? `Deleted ${count}, and kept ${kept}.`
+    : `This would delete ${count}, and keep ${kept}. Add --yes to delete them.`;
+  context.output.value({ [yes ? 'deleted' : 'wouldDelete']: removed, kept }, () =>
+    removed.length === 0
+      ? `There is nothing to delete among ${counted(kept, 'commit')}.\n`
+      : `${printTable(columns, removed)}${summary}\n`,
+  );
+  return yes ? exitCodes.ok : exitCodes.notMet;
+}
+
+export async function removeRepository(call: Call<HubOptionName | 'yes'>, context: CommandContext): Promise<ExitCode> {
+  const repository = wholeRepository(call.args[0]);
+  const shown = printName(repository);
   if (!call.options.yes) {
-    const commits = (await listCommits(reader, repository)).length;
-    const plan = `This would delete ${name} with ${counted(commits, 'commit')}. Add --yes to delete it.\n`;
-    context.output.value({ wouldDelete: name, commits }, () => plan);
+    const plan = `This would delete ${shown} with all its revisions, which \`copyset hub ls ${shown}\` shows`;
+    context.output.value({ wouldDelete: shown }, () => `${plan}. Add --yes to delete it.\n`);
     return exitCodes.notMet;
   }
-  await hub.send('DELETE', '/api/repos/delete', { name: repository.id, type: repository.type.slice(0, -1) });
-  context.output.value({ deleted: name }, () => `deleted ${name}\n`);
+  await using hub = await connectHub(call, context);
+  const [organization, name] = repository.id.split('/');
+  await hub.send('DELETE', '/api/repos/delete', { json: { organization, name, type: repository.type.slice(0, -1) } });
+  context.output.value({ deleted: shown }, () => `deleted ${shown}\n`);
   return exitCodes.ok;
 }

@@ -14,6 +14,8 @@ import { hubAccessOf } from './hub-access.ts';
 
 export type HubOptionName = 'repositoryBucket' | (typeof endpointOptionNames)[number];
 
+type Extras = { readonly json?: object; readonly headers?: Readonly<Record<string, string>> };
+
 /** The server says nothing while it fetches a large file or deletes many objects. */
 const silenceMs = dayMs;
 
@@ -31,18 +33,21 @@ export async function connectHub(call: Call<HubOptionName>, context: CommandCont
   const agent = new Agent({ connect: tls, allowH2: false, headersTimeout: silenceMs, bodyTimeout: silenceMs });
   const client = new HubClient({ endpoint, token, agent, silenceMs, clock: systemClock, random: systemRandom });
   /** Sends one request to a path below the endpoint, and returns the text of the reply. It is not retried. */
-  const send = async (method: string, path: string, json?: object): Promise<string> => {
+  const send = async (method: string, path: string, { json, ...more }: Extras = {}): Promise<string> => {
     const { origin, pathname } = new URL(endpoint);
-    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' };
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', ...more.headers };
     const request = { origin, path: pathname + path, method, headers, body: json ? JSON.stringify(json) : null };
-    const response = await agent.request(request).catch((cause: Error) => {
-      throw new CopysetError('not_serving', `${origin} does not answer: ${cause.message}`, { cause });
-    });
-    const text = await readText(response.body, endpoint);
+    const failed = (cause: Error): never => {
+      throw new CopysetError('not_serving', `the request to ${origin} has failed: ${cause.message}`, { cause });
+    };
+    const response = await agent.request(request).catch(failed);
+    const text = await readText(response.body, endpoint).catch(failed);
     if (response.statusCode < 300) return text;
     const message =
       headerOf(response.headers, 'x-error-message') || `${origin} answers with status ${response.statusCode}`;
-    throw new CopysetError(codes[response.statusCode] ?? 'not_serving', message);
+    throw new CopysetError(codes[response.statusCode] ?? 'not_serving', message, {
+      details: { status: response.statusCode },
+    });
   };
   return { bucket, client, send, [Symbol.asyncDispose]: () => client.close() };
 }

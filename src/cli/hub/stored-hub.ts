@@ -1,13 +1,6 @@
 /** Reads the repositories of a bucket through the S3 API. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import {
-  type BucketReader,
-  defaultCommit,
-  findRepository,
-  printName,
-  readCommit,
-  type StoredRepository,
-} from '../../hub-format/browse.ts';
+import { type BucketReader, defaultCommit, findRepository, printName, readCommit } from '../../hub-format/browse.ts';
 import { type Commit, commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
 import type { S3Client } from '../../s3-client/client.ts';
 import { unlessDenied } from '../../transfer/denied.ts';
@@ -34,19 +27,12 @@ export function readerOf(client: S3Client, bucket: string): BucketReader {
   };
 }
 
-/** Finds the repository that an argument such as `OWNER/NAME@REVISION` names. */
-export async function requireRepository(reader: BucketReader, text: string): Promise<StoredRepository> {
-  const name = parseRevisionName(text);
-  return (
-    (await findRepository(reader, name)) ??
-    missing(`the bucket has no repository ${printName(name)} that this key may read`)
-  );
-}
-
-/** Like `requireRepository`, and finds the revision. The branches of a mirror are those that it has last seen. */
+/** Finds what `OWNER/NAME@REVISION` names. The branches of a mirror are those that it has last seen. */
 export async function requireRevision(reader: BucketReader, text: string) {
-  const { revision } = parseRevisionName(text);
-  const repository = await requireRepository(reader, text);
+  const { revision, ...name } = parseRevisionName(text);
+  const repository =
+    (await findRepository(reader, name)) ??
+    missing(`the bucket has no repository ${printName(name)} that this key may read`);
   const id = revision ? commitOfRevision(repository.document, revision) : await defaultCommit(reader, repository);
   const commit: Commit | undefined = id === undefined ? undefined : await readCommit(reader, repository, id);
   return {
