@@ -85,6 +85,8 @@ async function tryCut(
   try {
     if (await cutVersion(context, version, { onBlock, signal: job.signal }))
       context.onCut?.({ when: 'background', bucket, key });
+    // Parsing a long header takes time too, even if no block follows.
+    await throttle();
     return undefined;
   } catch (thrown) {
     if (job.signal.aborted) throw thrown;

@@ -87,7 +87,8 @@ describe('a header', () => {
       'a huge tensor': { a: tensor({ shape: [2 ** 59], data_offsets: [0, 2 ** 60] }) },
       'an unknown type': { a: tensor({ dtype: 'float' }) },
       'null as a tensor': { a: null },
-      'too many containers': { a: tensor(), __metadata__: { note: '['.repeat(600_000) } },
+      'too many containers': { a: tensor(), __metadata__: { note: '['.repeat(620_000) } },
+      'too many keys': { a: tensor(), __metadata__: { note: ':'.repeat(620_000) } },
     }),
   )('with %s is invalid', (_, entries) => expect(parseHeader(encodeHeader(entries))).toBeUndefined());
 

@@ -16,9 +16,12 @@ const lengthFieldBytes = 8;
 export const signatureBytes = lengthFieldBytes + 1;
 /** This is enough for about 150,000 tensors. The format itself allows 100 MB. */
 const maxHeaderBytes = 16 * MiB;
-/** A tensor needs three objects and arrays. Text that has many more would take long to parse, and much memory. */
-const maxContainers = 600_000;
-const [openingBrace, openingBracket] = [0x7b, 0x5b];
+/**
+ * The limit for objects and arrays, and also for keys. A tensor needs three and four of them. Text that has many more
+ * would take long to parse, and much memory.
+ */
+const maxItems = 620_000;
+const [openingBrace, openingBracket, colon] = [0x7b, 0x5b, 0x3a];
 
 /** `from` and `to` are offsets in the file. */
 export type Tensor = { readonly name: string; readonly from: number; readonly to: number };
@@ -59,9 +62,12 @@ export function parseHeader(header: Uint8Array): TensorFile | undefined {
 
 /** The text begins with a brace, so it is either an object or invalid. */
 function parseObject(text: Uint8Array): Readonly<Record<string, unknown>> | undefined {
-  let containers = 0;
-  for (let at = 0; at < text.length; at++) if (text[at] === openingBrace || text[at] === openingBracket) containers++;
-  if (containers > maxContainers) return undefined;
+  let [containers, keys] = [0, 0];
+  for (let at = 0; at < text.length; at++) {
+    if (text[at] === colon) keys += 1;
+    else if (text[at] === openingBrace || text[at] === openingBracket) containers += 1;
+  }
+  if (Math.max(containers, keys) > maxItems) return undefined;
   try {
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(text));
   } catch {

@@ -20,10 +20,12 @@ test('a variant needs only the space of its changed tensors', () => expectSharin
 test('a link sends only the changed tensors', () =>
   expectSharingOnLink(variants, (home, variant) => uploadOverS3(home.client(), variant)));
 
-test('the server cuts uploads by itself, and du shows the saving where it can', async () => {
+test('the server cuts uploads by itself, also after a restart, and du shows the saving where it can', async () => {
   await using site = await TestSite.start('site');
   await site.admin.createBucket({ bucket: 'bucket' });
   for (const variant of variants.slice(0, 3)) await uploadOverS3(site.client(), variant);
+  await site.stop();
+  await site.start();
   const dir = ['--dir', site.directory];
   const du = async () => (await runWithText(['du', 's3://bucket', ...dir])).out;
   await expect.poll(du, { timeout: 30_000 }).toMatch(/DISTINCT +SAVED.*\n +3 +32 MiB +11 MiB +66 %/);
