@@ -22,12 +22,12 @@ test('blocks that the current objects under the prefix share count once', async 
   await put('a/deleted', random.bytes(KiB));
   await store.delete('models', 'a/deleted');
   await put('b', random.bytes(KiB));
-  const { measureSharing } = sharingService({ storage, jobs: new Jobs(storage.context.clock) });
-  expect(await measureSharing({ bucket: 'models', prefix: 'a/' })).toEqual({
+  const service = sharingService({ storage, jobs: new Jobs(storage.context.clock) });
+  expect(await service.measureSharing({ bucket: 'models', prefix: 'a/' })).toEqual({
     ...{ objects: 2, bytes: 640 * KiB + 150, distinctBytes: 320 * KiB + 150 },
     ...{ isEstimate: false, isAll: true },
   });
-  const first = await measureSharing({ bucket: 'models', prefix: '', countAtMost: 2 });
+  const first = await service.measureSharing({ bucket: 'models', prefix: '', countAtMost: 2 });
   expect(first).toMatchObject({ objects: 1, isAll: false });
 });
 

@@ -1,9 +1,11 @@
 /** Safetensors files are cut at their tensors however they arrive, and nothing else about them changes. */
+
 import { describe, expect, test } from 'vitest';
 import { bodyOf, readAll } from '../../test/support/bodies.ts';
 import { type MemoryStorageOptions, startMemoryStorage } from '../../test/support/memory-storage.ts';
 import { randomTensors, safetensorsOf } from '../../test/support/safetensors.ts';
 import { replayWith, seedsToRun } from '../../test/support/seeds.ts';
+import { shareOf } from '../../tools/long-share.ts';
 import { type Clock, systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { pick, seededRandom } from '../base/random.ts';
@@ -92,60 +94,66 @@ function withoutBlocks(record: VersionRecord) {
   return { ...record, blocks: [], manifest: undefined, manifestDepth: undefined };
 }
 
-test.each(seedsToRun(1, 25))('random uploads beside the job and garbage collection, seed %i', async (seed) => {
-  const random = seededRandom(seed);
-  const site = await start({ seed, bucketDefaults: { blockBytes: pick(random, [5_000, 16 * KiB, 64 * KiB]) } });
-  const { store } = site;
-  if (random.integer(2) === 0) await store.changeBucket(bucket, { versioning: 'enabled' });
-  const [base, replicatesAt] = [randomTensors(random, 25, [3, 2 * KiB, 24 * KiB]), pick(random, [0, 99])];
-  const expected = new Map<string, { file: Buffer; etag: string }>();
-  const act = async (key: string, step: number) => {
-    const file = safetensorsOf(base.slice(random.integer(3)), 'x'.repeat(random.integer(pick(random, [9, 20 * KiB]))));
-    const unsized = { ...bodyOf(file, 100 + random.integer(70 * KiB)), declaredBytes: undefined };
-    const partBytes = 16 * KiB + random.integer(60 * KiB);
-    const from = { bucket, key: `source-${step}` };
-    const copyInParts = async () => {
-      const upload = { bucket, key, id: await store.createUpload(bucket, key, plain) };
-      await site.put(from.key, file);
-      const ranges = [
-        { first: 0, last: 17_000 },
-        { first: 17_001, last: undefined },
-      ];
-      const parts = ranges.map((range, at) =>
-        store.copyPart(from, { ...upload, number: at + 1 }, { range: { kind: 'from', ...range } }),
+test.each(seedsToRun(1, shareOf(100, 8)))(
+  'random uploads beside the job and garbage collection, seed %i',
+  async (seed) => {
+    const random = seededRandom(seed);
+    const site = await start({ seed, bucketDefaults: { blockBytes: pick(random, [5_000, 16 * KiB, 64 * KiB]) } });
+    const { store } = site;
+    if (random.integer(2) === 0) await store.changeBucket(bucket, { versioning: 'enabled' });
+    const [base, replicatesAt] = [randomTensors(random, 25, [3, 2 * KiB, 24 * KiB]), pick(random, [0, 99])];
+    const expected = new Map<string, { file: Buffer; etag: string }>();
+    const act = async (key: string, step: number) => {
+      const file = safetensorsOf(
+        base.slice(random.integer(3)),
+        'x'.repeat(random.integer(pick(random, [9, 20 * KiB]))),
       );
-      return store.completeUpload(upload, { parts: await Promise.all(parts) });
+      const unsized = { ...bodyOf(file, 100 + random.integer(70 * KiB)), declaredBytes: undefined };
+      const partBytes = 16 * KiB + random.integer(60 * KiB);
+      const from = { bucket, key: `source-${step}` };
+      const copyInParts = async () => {
+        const upload = { bucket, key, id: await store.createUpload(bucket, key, plain) };
+        await site.put(from.key, file);
+        const ranges = [
+          { first: 0, last: 17_000 },
+          { first: 17_001, last: undefined },
+        ];
+        const parts = ranges.map((range, at) =>
+          store.copyPart(from, { ...upload, number: at + 1 }, { range: { kind: 'from', ...range } }),
+        );
+        return store.completeUpload(upload, { parts: await Promise.all(parts) });
+      };
+      const write = pick(random, [
+        () => site.put(key, file),
+        () => site.put(key, file, unsized),
+        () => site.upload(key, file, partBytes),
+        () => site.upload(from.key, file, partBytes).then(() => store.copy(from, { bucket, key })),
+        copyInParts,
+        () => store.delete(bucket, key).then(() => undefined),
+      ]);
+      const info = await write();
+      await store.delete(bucket, from.key);
+      if (info === undefined) expected.delete(key);
+      else expected.set(key, { file, etag: info.etag });
     };
-    const write = pick(random, [
-      () => site.put(key, file),
-      () => site.put(key, file, unsized),
-      () => site.upload(key, file, partBytes),
-      () => site.upload(from.key, file, partBytes).then(() => store.copy(from, { bucket, key })),
-      copyInParts,
-      () => store.delete(bucket, key).then(() => undefined),
-    ]);
-    const info = await write();
-    await store.delete(bucket, from.key);
-    if (info === undefined) expected.delete(key);
-    else expected.set(key, { file, etag: info.etag });
-  };
-  for (let step = 0; step < 6; step++) {
-    if (step === replicatesAt) await site.replicate();
-    await Promise.all([act(pick(random, ['a', 'b']), step), site.round(), site.collect()]);
-  }
-  await site.round();
-  await site.collect();
-  const replay = replayWith(seed, 'src/maintenance/cut-tensors.test.ts');
-  for (const [key, { file, etag }] of expected) {
-    const found = [
-      (await site.read(key)).equals(file),
-      (await store.head(bucket, key)).etag,
-      await site.isCut(key, file),
-    ];
-    expect(found, replay).toEqual([true, etag, true]);
-  }
-  expect([await site.queue(), site.context.memory.inUse], replay).toEqual([[], 0]);
-});
+    for (let step = 0; step < 6; step++) {
+      if (step === replicatesAt) await site.replicate();
+      await Promise.all([act(pick(random, ['a', 'b']), step), site.round(), site.collect()]);
+    }
+    await site.round();
+    await site.collect();
+    const replay = replayWith(seed, 'src/maintenance/cut-tensors.test.ts');
+    for (const [key, { file, etag }] of expected) {
+      const found = [
+        (await site.read(key)).equals(file),
+        (await store.head(bucket, key)).etag,
+        await site.isCut(key, file),
+      ];
+      expect(found, replay).toEqual([true, etag, true]);
+    }
+    expect([await site.queue(), site.context.memory.inUse], replay).toEqual([[], 0]);
+  },
+);
 
 describe('a single put', () => {
   test('is cut while it arrives, and leaves nothing to do', async () => {
@@ -278,9 +286,9 @@ describe('a cut after the commit', () => {
     const file = safetensorsOf([{ name: 'a', data: seededRandom(1).bytes(1.2 * MiB) }]);
     await site.upload('a', file, MiB);
     const pieces: Uint8Array[] = [];
-    for await (const { bytes, release } of (await site.store.get(bucket, 'a')).buffers) {
-      if (pieces.push(Buffer.from(bytes)) === 1) await site.round().then(site.collect);
-      release();
+    for await (const buffer of (await site.store.get(bucket, 'a')).buffers) {
+      if (pieces.push(Buffer.from(buffer.bytes)) === 1) await site.round().then(() => site.collect());
+      buffer.release();
     }
     expect([Buffer.concat(pieces).equals(file), await site.isCut('a', file)]).toEqual([true, true]);
   });

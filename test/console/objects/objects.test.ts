@@ -62,6 +62,12 @@ describe.skipIf(noBrowser)(`objects and bucket settings${needsBrowser}`, () => {
     expect(restored.ServerSideEncryption).toBe('AES256');
   });
 
+  test.runIf(isFullRun)('a folder shows what its shared data saves', async () => {
+    for (const key of ['a', 'b']) await put(`twins/${key}`, Buffer.alloc(MiB, 'twin'));
+    await using visit = await open(pathOf(Bucket, { prefix: 'twins/' }));
+    await visit.page.getByText('shared data saves 1.0 MiB (50 %)').waitFor();
+  });
+
   test.runIf(isFullRun)('changes every setting, and deletes a bucket', async () => {
     await using visit = await open('/objects');
     await changeSettings(visit, [sites.paris, sites.oslo], (label, name) => visit.confirm(label, name));
