@@ -6,18 +6,18 @@ import type { Reply } from '../s3/operation.ts';
 import { jsonReply } from './replies.ts';
 import type { HubCall } from './route.ts';
 
-const patienceMs = 20_000;
-
 /**
  * Replies with the JSON value that `work` yields. If that takes long, status 200 and white space are sent ahead of it.
  * A failure then cuts the connection, because some clients would take an error document for a success. Work that reads
  * the request's body passes `received`, which settles when it has done so.
  */
 export async function slowJsonReply(
-  call: Pick<HubCall, 'clock' | 'signal' | 'stopCountingAsLoad'>,
+  call: Pick<HubCall, 'clock' | 'limits' | 'signal' | 'stopCountingAsLoad'>,
   work: Promise<unknown>,
   received?: Promise<void>,
 ): Promise<Reply> {
+  // The wait is longer than that of S3, because a later error cannot be explained to the client.
+  const patienceMs = 4 * call.limits.lateReplyMs;
   if (received !== undefined) await Promise.race([received, work]);
   call.stopCountingAsLoad();
   if (await settlesWithin(work, patienceMs, call)) return jsonReply(await work);

@@ -1,7 +1,8 @@
 /** Installs the Python clients of the Hugging Face Hub, and gives them the settings that a new user has. */
 import { dirname, join } from 'node:path';
+import { isFullRun } from '../../tools/long-share.ts';
 import { type PythonTool, pythonTool, pythonToolOn } from '../clients/python-tool.ts';
-import type { Missing } from '../clients/support/presence.ts';
+import { describeClient, type Missing } from '../clients/support/presence.ts';
 import { installTorch } from '../sites/checkpoints/job.ts';
 
 /** The newest huggingface_hub, which brings hf_xet and the command `hf`. CI installs only this client. */
@@ -23,6 +24,17 @@ export function datasetsClient(): Promise<PythonTool | Missing> {
 export async function transformersClient(): Promise<PythonTool | Missing> {
   const torch = await installTorch();
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'transformers', ['transformers']);
+}
+
+/** Defines the tests of a client. Outside a full run, only those of `hubClient` run. */
+export async function describePython(
+  name: string,
+  find: () => Promise<PythonTool | Missing>,
+  suite: (tool: PythonTool) => void,
+) {
+  const isWanted = isFullRun || find === hubClient;
+  const tool = isWanted ? await find() : ({ missing: 'only in a full run', cannotHave: true } as const);
+  describeClient({ name, debianPackage: 'python3-venv' }, tool, suite);
 }
 
 /** Returns the path of the command `hf`. */

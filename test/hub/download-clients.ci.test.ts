@@ -5,14 +5,21 @@ import { join, relative } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, expect, test } from 'vitest';
 import { hubEndpoint } from '../../src/hub-format/layout.ts';
-import { isFullRun } from '../../tools/long-share.ts';
 import type { PythonTool } from '../clients/python-tool.ts';
-import { describeClient, type Missing, output } from '../clients/support/presence.ts';
+import { output } from '../clients/support/presence.ts';
 import { proxyNames, RunningProxy, startUpstream, whyNoProxies } from '../deploy/proxy.ts';
 import { fullRunTest } from '../support/full-run.ts';
 import { startTestS3Api, testKey } from '../support/s3-api.ts';
 import { testCertificate } from '../support/test-certificate.ts';
-import { datasetsClient, hfCommand, hubClient, hubEnvironment, oldHubClient, transformersClient } from './clients.ts';
+import {
+  datasetsClient,
+  describePython,
+  hfCommand,
+  hubClient,
+  hubEnvironment,
+  oldHubClient,
+  transformersClient,
+} from './clients.ts';
 import { model, modelFiles, tokenOf } from './read-requests.ts';
 import { storeRepository } from './stored-repository.ts';
 
@@ -57,16 +64,6 @@ atexit.register(lambda: print(*sorted(hosts)))
 /** Resolves with the other hosts that the program has tried to reach. */
 async function runProgram({ python }: PythonTool, program: string, more = {}): Promise<string> {
   return (await output(python, ['-c', watchHosts + program], { ...(await environment()), ...more })).trim();
-}
-
-async function describePython(
-  name: string,
-  find: () => Promise<PythonTool | Missing>,
-  suite: (tool: PythonTool) => void,
-) {
-  const isWanted = isFullRun || find === hubClient;
-  const tool = isWanted ? await find() : ({ missing: 'only in a full run', cannotHave: true } as const);
-  describeClient({ name, debianPackage: 'python3-venv' }, tool, suite);
 }
 
 const library = `

@@ -80,9 +80,7 @@ test('a forged entry does not destroy the versions of a finished commit', async 
   await using hub = await startWithModel();
   await hub.store.changeBucket('bucket', { versioning: 'enabled' });
   const [commit = ''] = await commitEach(hub, '1', '2');
-  const repository = await bucketOf(hub.store).readRepository(model);
-  const unlisted = [{ commit, since: new Date(0).toISOString() }];
-  if (repository) await bucketOf(hub.store).writeRepository(repository, { ...repository.document, unlisted });
+  await hub.changeDocument({ unlisted: [{ commit, since: new Date(0).toISOString() }] });
   await cleanUp(hub.store);
   const versions = await versionsOf(hub.store, revisionPrefix(model, commit));
   expect(versions).toMatchObject([{ isDeleteMarker: true }, { bytes: 1 }]);
@@ -98,4 +96,17 @@ test('with object lock, commits work, and locked leftovers get a delete marker',
   await cleanUp(hub.store);
   expect([(await hub.read())?.files, await leftoversIn(hub.store)]).toEqual([{ a: 'committed' }, []]);
   expect(await versionsOf(hub.store, incomingPrefix(model))).toHaveLength(4);
+});
+
+test('the open uploads of a mirror go with their commit, or after the grace period', async () => {
+  await using hub = await startWithModel();
+  const keys = (await commitEach(hub, '1', '2')).map((id) => `${revisionPrefix(model, id)}weights`);
+  for (const key of keys) await hub.store.createUpload('bucket', key, { headers });
+  await cleanUp(hub.store);
+  expect(await leftoversIn(hub.store)).toEqual(keys.toSorted());
+  await hub.changeDocument({ upstream: 'https://example.com' });
+  await hub.send('POST', 'prune', { keep: 0 });
+  expect(await leftoversIn(hub.store)).toEqual(keys.slice(1));
+  await cleanUp(hub.store);
+  expect(await leftoversIn(hub.store)).toEqual([]);
 });

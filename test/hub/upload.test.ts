@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { CopysetError } from '../../src/base/errors.ts';
 import { MiB } from '../../src/base/units.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';
 import { incomingKey, storeIncoming } from '../../src/hub/incoming.ts';
@@ -73,11 +74,8 @@ test('requests that Copyset does not support say so', async () => {
     [hub.send('DELETE', 'branch/main'), 'cannot be deleted'],
   ] as const)
     expect((await reply).body.error).toContain(message);
-  const bucket = bucketOf(hub.store);
-  const repository = await bucket.readRepository(model);
-  if (repository) await bucket.writeRepository(repository, { ...repository.document, upstream: 'https://example.com' });
+  await hub.changeDocument({ upstream: 'https://example.com' });
   expect((await hub.commit([])).body.error).toContain('is a mirror');
-  expect((await hub.send('POST', 'prune', { keep: 0 })).status).toBe(200);
 });
 
 test('preupload chooses how to send each file, and applies .gitignore', async () => {
@@ -173,4 +171,29 @@ test('a private repository without an owner belongs to the sender', async () => 
   const key = await hub.api.createKey('ann@example.com', [allow('s3:*', 'private/datasets/ann-example.com/*')]);
   const created = await Uploader.of(hub.api, key).create({ organization: null, type: 'dataset', private: true });
   expect(created.body.url).toBe(`${hub.endpoint}/datasets/ann-example.com/model`);
+});
+
+test('a slow commit sends white space, and a late failure cannot be taken for a success', async () => {
+  await using hub = await startWithModel({ limits: { lateReplyMs: 1 } });
+  const { put } = hub.store;
+  let outcome = Promise.withResolvers<void>();
+  const slowPut: typeof put = async (bucket, key, ...rest) => {
+    if (key.includes('/.hub/commits/')) await outcome.promise;
+    return await put(bucket, key, ...rest);
+  };
+  Object.assign(hub.store, { put: slowPut });
+  const start = (content: string) => {
+    const body = [{ key: 'header', value: { summary: 'Slow' } }, lines.file('a', content)];
+    const init = { method: 'POST', body: body.map((line) => JSON.stringify(line)).join('\n') };
+    return hub.fetch('/api/models/team/model/commit/main', init);
+  };
+  const first = await start('1');
+  outcome.resolve();
+  expect(await first.text()).toMatch(/^ +\{.*"commitOid"/);
+  outcome = Promise.withResolvers<void>();
+  outcome.promise.catch(() => undefined);
+  const second = await start('2');
+  outcome.reject(new CopysetError('timeout', 'planted'));
+  await expect(second.text()).rejects.toThrow('terminated');
+  expect([(await hub.read())?.files, await leftoversIn(hub.store)]).toEqual([{ a: '1' }, []]);
 });

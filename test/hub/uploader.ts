@@ -1,8 +1,14 @@
 /** A minimal client of the Hub's write API, for tests that choose every request themselves. */
 import { hash } from 'node:crypto';
 import type { AccessKey } from '../../src/access/credentials.ts';
+import { systemClock } from '../../src/base/clock.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { changeRepository } from '../../src/hub/changes/repository.ts';
+import type { RepositoryDocument } from '../../src/hub-format/documents.ts';
 import { makeToken } from '../../src/hub-format/tokens.ts';
-import { startTestS3Api, type TestS3Api, testKey } from '../support/s3-api.ts';
+import { startTestS3Api, type TestS3Api, type TestS3ApiOptions, testKey } from '../support/s3-api.ts';
+import { model } from './read-requests.ts';
+import { bucketOf } from './stored-state.ts';
 
 export type Line = { readonly key: string; readonly value: object };
 
@@ -105,9 +111,12 @@ export class Uploader {
 }
 
 /** Starts a server with the empty model. `await using` stops it. */
-export async function startWithModel() {
-  const api = await startTestS3Api();
+export async function startWithModel(options?: TestS3ApiOptions) {
+  const api = await startTestS3Api(options);
+  const { store } = api.storage;
   const hub = Uploader.of(api);
   await hub.create();
-  return Object.assign(hub, { api, store: api.storage.store, [Symbol.asyncDispose]: () => api[Symbol.asyncDispose]() });
+  const changeDocument = (change: Partial<RepositoryDocument>) =>
+    changeRepository({ bucket: bucketOf(store), clock: systemClock, random: systemRandom }, model, () => change);
+  return Object.assign(hub, { api, store, changeDocument, [Symbol.asyncDispose]: () => api[Symbol.asyncDispose]() });
 }

@@ -4,7 +4,7 @@ import { isCopysetError } from '../../base/errors.ts';
 import { commitKey, type RepositoryPlace, repositoryKey, revisionPrefix } from '../../hub-format/layout.ts';
 import type { UploadInfo, VersionInfo } from '../../object/store.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
-import { objectsBelow, versionsBelow } from '../listings.ts';
+import { objectsBelow, uploadsBelow, versionsBelow } from '../listings.ts';
 import { changeRepository, namedCommits, type Writer } from './repository.ts';
 
 /** What a removal needs. Its caller has checked the permissions. */
@@ -39,9 +39,10 @@ export async function purgeBelow(bucket: HubBucket, prefix: string, isDue = (_: 
   await eachBounded(versionsBelow(bucket, prefix), inParallel, purge, options);
 }
 
-/** The document goes first, so that no client finds a commit whose files are missing. */
+/** The document goes first, so that no client finds a commit whose files are missing. Only mirrors have uploads. */
 export async function removeCommit(bucket: HubBucket, place: RepositoryPlace, id: string, remove = deleteBelow) {
   await remove(bucket, commitKey(place, id));
+  for await (const upload of uploadsBelow(bucket, revisionPrefix(place, id))) await abortUpload(bucket, upload);
   await remove(bucket, revisionPrefix(place, id));
 }
 

@@ -23,11 +23,19 @@ export function checkPath(place: RepositoryPlace, path: string): void {
     throw hubError('BadRequest', `The path ${shown} is too long. In ${place.id}, a path has at most ${maxBytes} bytes`);
 }
 
-/** Returns the folders that contain the path, without a slash at the end. */
-function foldersOf(path: string): string[] {
-  const folders: string[] = [];
-  for (let end = path.indexOf('/'); end >= 0; end = path.indexOf('/', end + 1)) folders.push(path.slice(0, end));
-  return folders;
+/** Returns the files below a folder. The list must be sorted by path. */
+function filesBelow(files: readonly HubFile[], folder: string): HubFile[] {
+  const firstFrom = (path: string) => {
+    let [low, high] = [0, files.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((files[middle] as HubFile).path < path) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  };
+  // The character `0` comes directly after the slash.
+  return files.slice(firstFrom(`${folder}/`), firstFrom(`${folder}0`));
 }
 
 /** The changes of one commit. If several concern the same path, the last one applies. */
@@ -47,31 +55,28 @@ export class TreeChanges {
 
   /** Returns the new files, sorted by path. Throws if the changes do not fit the parent's files. */
   applyTo(parent: readonly HubFile[]): HubFile[] {
-    const all = new Map(parent.map((file) => [file.path, { file, position: 0 }]));
-    for (const [path, added] of this.#added) all.set(path, added);
-    const folders = new Set(all.keys().flatMap(foldersOf));
-    for (const [kind, existing] of [['file', all] as const, ['folder', folders] as const]) {
-      const missing = this.#deleted[kind].keys().find((path) => !existing.has(path));
-      // The Python client recognizes this sentence, and adds advice to it.
-      if (missing !== undefined) throw hubError('EntryNotFound', `A ${kind} with this name doesn't exist: ${missing}`);
+    const byPath = new Map(parent.map((file) => [file.path, file]));
+    for (const [path, { file }] of this.#added) byPath.set(path, file);
+    const all = [...byPath.values()].sort((left, right) => (left.path < right.path ? -1 : 1));
+    const gone = new Set<HubFile>();
+    for (const kind of ['file', 'folder'] as const) {
+      for (const [path, position] of this.#deleted[kind]) {
+        const found = kind === 'folder' ? filesBelow(all, path) : [byPath.get(path) ?? []].flat();
+        // The Python client recognizes this sentence, and adds advice to it.
+        if (found.length === 0) throw hubError('EntryNotFound', `A ${kind} with this name doesn't exist: ${path}`);
+        for (const file of found) if ((this.#added.get(file.path)?.position ?? 0) < position) gone.add(file);
+      }
     }
-    const kept = all.values().filter(({ file, position }) => position >= this.#deletedAt(file.path));
-    const files = [...kept.map(({ file }) => file)].sort((left, right) => (left.path < right.path ? -1 : 1));
+    const files = all.filter((file) => !gone.has(file));
     checkTree(files);
     return files;
-  }
-
-  #deletedAt(path: string): number {
-    const { file, folder } = this.#deleted;
-    return Math.max(file.get(path) ?? 0, ...foldersOf(path).map((each) => folder.get(each) ?? 0));
   }
 }
 
 function checkTree(files: readonly HubFile[]): void {
   if (files.length > maxFiles)
     throw hubError('TooLarge', `A revision has at most ${maxFiles} files. Pack small files into archives`);
-  const folders = new Set(files.flatMap(({ path }) => foldersOf(path)));
-  const both = files.find(({ path }) => folders.has(path));
+  const both = files.find(({ path }) => filesBelow(files, path).length > 0);
   if (both !== undefined)
     throw hubError('BadRequest', `${both.path} would be both a file and a folder. Delete one of them in this commit`);
 }
