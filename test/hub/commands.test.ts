@@ -7,6 +7,7 @@ import { hashMetadata, revisionPrefix } from '../../src/hub-format/layout.ts';
 import { CommandSandbox } from '../support/command-sandbox.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { runCommand, runWithText } from '../support/run-command.ts';
+import type { Unruly } from '../support/unruly-proxy.ts';
 import { storeRepository } from './stored-repository.ts';
 import { lines, Uploader } from './uploader.ts';
 
@@ -143,8 +144,10 @@ test('cp copies from a hub to a bucket, continues after a failure, and skips wha
 test('cp copies a folder or one file of a hub to local paths', async () => {
   await using target = await CommandSandbox.start();
   await using source = await startSource(target);
-  source.proxy.next(1, 'cut', (asked) => asked.target.endsWith('/weights'));
-  await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'));
+  const faults: Unruly[] = ['cut', 'deny'];
+  source.proxy.decide = (asked) => (asked.target.endsWith('/weights') ? faults.shift() : undefined);
+  expect((await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'))).code).toBe(3);
+  expect((await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'))).last.resumedBytes).toBeGreaterThan(0);
   await source.cp('hf://team/model/config.json', target.path('b/'));
   await source.cp('-r', 'hf://team/model', target.path('c'), '--exclude', '*n*');
   expect(await target.files()).toEqual({ 'a/weights': weights, 'b/config.json': '{}', 'c/empty': '' });
