@@ -194,7 +194,7 @@ export const modules = {
     purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
   },
   doctor: {
-    imports: ['config', 'observe', 'disk', 'kv', 'admin', 's3', 'storage', 'server'],
+    imports: ['config', 'observe', 'disk', 'kv', 'hub-client', 'admin', 's3', 'storage', 'server'],
     purpose: [
       'The program behind `copyset doctor`.',
       'It checks a machine and its configuration, and says how to fix what is wrong.',

@@ -400,6 +400,22 @@ tests:
           - { labels: '{alertname="CopysetWebhookBehind", webhook="dead"}', value: 1 }
           - { labels: '{alertname="CopysetWebhookMissedEvents", webhook="dead"}', value: 1 }
 
+  - name: an upstream hub that fails, one that fails rarely, and one that sends a wrong file
+    interval: 1m
+    input_series:
+      - { series: 'copyset_hub_upstream_requests_total{job="down", result="failed"}', values: "0+2x30" }
+      - { series: 'copyset_hub_upstream_requests_total{job="down", result="ok"}', values: "7x30" }
+      - { series: 'copyset_hub_upstream_requests_total{job="busy", result="throttled"}', values: "0+2x30" }
+      - { series: 'copyset_hub_upstream_requests_total{job="busy", result="ok"}', values: "0+50x30" }
+      - { series: 'copyset_hub_hash_mismatches_total{job="down"}', values: "0x30" }
+      - { series: 'copyset_hub_hash_mismatches_total{job="wrong"}', values: "0x10 1x20" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="CopysetHubUpstream", job="down"}', value: 1 }
+          - { labels: '{alertname="CopysetHubWrongHash", job="wrong"}', value: 1 }
+
   - name: an OpenID provider that does not answer, and tokens that are refused
     interval: 1m
     input_series:

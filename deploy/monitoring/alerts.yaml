@@ -354,6 +354,24 @@ groups:
           summary: "Events for the webhook {{ $labels.webhook }} were dropped"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetwebhookmissedevents
 
+      - alert: CopysetHubUpstream
+        expr: >-
+          sum by (job) (increase(copyset_hub_upstream_requests_total{result=~"failed|throttled"}[10m]))
+          > sum by (job) (increase(copyset_hub_upstream_requests_total{result=~"ok|refused"}[10m]))
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Most requests of the mirror to its upstream hub fail"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubupstream
+
+      - alert: CopysetHubWrongHash
+        expr: sum by (job) (increase(copyset_hub_hash_mismatches_total[1h])) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The upstream hub has sent a file with a wrong hash"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubwronghash
+
       - alert: CopysetOpenIdProvider
         expr: sum by (job, way) (increase(copyset_role_sessions_total{result="failed"}[10m])) > 2
         for: 5m

@@ -16,6 +16,7 @@ import { checkCatalogCopies } from './catalog-copy.ts';
 import { checkCertificate } from './certificate.ts';
 import type { Diagnosis } from './diagnosis.ts';
 import { checkDisks } from './disks.ts';
+import { checkHubUpstream } from './hub-upstream.ts';
 import { checkServer } from './server.ts';
 import { checkSite } from './site.ts';
 
@@ -34,6 +35,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },
     { name: 'cache', run: () => checkCache(options, status) },
+    { name: 'mirror', run: () => checkHubUpstream(options) },
     { name: 'server', run: () => checkServer(options, status) },
     { name: 'site', run: async () => checkSite(options, status) },
   ];

@@ -21,14 +21,14 @@ export async function connectMirror(stack: AsyncDisposableStack, parts: Parts, s
   const counters = mirrorMetrics(metrics);
   if (url === undefined) return undefined;
   checkBucketName(bucket);
-  const token = hubTokenFile && (await readToken(hubTokenFile));
+  const token = hubTokenFile && (await readHubToken(hubTokenFile));
   const services = { store, log, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('../hub/mirror/mirror.ts');
   const mirror = new Mirror({ url, token, settings: { bucket, repositories, refreshMs }, ...services });
   return stack.adopt(mirror, () => mirror.stop());
 }
 
-async function readToken(path: string): Promise<string> {
+export async function readHubToken(path: string): Promise<string> {
   const text = await readFile(path, 'utf8').catch((cause: Error) => {
     throw new CopysetError('request.invalid', `cannot read ${path}: ${cause.message}`, { cause });
   });

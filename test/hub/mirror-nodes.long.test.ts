@@ -22,7 +22,8 @@ fullRunTest(
     await fetcher.s3.createBucket('hub');
     const stallEverywhere = async (name: string) => {
       const resume = relay.stallAfter(9 * MiB);
-      const download = (endpoint: string) => new Reader(endpoint, site.ready).download(`acme/model/resolve/main/${name}`);
+      const download = (endpoint: string) =>
+        new Reader(endpoint, site.ready).download(`acme/model/resolve/main/${name}`);
       const first = download(fetcher.endpoint);
       await vi.waitUntil(() => first.bytes > 0, patiently);
       const followers = others.flatMap(({ endpoint }) => [download(endpoint), download(endpoint)]);

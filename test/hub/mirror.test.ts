@@ -2,10 +2,14 @@ import { hash, randomBytes } from 'node:crypto';
 import type { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeEach, expect, test, vi } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
+import { checkHubUpstream } from '../../src/doctor/hub-upstream.ts';
+import { uploadsBelow } from '../../src/hub/listings.ts';
 import { fullRunTest, variants } from '../support/full-run.ts';
 import { startJoinedSites, TestSite } from '../support/joined-sites.ts';
 import { runWithText } from '../support/run-command.ts';
+import { startTestS3Api } from '../support/s3-api.ts';
 import { patiently, Reader, startUpstream } from './mirror-setup.ts';
+import { bucketOf, cleanUp } from './stored-state.ts';
 import { lines, Uploader } from './uploader.ts';
 
 vi.setConfig({ testTimeout: 90_000 });
@@ -19,7 +23,8 @@ const shared = await startMirror({ hubRefreshMs: 0 });
 const [reader, s3] = [readerOf(shared), shared.client()];
 const anonymous = new Reader(shared.server.endpoint);
 const everyone = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::hub/models/*' };
-await s3.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Version: '2012-10-17', Statement: [everyone] }) });
+const Policy = JSON.stringify({ Version: '2012-10-17', Statement: [everyone] });
+await s3.putBucketPolicy({ Bucket, Policy });
 
 afterAll(async () => {
   await shared[Symbol.asyncDispose]();
@@ -217,11 +222,49 @@ test('a repository that becomes gated is closed to the public, also if clients a
   expect([await reader.text(path), relay.downloads]).toEqual(['1', ['a', 'w.bin']]);
 });
 
+test('the first request after a repository has become gated fetches no file for the public', async () => {
+  const commit = await upstream.add('acme/closing', { a: '1' });
+  await using site = await startMirror();
+  await site.client().putBucketPolicy({ Bucket, Policy });
+  const own = new Reader(site.server.endpoint);
+  expect((await own.get('api/models/acme/closing')).status).toBe(200);
+  relay.description = { gated: 'auto' };
+  expect([await own.text(`acme/closing/resolve/${commit}/a`), relay.downloads]).toEqual(['403 GatedRepo', []]);
+});
+
 test('a download over Xet, which the largest files need, fetches the file too', async () => {
   const content = 'x'.repeat(2000);
   const commit = await upstream.add('acme/huge', { 'w.bin': content });
   const xorb = await reader.text(`xet/read/models/acme--huge/${commit}/xorbs/${hash('sha256', content)}/0`);
   expect(xorb.endsWith(content)).toBe(true);
+});
+
+test('doctor says whether the upstream answers', async () => {
+  const options = upstream.settings;
+  expect(await checkHubUpstream(options)).toMatchObject([{ state: 'ok' }]);
+  relay.failure = 503;
+  expect(await checkHubUpstream(options)).toMatchObject([
+    { state: 'warning', message: expect.stringContaining('503') },
+  ]);
+});
+
+test('the cleanup removes the parts of a fetch that nobody has continued, but only in a mirror', async () => {
+  await using api = await startTestS3Api();
+  const { store } = api.storage;
+  for (const [id, more] of [
+    ['acme/mirrored', { upstream: relay.url }],
+    ['acme/local', {}],
+  ] as const) {
+    const document = { format: 1 as const, createdAt: new Date(0).toISOString(), branches: [], tags: [], ...more };
+    await bucketOf(store).writeRepository({ type: 'models', id, isPrivate: false }, document);
+    await store.createUpload('bucket', `models/${id}/${'c'.repeat(40)}/w.bin`, { headers: { metadata: {} } });
+  }
+  const owners = async () =>
+    (await Array.fromAsync(uploadsBelow(bucketOf(store), ''))).map(({ key }) => key.split('/')[2]);
+  await cleanUp(store, 0);
+  expect(await owners()).toEqual(['local', 'mirrored']);
+  await cleanUp(store);
+  expect(await owners()).toEqual(['local']);
 });
 
 test('a full quota fails the download with its reason, and leaves no parts behind', async () => {

@@ -10,6 +10,9 @@ export type MirrorContext = {
   readonly clock: Clock;
   /** Names this process as the holder of a lock. */
   readonly holder: string;
-  /** Runs work that does not end with the request that has caused it, but when the server stops. Logs its failure. */
-  run<T>(cause: Cause, work: (bucket: HubBucket) => Promise<T>): Promise<T>;
+  /**
+   * Runs work that does not end with the request that has caused it, but when the server stops. A failure is logged
+   * with the `subject`.
+   */
+  readonly run: <T>(cause: Cause, subject: string, work: (bucket: HubBucket) => Promise<T>) => Promise<T>;
 };

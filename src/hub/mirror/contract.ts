@@ -30,6 +30,8 @@ export type Update = RevisionName & {
   readonly info?: RevisionInfo;
   /** Whether the bucket has this revision. The call then returns quickly, even if the upstream fails or hangs. */
   readonly isStored: boolean;
+  /** If set, a call for a stored revision does not wait for the upstream at all. */
+  readonly isInBackground?: boolean;
 };
 
 export type MirroredFile = { readonly place: RepositoryPlace; readonly commit: string; readonly file: HubFile };

@@ -97,7 +97,7 @@ export class Fetches {
       this.#running.delete(key);
       fetch.report(state);
     };
-    run(cause, (bucket) => this.#obtain({ ...file, bucket, fetch, lockName }, cause)).then(
+    run(cause, key, (bucket) => this.#obtain({ ...file, bucket, fetch, lockName }, cause)).then(
       () => end('stored'),
       (error: unknown) => {
         fetch.failure = { error, atMs: clock.monotonicMs() };

@@ -20,7 +20,6 @@ type Range = ObjectReader['range'];
 
 /** Resolves when the first byte can be sent, so that a failure before that becomes an error response. */
 export async function followFetch(call: HubCall, target: MirroredFile, range: Range): Promise<BuffersBody['reader']> {
-  call.stopCountingAsLoad();
   const follower = new Follower(call, target, range);
   const first = await follower.next();
   async function* read(): AsyncGenerator<PooledBuffer> {

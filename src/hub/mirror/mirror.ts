@@ -68,7 +68,7 @@ export class Mirror {
     await this.#upstream.close();
   }
 
-  async #run<T>({ origin }: Cause, work: (bucket: HubBucket) => Promise<T>): Promise<T> {
+  async #run<T>({ origin }: Cause, subject: string, work: (bucket: HubBucket) => Promise<T>): Promise<T> {
     const { store, log } = this.#options;
     // Each piece of work has its own signal, because Node.js warns about a signal that has many listeners.
     const signal = AbortSignal.any([this.#stopping.signal]);
@@ -78,7 +78,7 @@ export class Mirror {
     } catch (thrown) {
       const error = toCopysetError(thrown);
       if (!signal.aborted && refusalOf(error) === undefined)
-        log.warn('The mirror could not fetch something.', { error });
+        log.warn('The mirror could not fetch a revision or a file.', { subject, error });
       throw error;
     }
   }

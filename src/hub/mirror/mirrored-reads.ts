@@ -9,12 +9,20 @@ import { isCommitId, type RepositoryName, repositoryKey } from '../../hub-format
 import type { Reply } from '../../s3/operation.ts';
 import { isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
-import { followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
+import { findRepository, followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
-import { askMirror, isAllowed, isMirror, type MirrorSettings, type RevisionName } from './contract.ts';
+import {
+  askMirror,
+  isAllowed,
+  isMirror,
+  type MirroredFile,
+  type MirrorSettings,
+  type RevisionName,
+} from './contract.ts';
 import { followFetch } from './follow-fetch.ts';
+import { keyOf } from './parts.ts';
 
 export class MirroredReads {
   readonly #settings: MirrorSettings;
@@ -37,11 +45,16 @@ export class MirroredReads {
     const commit = repository && (await storedCommit(call, repository, revision));
     if (call.sites.replicaOf !== undefined)
       return await this.#atReplica.serve(call, route, { ...wanted, commit, askHome });
-    // A stored commit is served without waiting for the upstream, so the request still counts as load.
-    if (commit === undefined || !isCommitId(revision)) call.stopCountingAsLoad();
+    // A commit never changes. The upstream is still asked, because the repository may have become gated.
+    const isInBackground = commit !== undefined && isCommitId(revision);
+    if (!isInBackground) call.stopCountingAsLoad();
     if (repository === undefined) await this.#add(call, wanted);
-    else await askMirror(call.bucket, 'update', { ...wanted, isStored: commit !== undefined });
-    return await route.handle({ ...call, fetchFile: (file, range) => followFetch(call, file, range) });
+    else await askMirror(call.bucket, 'update', { ...wanted, isStored: commit !== undefined, isInBackground });
+    const fetchFile: HubCall['fetchFile'] = async (file, range) => {
+      call.stopCountingAsLoad();
+      return await followFetch(call, isInBackground ? await confirmPlace(call, file) : file, range);
+    };
+    return await route.handle({ ...call, fetchFile });
   }
 
   async #mayFetch(call: HubCall, name: RepositoryName, stored: Repository | undefined): Promise<boolean> {
@@ -56,7 +69,7 @@ export class MirroredReads {
   /** Stores the first revision of a repository, if the sender may read it in the place where it belongs. */
   async #add(call: HubCall, { name, revision }: RevisionName): Promise<void> {
     const describe = (asked: string) => askMirror(call.bucket, 'describe', { name, revision: asked });
-    let missing: unknown;
+    let missing: Error | undefined;
     const info = await describe(revision)
       .catch((error: unknown) => {
         if (revision === 'main' || !isHubError(error, 'RevisionNotFound')) throw error;
@@ -80,6 +93,16 @@ export class MirroredReads {
 function repositoryOf(call: HubCall): RepositoryName | undefined {
   if (call.path.startsWith('/xet/read/')) return xetRepository(call);
   return call.params.id === undefined ? undefined : nameOf(call);
+}
+
+/** Waits for the upstream's answer, so that the operator's token does not fetch a gated file for the public. */
+async function confirmPlace(call: HubCall, target: MirroredFile): Promise<MirroredFile> {
+  if (target.place.isPrivate) return target;
+  await askMirror(call.bucket, 'update', { name: target.place, revision: target.commit, isStored: true });
+  const { isPrivate } = await findRepository(call, target.place);
+  const current = { ...target, place: { ...target.place, isPrivate } };
+  await call.require('s3:GetObject', keyOf(current));
+  return current;
 }
 
 async function storedCommit({ bucket }: HubCall, repository: Repository, revision: string) {

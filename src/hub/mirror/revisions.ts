@@ -7,7 +7,6 @@ import { deadline, settlesWithin } from '../../base/clock.ts';
 import { dropOldest } from '../../base/recent-ids.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
-import { isCommitId } from '../../hub-format/layout.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
 import type { Cause, RevisionName, Update } from './contract.ts';
@@ -55,8 +54,7 @@ export class Revisions {
       this.#update(request, bucket),
     );
     if (!request.isStored) await raceAbort(question.answer, signal);
-    // A commit never changes. The upstream is still asked, because the repository may have become gated.
-    else if (question.ended === undefined && !isCommitId(request.revision) && upstream.last?.error === undefined) {
+    else if (question.ended === undefined && request.isInBackground !== true && upstream.last?.error === undefined) {
       const leftMs = question.askedAtMs + maxWaitMs - clock.monotonicMs();
       if (leftMs > 0) await settlesWithin(question.answer, leftMs, { clock, signal });
     }
@@ -75,7 +73,7 @@ export class Revisions {
     const earlier = questions.get(key);
     const { ended } = earlier ?? {};
     if (earlier && (!ended || askedAtMs - ended.atMs < Math.min(kept[ended.kind], settings.refreshMs))) return earlier;
-    const answer = run(cause, (bucket) => this.#slots.use(cause, () => work(bucket), bucket.options));
+    const answer = run(cause, key, (bucket) => this.#slots.use(cause, () => work(bucket), bucket.options));
     const question: Question<T> = { answer, askedAtMs };
     const end = (kind: keyof Asking['keptMs']) => {
       question.ended = { atMs: clock.monotonicMs(), kind };
