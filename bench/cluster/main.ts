@@ -22,7 +22,7 @@ import { startCopyset } from './copyset-site.ts';
 import { type IdleRow, measureIdle } from './idle.ts';
 import { otherStores } from './other-stores.ts';
 import { idleTable, requestCosts, requestCostTable, scalingTable } from './report.ts';
-import { measureReads, measureWrites, prepareScaling, type ScalingRow } from './scaling.ts';
+import { measureReads, measureWrites, prepareScaling, type ScalingRow, writers } from './scaling.ts';
 
 const siteSizes: Readonly<Record<string, number>> = { 'scaling-3': 3, 'scaling-6': 6 };
 const names = [...Object.keys(siteSizes), 'copyset', ...Object.keys(otherStores)];
@@ -41,7 +41,7 @@ function readOptions(args: readonly string[]) {
   const texts = values.workloads?.split(',') ?? [''];
   const workloads = clusterWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
-  const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 45)));
+  const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 36)));
   const common = readCommon(values, { repeats: 3, seconds: 2, quickSeconds: 0.5 });
   const missing = whyNoNetwork() ?? catalog.whyMissing();
   if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
@@ -74,7 +74,8 @@ async function measureScaling({ only, catalog, scalingMs }: Options) {
     const site = await startCopyset(network, count, catalog);
     idle.push(await measureIdle(site, scalingMs / 3));
     await prepareScaling(site);
-    scaling.push(await measureReads(site, (scalingMs * 2) / 3), await measureWrites(site, scalingMs));
+    scaling.push(await measureReads(site, scalingMs));
+    for (const clients of writers) scaling.push(await measureWrites(site, clients, scalingMs));
   }
   return { scaling, idle };
 }

@@ -1,4 +1,5 @@
 /** The tables of the cluster benchmark. */
+import { MiB } from '../../src/base/units.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { formatFixed, formatWhole, median, medianOf } from '../statistics.ts';
 import type { ClusterSample } from './compare.ts';
@@ -22,7 +23,7 @@ export function scalingTable(rows: readonly ScalingRow[]): string {
     'failed',
   ];
   const cells = (row: ScalingRow) => [
-    `${row.nodes} nodes ${row.operation}`,
+    `${row.nodes} nodes ${row.operation} ${row.objectBytes / MiB} MiB c${row.nodes * row.connectionsPerNode}`,
     `${formatFixed(row.megabytesPerSecond, 1)} MB/s = ${formatFixed(row.links, 2)} L`,
     `${formatFixed(row.limitLinks, 2)} L`,
     formatFixed(row.links / row.limitLinks, 2),

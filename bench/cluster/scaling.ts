@@ -15,11 +15,17 @@ import { cpuSecondsOf, linkBytesOf, memoryMiBOf, resetPeaks, sum } from './meter
 export const linkMegabits = 200;
 const linkBytesPerSecond = (linkMegabits * 1e6) / 8;
 const copies = 3;
-const connectionsPerNode = 4;
-/** Clients load whole shards of a model, and upload in parts of the size that the AWS CLI uses. */
-const [readBytes, writeBytes] = [64 * MiB, 8 * MiB];
 
-export type ScalingRow = {
+export type Clients = { readonly objectBytes: number; readonly connectionsPerNode: number };
+
+const readers: Clients = { objectBytes: 64 * MiB, connectionsPerNode: 4 };
+/** The larger objects have the size of the parts that the AWS CLI uploads. */
+export const writers: readonly Clients[] = [
+  { objectBytes: MiB, connectionsPerNode: 32 },
+  { objectBytes: 8 * MiB, connectionsPerNode: 8 },
+];
+
+export type ScalingRow = Clients & {
   readonly nodes: number;
   readonly operation: 'read' | 'write';
   readonly megabytesPerSecond: number;
@@ -43,8 +49,8 @@ export async function prepareScaling(site: Cluster): Promise<void> {
 }
 
 function readWorkload({ nodes }: Cluster) {
-  const connections = connectionsPerNode * nodes.length;
-  return named({ what: 'read', kind: 'get', bytes: readBytes, connections, objects: 3 * nodes.length + 1 });
+  const [bytes, connections] = [readers.objectBytes, readers.connectionsPerNode * nodes.length];
+  return named({ what: 'read', kind: 'get', bytes, connections, objects: 3 * nodes.length + 1 });
 }
 
 /** The first third of the time is a warm-up, in which the nodes fill their windows. */
@@ -61,7 +67,7 @@ export async function measureReads(site: Cluster, milliseconds: number): Promise
     return finish((await receivedByClients()) - before);
   };
   const [outcome, row] = await Promise.all([send(site, requests, how), measure()]);
-  return { ...row, ...seenByClients(outcome) };
+  return { ...readers, ...row, ...seenByClients(outcome) };
 }
 
 /** The bytes that have arrived on the open connections of the load generator, including those of running requests. */
@@ -71,18 +77,26 @@ async function receivedByClients(): Promise<number> {
 }
 
 /** Starts requests for this long. The clock stops when all of them have ended and every block has all its copies. */
-export async function measureWrites(site: Cluster, milliseconds: number): Promise<ScalingRow> {
+export async function measureWrites(site: Cluster, clients: Clients, milliseconds: number): Promise<ScalingRow> {
+  const { objectBytes, connectionsPerNode } = clients;
   const connections = connectionsPerNode * site.nodes.length;
-  const most = Math.ceil((site.nodes.length * linkBytesPerSecond * milliseconds) / 1000 / writeBytes) + connections;
+  const most = Math.ceil((site.nodes.length * linkBytesPerSecond * milliseconds) / 1000 / objectBytes) + connections;
   const folder = `write-${Date.now()}`;
   const keys = Array.from({ length: most }, (_, at) => `${folder}/${at}`);
-  const requests = keys.map((key) => putOf(endpointOf(site), key, writeBytes));
+  const requests = keys.map((key) => putOf(endpointOf(site), key, objectBytes));
   const finish = startMeters(site, 'write');
   const outcome = await send(site, requests, { connections, milliseconds, limit: most });
   const seen = seenByClients(outcome);
   if (seen.failed > 0) throw new Error(`writes to ${site.nodes.length} nodes failed: ${JSON.stringify(outcome)}`);
-  await untilCopied(site, keys.slice(0, outcome.requests));
-  return { ...finish(outcome.requests * writeBytes), ...seen };
+  const [acknowledged, bytes] = [keys.slice(0, outcome.requests), outcome.requests * objectBytes];
+  const ifComplete = (await hasQueuedRepairs(site)) ? undefined : finish(bytes);
+  await untilCopied(site, acknowledged);
+  return { ...clients, ...(ifComplete ?? finish(bytes)), ...seen };
+}
+
+/** A write that is acknowledged before it has all its copies is in the repair queue. */
+async function hasQueuedRepairs({ nodes }: Cluster): Promise<boolean> {
+  return (await adminOf(nodes[0] as Machine).status({})).underReplicatedBlocks !== 0;
 }
 
 /** Asks the volumes themselves, because the repair queue also lists copies that were only late. */
@@ -111,7 +125,7 @@ function startMeters({ nodes, catalog }: Cluster, operation: ScalingRow['operati
   const startedMs = performance.now();
   resetPeaks(nodes);
   const [linkBefore, cpuBefore] = [linkBytesOf(nodes)[direction], cpuSecondsOf(machines)];
-  return (bytes: number): Omit<ScalingRow, 'p99Ms' | 'failed'> => {
+  return (bytes: number): Omit<ScalingRow, keyof Clients | 'p99Ms' | 'failed'> => {
     const rate = bytes / ((performance.now() - startedMs) / 1000);
     return {
       ...{ nodes: nodes.length, operation, megabytesPerSecond: rate / 1e6 },

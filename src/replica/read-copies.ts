@@ -14,6 +14,7 @@ import { readBlockChunks, readBlockRange, readWholeBlock } from '../volume/read-
 import type { Volume } from '../volume/volume.ts';
 import type { ReadContext } from './cached-copies.ts';
 import { loadCopy, placeMarker } from './cached-copies.ts';
+import { remoteHedgeMs } from './core/busy-links.ts';
 import {
   type Candidate,
   onReadEvent,
@@ -92,9 +93,8 @@ export async function readCopies(
     if (effect.kind === 'give-up') reject(unavailable(address, request.holders, failures));
     else if (effect.kind === 'ask') ask(effect.volume);
     else {
-      const volumes = { asked: effect.after, next: race.waiting[0] };
-      const delayMs = request.byName === true ? repairHedgeMs : hedgeMs(context, volumes, expectedBytes(request));
-      timers.push(clock.timer(delayMs, () => dispatch({ kind: 'hedge-due', after: effect.after })));
+      const hedge = { asked: effect.after, next: race.waiting[0] };
+      timers.push(armHedge(context, request, hedge, () => dispatch({ kind: 'hedge-due', after: effect.after })));
     }
   };
   try {
@@ -119,7 +119,7 @@ async function timeOvertakenRead(
   { limit, bytes }: { readonly limit: Deadline; readonly bytes: number | undefined },
 ): Promise<void> {
   const registered = registry.get(id);
-  if (registered?.inFlight === 1 && registered.volume?.isInEngine !== true) {
+  if (registered?.speed.running.size === 1 && registered.volume?.isInEngine !== true) {
     const { speed } = registered;
     speed.recordUnfinishedRead(bytes, clock.monotonicMs() - startedMs, clock.monotonicMs());
     if (!(await settlesWithin(result, volumeTimeoutMs, { clock })))
@@ -138,7 +138,8 @@ function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest):
   return holders.flatMap((id) => {
     const registered = registry.get(id);
     if (registered?.volume === undefined) return [];
-    const { inFlight, speed, volume } = registered;
+    const { speed, volume } = registered;
+    const inFlight = speed.running.size;
     const isDueForRetry = !registered.isOffline && nowMs - speed.askedAtMs >= retryUnreliableMs;
     const isUnreliable = registered.isUnreliable && !isDueForRetry;
     // A volume in a storage engine is as far from its owner as from any other node.
@@ -148,15 +149,38 @@ function candidatesFrom({ registry, clock }: ReadContext, request: ReadRequest):
   });
 }
 
+type Hedge = { readonly asked: VolumeId; readonly next: VolumeId | undefined };
+
+/** Calls `onDue` when the next volume should be asked too. Returns a function that cancels this. */
+function armHedge(context: ReadContext, request: ReadRequest, hedge: Hedge, onDue: () => void): () => void {
+  const { clock } = context;
+  const [bytes, startedMs] = [expectedBytes(request), clock.monotonicMs()];
+  const check = () => {
+    const leftMs = startedMs + busyLinkMs(context, hedge, bytes) - clock.monotonicMs();
+    if (leftMs >= 1) cancel = clock.timer(Math.min(leftMs, context.hedge.maxMs), check);
+    else onDue();
+  };
+  let cancel = clock.timer(request.byName === true ? repairHedgeMs : hedgeMs(context, hedge, bytes), check);
+  return () => cancel();
+}
+
+/** The time that a read from another node gets. It grows while the reads from the next volume are slow too. */
+function busyLinkMs(
+  { registry, clock, hedge }: ReadContext,
+  { asked, next }: Hedge,
+  bytes: number | undefined,
+): number {
+  const other = next && registry.get(next)?.speed;
+  if (registry.get(asked)?.isOnOtherNode !== true || other === undefined) return 0;
+  const otherMs = Math.max(other.p95Ms(bytes) ?? hedge.maxMs, other.longestRunningMs(clock.monotonicMs()));
+  return remoteHedgeMs(bytes ?? 0, otherMs);
+}
+
 /**
  * How long to wait for a volume before sending a hedged request to the next one. The next volume's latency limits the
  * delay, because a volume that stays slow would otherwise make its own slowness look normal.
  */
-function hedgeMs(
-  { hedge, registry }: ReadContext,
-  { asked, next }: { readonly asked: VolumeId; readonly next: VolumeId | undefined },
-  bytes: number | undefined,
-): number {
+function hedgeMs({ hedge, registry }: ReadContext, { asked, next }: Hedge, bytes: number | undefined): number {
   const p95MsOf = (id: VolumeId | undefined) => (id && registry.get(id)?.speed.p95Ms(bytes)) ?? hedge.maxMs;
   return Math.max(hedge.minMs, Math.min(hedge.maxMs, p95MsOf(asked), slowFactor * p95MsOf(next)));
 }
@@ -170,7 +194,8 @@ async function askCopy(
   if (registered?.volume === undefined) throw new CopysetError('volume.gone', `volume ${request.id} is not here`);
   const { clock } = context;
   const startedMs = clock.monotonicMs();
-  registered.inFlight += 1;
+  const read = { startedMs };
+  registered.speed.running.add(read);
   registered.speed.askedAtMs = startedMs;
   try {
     const bytes = await readVerified(context, registered.volume, address, request);
@@ -189,7 +214,7 @@ async function askCopy(
     report(context, registered, { address, error, owedOn: request.owedOn ?? [] });
     throw error;
   } finally {
-    registered.inFlight -= 1;
+    registered.speed.running.delete(read);
   }
 }
 

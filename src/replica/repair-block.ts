@@ -36,7 +36,12 @@ export type RepairResult = {
   readonly bytes: number;
 };
 
-type CopyCheck = { readonly id: VolumeId; readonly state: 'good' | 'damaged' | 'missing' | 'unreachable' };
+type CopyCheck = {
+  readonly id: VolumeId;
+  readonly state: 'good' | 'damaged' | 'missing' | 'unreachable';
+  /** The content of a copy that was verified against the block's name. */
+  readonly bytes?: Uint8Array;
+};
 
 /**
  * Whether the error means that no good copy is readable now. The block then stays in the repair queue, and the repair
@@ -62,11 +67,8 @@ export async function repairBlock(
   const bad = checks.filter(({ state }) => state === 'damaged' || state === 'missing');
   const unreachable = checks.filter(({ state }) => state === 'unreachable').map(({ id }) => id);
   if (bad.length === 0) return { written: [], unrepaired: unreachable, bytes: 0 };
-  const bytes = await readCopies(context.read, address, {
-    signal: options.signal,
-    byName: true,
-    ...sourcesFor(context, layout, { address, bad }),
-  });
+  const request = { signal: options.signal, byName: true, ...sourcesFor(context, layout, { address, bad }) };
+  const bytes = checks.find((check) => check.bytes)?.bytes ?? (await readCopies(context.read, address, request));
   const block = sealNamed(address.name, [bytes], address.classId);
   const outcomes = await Promise.all(
     bad.map(async ({ id, state }) => {
@@ -100,14 +102,14 @@ async function checkCopy(
   const { id, verify, signal } = options;
   const volume = context.registry.volume(id);
   if (volume === undefined || context.registry.isOffline(id)) return { id, state: 'unreachable' };
-  const ask = async (call: CallOptions): Promise<unknown> => {
+  const ask = async (call: CallOptions): Promise<CopyCheck> => {
     // A volume that missed a write may have an old copy of the block, whose delete by the collector is on its way.
     const found = await volume.stat(address, { ...call, keep: verify });
-    return verify && found !== undefined ? readWholeBlock(volume, address, call) : found;
+    if (found === undefined) return { id, state: 'missing' };
+    return { id, state: 'good', ...(verify && { bytes: await readWholeBlock(volume, address, call) }) };
   };
   try {
-    const found = await withVolumeTimeout(context.read.clock, { signal }, ask);
-    return { id, state: found === undefined ? 'missing' : 'good' };
+    return await withVolumeTimeout(context.read.clock, { signal }, ask);
   } catch (error) {
     if (isCopysetError(error, 'block.damaged')) return { id, state: 'damaged' };
     if (isCopysetError(error, 'block.missing')) return { id, state: 'missing' };

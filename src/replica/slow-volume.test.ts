@@ -2,6 +2,8 @@ import { describe, expect, test } from 'vitest';
 import { type TimedDisk, type TimedSite, withTimedSite } from '../../test/support/timed-site.ts';
 import { KiB, MiB } from '../base/units.ts';
 import type { BlockLocation } from './block-store.ts';
+import { maxPatienceMs } from './core/busy-links.ts';
+import { repairBlock } from './repair-block.ts';
 
 function slowDown(disks: readonly TimedDisk[], ms: number): void {
   for (const disk of disks) disk.durationMs = () => ms;
@@ -104,8 +106,69 @@ describe('reads', () => {
       slowDown(site.disks.slice(0, 1), 3_600_000);
       await Promise.all(blocks.map(site.read));
       await readAll(site, blocks, 1_000);
-      expect(site.disks[0]?.registered.inFlight).toBeLessThanOrEqual(1);
+      expect(site.disks[0]?.registered.speed.running.size).toBeLessThanOrEqual(1);
       await site.clock.sleep(31_000);
-      expect(site.disks[0]?.registered.inFlight).toBe(0);
+      expect(site.disks[0]?.registered.speed.running.size).toBe(0);
     }));
+});
+
+test('a repair reads each existing copy only once', () =>
+  withTimedSite({ disks: [1, 1, 1] }, async (site) => {
+    site.disks[0]?.schedule.force('put', 'error');
+    const { block } = await site.write();
+    const { written } = await repairBlock(site.storage.repair, block, { verify: true });
+    expect([written, readsOf(site.disks)]).toEqual([[site.disks[0]?.id], 2]);
+  }));
+
+describe('when the links between nodes are the limit', () => {
+  /** Each disk handles one call at a time, as if it were behind a link that needs this long for a block. */
+  function queueCalls({ clock }: TimedSite, disk: TimedDisk | undefined, ms: number): void {
+    let freeAtMs = 0;
+    if (disk === undefined) throw new Error('the site has no such disk');
+    disk.durationMs = () => {
+      freeAtMs = Math.max(freeAtMs, clock.monotonicMs()) + ms;
+      return freeAtMs - clock.monotonicMs();
+    };
+  }
+
+  const writeAtOnce = (site: TimedSite, count: number) =>
+    Promise.all(Array.from({ length: count }, () => site.write(MiB)));
+
+  test('large reads are not hedged, even if the links were idle until now', () =>
+    withTimedSite({ disks: [0, 1, 1, 1] }, async (site) => {
+      const blocks = await site.writeMany(18, MiB);
+      await readAll(site, blocks);
+      for (const disk of site.disks) queueCalls(site, disk, 700);
+      const before = readsOf(site.disks);
+      await Promise.all(blocks.map(site.read));
+      expect(readsOf(site.disks) - before).toBe(blocks.length);
+    }));
+
+  test('a large read from the only slow node is still hedged soon', () =>
+    withTimedSite({ disks: [0, 1, 1, 1] }, async (site) => {
+      const blocks = await site.writeMany(18, MiB);
+      await readAll(site, blocks);
+      slowDown(site.disks.slice(0, 1), 60_000);
+      expect(Math.max(...(await Promise.all(blocks.map(site.read))))).toBeLessThan(30);
+    }));
+
+  test('large writes wait for their last copy', () =>
+    withTimedSite({ disks: [1, 1, 1] }, async (site) => {
+      queueCalls(site, site.disks[1], 300);
+      queueCalls(site, site.disks[2], 700);
+      await writeAtOnce(site, 8);
+      expect(site.disks.map(({ memory }) => memory.blocks)).toEqual([8, 8, 8]);
+    }));
+
+  test.each([
+    { othersMs: 2, mostMs: 260 },
+    { othersMs: 2_000, mostMs: 2_000 + maxPatienceMs },
+  ])('a node that hangs delays large writes once, by a limited time (others: $othersMs ms)', ({ othersMs, mostMs }) =>
+    withTimedSite({ disks: [1, 1, 1] }, async (site) => {
+      slowDown(site.disks.slice(1, 2), othersMs);
+      slowDown(site.disks.slice(2), 3_600_000);
+      for (const { ms } of await writeAtOnce(site, 8)) expect(ms).toBeLessThanOrEqual(mostMs);
+      expect((await site.write(MiB)).ms).toBe(othersMs);
+    }),
+  );
 });

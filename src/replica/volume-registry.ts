@@ -20,12 +20,12 @@ export type RegisteredVolume = {
   /** In a site: the name of the node that has the volume open, or that has its disk. */
   node?: string | undefined;
   readonly speed: VolumeSpeed;
-  inFlight: number;
   /**
    * The number of unfinished writes to the volume. An unreliable volume gets only one write at a time as long as the
    * other volumes can reach the quorum, so that a hung volume ties up little memory.
    */
   pendingWrites: number;
+  pendingWriteBytes: number;
   /** The last call to the volume failed, hung or was too slow. The next successful call clears this flag. */
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
@@ -63,8 +63,8 @@ export class VolumeRegistry {
       volume,
       isOnOtherNode: false,
       speed: new VolumeSpeed(entry.id),
-      inFlight: 0,
       pendingWrites: 0,
+      pendingWriteBytes: 0,
       isUnreliable: false,
       isOffline: false,
       isFull: false,

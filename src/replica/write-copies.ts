@@ -5,6 +5,7 @@ import type { VolumeId } from '../base/ids.ts';
 import type { Copyset } from '../layout/layout.ts';
 import type { SealedBlock } from '../volume/stored-form.ts';
 import type { PutOptions } from '../volume/volume.ts';
+import { remoteStragglerMs } from './core/busy-links.ts';
 import {
   decideWrite,
   isQuorum,
@@ -15,13 +16,13 @@ import {
   type WriteEvent,
   type WriteSet,
 } from './core/write-set.ts';
-import { type VolumeRegistry, volumeTimeoutMs } from './volume-registry.ts';
+import { type RegisteredVolume, type VolumeRegistry, volumeTimeoutMs } from './volume-registry.ts';
 import { backlogOf } from './write-backlog.ts';
 
 export type WriteContext = {
   readonly registry: VolumeRegistry;
   readonly clock: Clock;
-  /** How long a write waits for the remaining copies after it has reached its quorum. */
+  /** How long a write waits for the remaining copies after its quorum. Other nodes can get longer: busy-links.ts. */
   readonly stragglerMs: number;
   readonly onFailure: (id: VolumeId, error: CopysetError) => void;
 };
@@ -37,7 +38,7 @@ export type WriteOutcome = {
 
 /**
  * Starts the writes of all copies. `outcome` rejects if W copies cannot be written. Once W copies are durable, it waits
- * up to `stragglerMs` for the remaining writes and then resolves; unfinished writes continue in the background. The
+ * a limited time for the remaining writes and then resolves; unfinished writes continue in the background. The
  * block's memory must not change until `buffersReleased` resolves with true. If the value is false, a write that timed
  * out may still be using the memory.
  */
@@ -46,13 +47,14 @@ export function writeCopies(
   block: SealedBlock,
   request: WriteRequest,
 ): { readonly outcome: Promise<WriteOutcome>; readonly buffersReleased: Promise<boolean> } {
-  const { registry, clock, stragglerMs } = context;
+  const { registry, clock } = context;
   const { targets, quorum, signal } = request;
   let set = startWriteSet({ targets, quorum, domainOf: (id) => registry.domainOf(id), nodeOf: registry.nodeOf });
   let decision: WriteDecision = targets.length === 0 ? 'failed' : 'pending';
   const decided = Promise.withResolvers<void>();
   const answered = Promise.withResolvers<boolean>();
   const skipped = SkippedVolumes.find(context, set);
+  const startedMs = clock.monotonicMs();
   let wasPresent = false;
   const report = (event: WriteEvent) => {
     wasPresent ||= event.kind === 'present';
@@ -67,8 +69,9 @@ export function writeCopies(
     if (decision === 'pending' || decision === 'failed') throw notDurable(set);
     const isPending = (id: VolumeId) => !set.durable.has(id) && !set.failures.has(id);
     const stragglers = () => targets.filter(isPending).flatMap((id) => registry.get(id) ?? []);
-    const isWorthWaiting = targets.some((id) => isPending(id) && registry.get(id)?.isUnreliable === false);
-    if (isWorthWaiting && !(await settlesWithin(answered.promise, stragglerMs, { clock })))
+    const awaited = stragglers().filter(({ isUnreliable }) => !isUnreliable);
+    const took = { bytes: block.payloadBytes, quorumMs: clock.monotonicMs() - startedMs };
+    if (awaited.length > 0 && !(await settlesWithin(answered.promise, patienceMs(context, awaited, took), { clock })))
       for (const straggler of stragglers()) straggler.isUnreliable = true;
     return { missing: () => missingTargets(set), wasPresent };
   };
@@ -76,6 +79,18 @@ export function writeCopies(
   const { promise: movedOn, resolve: moveOn } = Promise.withResolvers<void>();
   for (const id of targets) void writeCopy(context, block, { request, id, skipped, movedOn }).then(report);
   return { outcome: finish().finally(moveOn), buffersReleased: answered.promise };
+}
+
+function patienceMs(
+  { stragglerMs }: WriteContext,
+  stragglers: readonly RegisteredVolume[],
+  took: { readonly bytes: number; readonly quorumMs: number },
+): number {
+  const remote = stragglers.filter(({ isOnOtherNode }) => isOnOtherNode);
+  const delaysMs = remote.map(({ pendingWriteBytes }) =>
+    remoteStragglerMs({ ...took, pendingBytes: pendingWriteBytes }),
+  );
+  return Math.max(stragglerMs, ...delaysMs);
 }
 
 function wasGivenUp({ failures }: WriteSet): boolean {
@@ -147,6 +162,7 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
   if (isSkipped || (backlog.isFull && !(await backlog.waitForRoom(write))))
     return { kind: 'failed', volume: id, error: new CopysetError('busy', `volume ${id} is stuck`) };
   registered.pendingWrites += 1;
+  registered.pendingWriteBytes += block.payloadBytes;
   const untrack = backlog.track(block.payloadBytes, write);
   try {
     const startedMs = context.clock.monotonicMs();
@@ -161,6 +177,7 @@ async function writeCopy(context: WriteContext, block: SealedBlock, copy: CopyRe
     return { kind: 'failed', volume: id, error };
   } finally {
     registered.pendingWrites -= 1;
+    registered.pendingWriteBytes -= block.payloadBytes;
     untrack();
   }
 }

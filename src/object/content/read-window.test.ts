@@ -71,6 +71,13 @@ test('a download that does not wait reads one block ahead', async () => {
   expect(reads.maxRunning).toBe(2);
 });
 
+test('a download from overloaded volumes does not make their queues longer', async () => {
+  await start();
+  reads.ms = 1_000;
+  await download();
+  expect(reads.maxRunning).toBe(2);
+});
+
 test('the window shrinks when the client becomes slower than the volumes', async () => {
   await start();
   const held: number[] = [];

@@ -3,7 +3,7 @@
  * volumes, so a download reads from as many volumes at once as its window reaches.
  *
  * The window counts bytes, because blocks differ in size. It doubles whenever the client has to wait for a volume, and
- * shrinks while the volumes are faster than the client. So only downloads that gain from memory get it.
+ * shrinks while the volumes are faster than the client or overloaded. So only downloads that gain from memory get it.
  */
 import { assert } from '../../base/assert.ts';
 import { MiB } from '../../base/units.ts';
@@ -21,6 +21,8 @@ const bytesPerVolume = 32 * MiB;
 const memoryFraction = 1 / 2;
 /** A shorter wait is the time of a read from the page cache. */
 const minWaitMs = 1;
+/** A longer wait means that disks or links have long queues. A larger window would only make them longer. */
+const maxWaitMs = 500;
 /** For each part that was ready in time, the window shrinks by this fraction of the part. */
 const shrinkFraction = 1 / 4;
 
@@ -87,17 +89,20 @@ class ReadWindow<T extends Releasable> {
 
   /** Waits for the oldest part, and adapts the window. */
   async next(): Promise<T> {
-    const { clock, blocks } = this.#context;
+    const { clock } = this.#context;
     const oldest = this.#parts.shift();
     assert(oldest !== undefined, 'the window is not empty');
     const startedMs = clock.monotonicMs();
     const piece = await oldest.piece;
-    this.#limitBytes =
-      clock.monotonicMs() - startedMs < minWaitMs
-        ? Math.max(0, this.#limitBytes - oldest.bytes * shrinkFraction)
-        : Math.min(2 * this.#heldBytes, blocks.volumeCount(this.#classId) * bytesPerVolume);
+    this.#limitBytes = this.#limitAfter(clock.monotonicMs() - startedMs, oldest.bytes);
     this.#heldBytes -= oldest.bytes;
     return piece;
+  }
+
+  #limitAfter(waitedMs: number, partBytes: number): number {
+    if (waitedMs < minWaitMs) return Math.max(0, this.#limitBytes - partBytes * shrinkFraction);
+    if (waitedMs > maxWaitMs) return this.#limitBytes / 2;
+    return Math.min(2 * this.#heldBytes, this.#context.blocks.volumeCount(this.#classId) * bytesPerVolume);
   }
 
   releaseUnread(): void {

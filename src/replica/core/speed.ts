@@ -91,6 +91,8 @@ export class VolumeSpeed {
   node: NodeSpeed | undefined;
   /** When the last read began. */
   askedAtMs = Number.NEGATIVE_INFINITY;
+  /** The reads that are running, oldest first. */
+  readonly running = new Set<{ readonly startedMs: number }>();
   readonly #id: VolumeId;
   #lastReadBytes: number | undefined;
 
@@ -111,6 +113,11 @@ export class VolumeSpeed {
   /** The 95th percentile for reads of this size. A volume that was not read yet has that of its node. */
   p95Ms(bytes: number | undefined): number | undefined {
     return this.own.reads(bytes).p95Ms ?? this.node?.reads(bytes).p95Ms;
+  }
+
+  /** How long the oldest running read has taken so far, or 0 if none is running. */
+  longestRunningMs(atMs: number): number {
+    return atMs - (this.running.values().next().value?.startedMs ?? atMs);
   }
 
   recordRead(bytes: number | undefined, ms: number, atMs: number): void {
