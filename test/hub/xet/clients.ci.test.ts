@@ -5,14 +5,17 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { hubEndpoint } from '../../../src/hub-format/layout.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
 import { type PythonTool, run } from '../../clients/python-tool.ts';
 import { describeClient, output } from '../../clients/support/presence.ts';
 import { startDevSite } from '../../support/dev-site.ts';
 import { fullRunTest } from '../../support/full-run.ts';
 import { startJoinedSites, TestSite } from '../../support/joined-sites.ts';
 import { startTestS3Api, testKey } from '../../support/s3-api.ts';
-import { hfCommand, hubClient, hubEnvironment } from '../clients.ts';
-import { allow, hubRequests, tokenOf } from '../read-requests.ts';
+import { hfCommand, hubClient, hubEnvironment, oldHubClient } from '../clients.ts';
+import { startUpstream } from '../mirror-setup.ts';
+import { allow, hubRequests, model, tokenOf } from '../read-requests.ts';
+import { storeRepository } from '../stored-repository.ts';
 import { Observer } from './observer.ts';
 
 const root = await mkdtemp(join(tmpdir(), 'copyset-xet-'));
@@ -133,7 +136,7 @@ describeClient(description, client, (tool) => {
     expect(observer.count('/shards')).toBe(1);
   });
 
-  fullRunTest('an upload works through a replica', async () => {
+  fullRunTest('both directions work through a replica', async () => {
     await using sites = await startJoinedSites(['home', 'replica']);
     await sites.home.client().createBucket({ Bucket: 'bucket' });
     await sites.home.admin.replicateBucket({ bucket: 'bucket', sites: ['replica'] });
@@ -144,6 +147,25 @@ describeClient(description, client, (tool) => {
     await expectFiles(hub, 'team/model');
     expect(observer.count('/shards')).toBe(1);
     expect((await sites.home.client().listMultipartUploads({ Bucket: 'bucket' })).Uploads).toBeUndefined();
+    await sites.home.stop();
+    observer.offersXet = true;
+    await expectDownload(tool, await environment(hub));
+    expect(observer.count('/v1/reconstructions/')).toBeGreaterThan(3);
+  });
+
+  fullRunTest('a mirror serves a file of several xorbs while it fetches that file once', async () => {
+    await using upstream = await startUpstream();
+    const content = Buffer.alloc(150e6, randomBytes(1_000_003));
+    await upstream.add('team/large', { file: content });
+    await using site = await TestSite.start('mirror', { ...upstream.settings, hubBucket: 'bucket' });
+    await site.client().createBucket({ Bucket: 'bucket' });
+    using observer = await Observer.start(site.server.endpoint);
+    observer.offersXet = true;
+    const env = await environment({ endpoint: observer.endpoint, token: tokenOf(site.server.credentials) });
+    await output(hfCommand(tool), ['download', 'team/large', 'file', '--local-dir', join(root, 'large')], env);
+    expect((await readFile(join(root, 'large', 'file'))).equals(content)).toBe(true);
+    expect(observer.count('/xorbs/')).toBeGreaterThan(2);
+    expect(upstream.relay.downloads).toEqual(['file']);
   });
 
   fullRunTest('the user is told if the quota has no room for the assembled files', async () => {
@@ -153,5 +175,16 @@ describeClient(description, client, (tool) => {
     const env = await environment({ endpoint: site.server.endpoint, token: tokenOf(site.server.credentials) });
     const { code, err } = await run(hfCommand(tool), ['upload', 'team/model', join(folder, 'zeros.bin')], env);
     expect([code, err]).toEqual([1, expect.stringMatching(/quota/)]);
+  });
+});
+
+const oldClient = isFullRun ? await oldHubClient() : ({ missing: 'only in a full run', cannotHave: true } as const);
+
+describeClient({ ...description, name: 'huggingface_hub 0.36' }, oldClient, (tool) => {
+  test('the old client downloads over Xet, too', async () => {
+    await using hub = await startHub();
+    await storeRepository(hub.store, model, files);
+    await expectDownload(tool, await environment(hub));
+    expect(hub.records.map(({ operation }) => operation)).toContain('HubXetDownload');
   });
 });

@@ -11,6 +11,8 @@ export class Observer implements Disposable {
   readonly encodings = new Set<number>();
   /** If set, tokens seem to be about to expire, so that the client refreshes them all the time. */
   hurriesTokens = false;
+  /** If set, the client is told to download every large file over Xet, as if it had more than 50 GB. */
+  offersXet = false;
   /** The number of replies to shards that are lost on their way to the client. */
   lostShardReplies = 0;
   readonly #server = createServer((incoming, outgoing) => {
@@ -57,6 +59,11 @@ export class Observer implements Disposable {
     if (path.endsWith('/shards') && this.lostShardReplies-- > 0) return void outgoing.writeHead(502).end();
     if (path.includes('xet-write-token') && this.hurriesTokens)
       content = Buffer.from(content.toString().replace(/"exp":\d+/, '"exp":1000000000'));
+    const hash = reply.headers['x-linked-etag'];
+    if (this.offersXet && typeof hash === 'string') {
+      const route = path.replace(/^(\/_hf\/[^/]+)(.*)\/resolve\/.*/, '$1/api/models$2/xet-read-token/main');
+      Object.assign(reply.headers, { 'x-xet-hash': hash.slice(1, -1), 'x-xet-refresh-route': this.endpoint + route });
+    }
     outgoing.writeHead(reply.statusCode ?? 0, reply.headers).end(content);
   }
 }
