@@ -91,7 +91,7 @@ describeClient(description, client, (tool) => {
     await using hub = await startHub();
     using observer = await Observer.start(hub.endpoint);
     [observer.hurriesTokens, observer.lostShardReplies] = [true, 1];
-    const env = await environment({ ...hub, endpoint: observer.endpoint });
+    const env = await environment({ token: hub.token, endpoint: observer.endpoint });
     await output(tool.python, [join(import.meta.dirname, 'push.py'), folder, 'team/a', 'team/b'], env);
     await expectFiles(hub, 'team/a', { ...files, 'longer.bin': Buffer.concat([Buffer.from('header'), floats]) });
     await expectFiles(hub, 'team/b');
@@ -102,7 +102,10 @@ describeClient(description, client, (tool) => {
   fullRunTest('each encoding of chunks works, and so does version 1 of the route for shards', async () => {
     await using hub = await startHub();
     using observer = await Observer.start(hub.endpoint);
-    const env = await environment({ ...hub, endpoint: observer.endpoint }, { HF_XET_CLIENT_SHARD_API_VERSION: '1' });
+    const env = await environment(
+      { token: hub.token, endpoint: observer.endpoint },
+      { HF_XET_CLIENT_SHARD_API_VERSION: '1' },
+    );
     // The client chooses one encoding for each xorb, so each file gets its own upload.
     for (const name of ['f32.safetensors', 'text.bin', 'random.bin']) {
       await output(hfCommand(tool), ['upload', 'team/model', join(folder, name)], env);

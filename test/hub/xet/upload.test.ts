@@ -60,14 +60,14 @@ test('files are assembled from any chunks of any xorbs, and both kinds of reques
   }
 });
 
-test('both versions of the route for shards work, and the second one reports progress', async () => {
+test('a long assembly shows signs of life in both versions of the route', async () => {
   const sent = async (version: string) => {
     const [upload, xorb] = [await begin(), newXorb(130_000)];
     await upload.sendXorb(xorb);
-    const file = fileOf(...Array.from({ length: 10 }, () => xorb.term()));
+    const file = fileOf(...Array.from({ length: 60 }, () => xorb.term()));
     return await (await upload.post(`/${version}/shards`, shardOf([file], [xorb.name]))).text();
   };
-  expect(await sent('v1')).toBe('{"result":1}');
+  expect(await sent('v1')).toMatch(/^ +\{"result":1}$/);
   expect(await sent('v2')).toMatch(/^(\{"type":"validating","verified":[01],"total":1}\n)+\{"type":"result"}\n$/);
 });
 
@@ -111,7 +111,9 @@ test('a shard that does not match its xorbs stores nothing, and the xorbs stay f
   ] as const)
     expect(await upload.sendShard([file], [xorb.name])).toEqual(failed(message));
   const wrong = shardOf([{ ...fileOf(term), sha256: '1'.repeat(64) }], [xorb.name]);
-  expect((await upload.post('/v1/shards', wrong)).status).toBe(400);
+  // Version 1 can report a late error only by closing the connection.
+  const outcome = upload.post('/v1/shards', wrong).then((reply) => reply.text());
+  expect(await outcome.catch(() => 'closed')).toMatch(/^closed$|SHA-256/);
   expect(await api.keys()).toEqual(before);
   await expect.poll(() => api.records.some(({ error }) => error?.message.includes('wrong size'))).toBe(true);
   expect(await upload.sendShard([fileOf(term)], [xorb.name])).toEqual(done);
