@@ -6,7 +6,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
 import { hubEndpoint, incomingPrefix, isCommitId, repositoryPrefix } from '../../src/hub-format/layout.ts';
 import { isFullRun } from '../../tools/long-share.ts';
@@ -62,7 +62,7 @@ async function killUploads(tool: PythonTool, root: string): Promise<void> {
   };
   /** Compares texts, so that a failure does not print megabytes. */
   const shownOf = async (versions: readonly Files[]) => {
-    const text = (files: Files = {}) => JSON.stringify(Object.entries(files).toSorted());
+    const text = (files: Files = {}) => JSON.stringify(files, Object.keys(files).toSorted());
     const indexOf = (files: Files | undefined) => versions.findIndex((each) => text(each) === text(files));
     const shown = [indexOf((await server.hub.read())?.files), indexOf(await readOverS3(server.s3))];
     expect(shown).not.toContain(-1);
@@ -95,6 +95,7 @@ const client = isFullRun ? await hubClient() : ({ missing: 'only in a full run',
 describeClient({ name: 'hf upload', debianPackage: 'python3-venv' }, client, (tool) => {
   test('a kill never shows a mixed revision, and the upload can be repeated', { timeout: 900_000 }, async () => {
     const root = await mkdtemp(join(tmpdir(), 'copyset-hub-kills-'));
-    await killUploads(tool, root).finally(() => rm(root, { recursive: true, force: true }));
+    onTestFinished(() => rm(root, { recursive: true, force: true }));
+    await killUploads(tool, root);
   });
 });

@@ -175,7 +175,7 @@ test('a private repository without an owner belongs to the sender', async () => 
 
 test('a slow commit sends white space, and a late failure cannot be taken for a success', async () => {
   await using hub = await startWithModel({ limits: { lateReplyMs: 1 } });
-  const { put } = hub.store;
+  const put = hub.store.put.bind(hub.store);
   let outcome = Promise.withResolvers<void>();
   const slowPut: typeof put = async (bucket, key, ...rest) => {
     if (key.includes('/.hub/commits/')) await outcome.promise;

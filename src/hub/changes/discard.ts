@@ -36,7 +36,7 @@ export async function prune(writer: Writer, place: RepositoryPlace, keep: number
     all.sort((left, right) => Date.parse(right.createdAt) - Date.parse(left.createdAt));
     const named = new Set(namedCommits(document));
     const old = all.slice(keep).filter(({ id }) => !named.has(id));
-    result.removed = old.map(({ parent: _, ...rest }) => rest);
+    result.removed = old.map(({ id, title, createdAt, files, bytes }) => ({ id, title, createdAt, files, bytes }));
     result.kept = all.length - old.length;
     return old.map(({ id }) => id);
   };

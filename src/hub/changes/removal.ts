@@ -24,11 +24,15 @@ export async function deleteBelow(bucket: HubBucket, prefix: string): Promise<vo
  * Removes the versions that `isDue` accepts for good. This is only for data that was never part of a visible commit. A
  * version that object lock protects stays, but gets a delete marker.
  */
-export async function purgeBelow(bucket: HubBucket, prefix: string, isDue = (_: VersionInfo) => true): Promise<void> {
+export async function purgeBelow(
+  bucket: HubBucket,
+  prefix: string,
+  isDue?: (version: VersionInfo) => boolean,
+): Promise<void> {
   const { store, name, options } = bucket;
   const purge = async (version: VersionInfo) => {
     const { key, versionId, isLatest, isDeleteMarker } = version;
-    if (isDeleteMarker || !isDue(version)) return;
+    if (isDeleteMarker || isDue?.(version) === false) return;
     try {
       await store.delete(name, key, { ...options, versionId });
     } catch (error) {
