@@ -70,24 +70,30 @@ async function killUploads(tool: PythonTool, root: string): Promise<void> {
   };
   let current = await writeVersion(folder);
   expect(await upload().ended).toEqual([0, null]);
-  const interrupted = new Set<string>();
+  /** Resolves with false if the commit was faster than the kill. */
+  const interrupt = async (victim: string, list: (typeof stages)['commit']) => {
+    const next = await writeVersion(folder);
+    const known = new Set(await list(server.s3));
+    const { child, ended } = upload();
+    while (child.exitCode === null && ((await list(server.s3)) ?? []).every((each) => known.has(each)));
+    if (victim === 'server') await server.dev.end('SIGKILL');
+    child.kill('SIGKILL');
+    await ended;
+    if (victim === 'server') server = await start(directory);
+    const isOld = (await shownOf([current, next])) === 0;
+    // The server may finish a commit whose request it has received completely.
+    const isInterrupted = isOld || (victim === 'client' && child.signalCode === 'SIGKILL');
+    expect(await upload().ended).toEqual([0, null]);
+    expect(await shownOf([current, next])).toBe(1);
+    current = next;
+    return isInterrupted;
+  };
   for (const victim of ['client', 'server']) {
     for (const [stage, list] of Object.entries(stages)) {
-      const next = await writeVersion(folder);
-      const known = new Set(await list(server.s3));
-      const { child, ended } = upload();
-      while (child.exitCode === null && ((await list(server.s3)) ?? []).every((each) => known.has(each)));
-      if (victim === 'server') await server.dev.end('SIGKILL');
-      child.kill('SIGKILL');
-      await ended;
-      if (victim === 'server') server = await start(directory);
-      if ((await shownOf([current, next])) === 0) interrupted.add(`${victim} during the ${stage}`);
-      expect(await upload().ended, `${victim}, ${stage}`).toEqual([0, null]);
-      expect(await shownOf([current, next])).toBe(1);
-      current = next;
+      for (let misses = 1; !(await interrupt(victim, list)); misses++)
+        expect(misses, `late kills of the ${victim} during the ${stage}`).toBeLessThan(8);
     }
   }
-  expect([...interrupted]).toEqual(expect.arrayContaining(['client during the commit', 'server during the commit']));
 }
 
 const client = isFullRun ? await hubClient() : ({ missing: 'only in a full run', cannotHave: true } as const);
