@@ -25,7 +25,7 @@ import { namedLevel } from '../storage/failure-domain.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-/** A page ends early after about this many blocks, which are 512 GiB with the default block size. */
+/** A page ends early after about this many blocks. An object's size does not tell them, because tensors are cut. */
 const maxPageBlocks = 65_536;
 /** Hashes spread blocks evenly, so this many of them tell where a larger object is within about two percent. */
 const maxObjectBlocks = 4_096;
@@ -43,11 +43,16 @@ export function localityService(parts: ServiceParts): LocalityService {
       const { versions, next } = await readPage(kv, bucket, query, options);
       const nodes = servingNodes(parts);
       const holders = new Holders(storage, nodes);
-      const objects = await mapBounded(versions, manifestsAtOnce, async (version) => {
+      const locate = async (version: Scanned<VersionRecord>) => {
         const { key, bytes } = version.record;
         return { key, bytes, ...(await holders.count(version.record, options)), sites: sitesWith(version) };
-      });
-      return { objects, next, nodes, sites };
+      };
+      const objects: LocatedObject[] = [];
+      while (objects.length < versions.length && holders.countedBlocks < maxPageBlocks) {
+        const batch = versions.slice(objects.length, objects.length + manifestsAtOnce);
+        objects.push(...(await mapBounded(batch, manifestsAtOnce, locate)));
+      }
+      return { objects, next: objects.length < versions.length ? objects.at(-1)?.key : next, nodes, sites };
     },
   };
 }
@@ -77,16 +82,12 @@ async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, option
   const all = versionsIn(bucket.id, prefix);
   const range = { from: after === undefined ? all.from : versionsOf(bucket.id, after).to, to: all.to };
   const versions: Scanned<VersionRecord>[] = [];
-  let [scanned, blocks] = [0, 0];
+  let scanned = 0;
   let lastKey: string | undefined;
   for await (const version of scanRecords(kv, versionCodec, range, options)) {
-    const isFull = scanned++ >= limit || blocks >= maxPageBlocks;
-    if (isFull && versions.length > 0) return { versions, next: versions.at(-1)?.record.key };
-    const { key, isDeleteMarker, bytes } = version.record;
-    if (key !== lastKey && !isDeleteMarker) {
-      versions.push(version);
-      blocks += Math.min(maxObjectBlocks, bytes / bucket.blockBytes);
-    }
+    if (scanned++ >= limit && versions.length > 0) return { versions, next: versions.at(-1)?.record.key };
+    const { key, isDeleteMarker } = version.record;
+    if (key !== lastKey && !isDeleteMarker) versions.push(version);
     lastKey = key;
   }
   return { versions, next: undefined };
@@ -107,6 +108,7 @@ type Names = { readonly nodes: ReadonlySet<string>; readonly zones: ReadonlySet<
 
 /** Finds the nodes and zones that hold blocks. It remembers them for each partition, so it serves only one page. */
 class Holders {
+  countedBlocks = 0;
   readonly #storage: Storage;
   readonly #nodes: ReadonlyMap<string, ServingNode>;
   readonly #layouts = new Map<number, Promise<ClassLayout>>();
@@ -131,6 +133,7 @@ class Holders {
       countedBytes += ref.bytes;
       if (++blocks === maxObjectBlocks) break;
     }
+    this.countedBlocks += blocks;
     const scaled = (counts: Map<string, number>) =>
       Object.fromEntries(
         [...counts].map(([name, bytes]) => [name, Math.round((bytes / countedBytes) * version.bytes)]),
