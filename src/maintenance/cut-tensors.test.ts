@@ -23,6 +23,7 @@ import { createObjectStore } from '../object/object-store.ts';
 import type { Body, NewObject, PartInfo } from '../object/store.ts';
 import { isCut, sectionsOf } from '../object/tensors/boundaries.ts';
 import { cutVersion } from '../object/tensors/cut-later.ts';
+import { parseHeader } from '../object/tensors/safetensors.ts';
 import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
 import { cutRound, startBucketCut } from './cut-tensors.ts';
 
@@ -73,7 +74,8 @@ async function start(options: Partial<MemoryStorageOptions> = {}) {
       await changeBucket(kv, bucket, (record) => ({ ...record, sites }), {});
     },
     async isCut(key: string, file: Buffer) {
-      const sections = sectionsOf(file.subarray(0, 8 + file.readUInt32LE(0)), limits.largeTensorBytes) ?? [];
+      const sections =
+        sectionsOf(parseHeader(file.subarray(0, 8 + file.readUInt32LE(0))), limits.largeTensorBytes) ?? [];
       const refs = (await sizesOf(key)).map((bytes) => ({ bytes }));
       return sections.length > 0 && isCut(refs, sections, (await readBucket()).blockBytes);
     },
@@ -332,5 +334,22 @@ describe('a cut before the commit', () => {
     await site.collect();
     expect([site.cuts, await site.queue()]).toMatchObject([[{ when: 'commit', error: { code } }], []]);
     expect([(await site.read('a')).equals(model), site.context.memory.inUse]).toEqual([true, 0]);
+  });
+
+  test('is given up soon if the client has not waited for its first attempt', async () => {
+    let hurries = false;
+    const timer: Clock['timer'] = (ms, act) => systemClock.timer(hurries && ms <= 2_000 ? 0 : ms, act);
+    const site = await start({ clock: { ...systemClock, timer } });
+    await site.replicate();
+    const [complete, { memory }] = [await site.uploadParts('a', model), site.context];
+    using _ = await memory.acquire(memory.maxBytes);
+    const client = new AbortController();
+    const first = complete({ signal: client.signal });
+    await expect.poll(() => memory.waiting, { interval: 1 }).toBe(1);
+    client.abort();
+    await expect(first).rejects.toThrow();
+    hurries = true;
+    await complete({ signal: AbortSignal.timeout(10_000) });
+    expect(site.cuts).toMatchObject([{ when: 'commit', error: { code: 'timeout' } }]);
   });
 });

@@ -4,14 +4,14 @@ import { seededRandom } from '../../base/random.ts';
 import { KiB, MiB } from '../../base/units.ts';
 import { blockEnd, sectionsOf } from './boundaries.ts';
 import { HeaderWatcher } from './header-watcher.ts';
-import { headerBytesOf, parseHeader } from './safetensors.ts';
+import { headerBytesOf, parseHeader, parseLongHeader } from './safetensors.ts';
 
 const large = 256 * KiB;
 type Sizes = readonly (readonly [string, number])[];
 
 /** Returns the size of each section after the header, by the names and sizes of its tensors. */
 function groupsOf(sizes: Sizes): Map<string, number> {
-  const [headerBytes = 0, ...ends] = sectionsOf(headerFor(sizes), large) ?? [];
+  const [headerBytes = 0, ...ends] = sectionsOf(parseHeader(headerFor(sizes)), large) ?? [];
   const isEnd = new Set(ends);
   const groups = new Map<string, number>();
   let [start, at, names] = [headerBytes, headerBytes, ''];
@@ -87,10 +87,26 @@ describe('a header', () => {
       'a huge tensor': { a: tensor({ shape: [2 ** 59], data_offsets: [0, 2 ** 60] }) },
       'an unknown type': { a: tensor({ dtype: 'float' }) },
       'null as a tensor': { a: null },
-      'too many containers': { a: tensor(), __metadata__: { note: '['.repeat(620_000) } },
-      'too many keys': { a: tensor(), __metadata__: { note: ':'.repeat(620_000) } },
+      'a very long shape': { a: tensor({ shape: [6, ...Array.from({ length: 3_000 }, () => 1)] }) },
     }),
   )('with %s is invalid', (_, entries) => expect(parseHeader(encodeHeader(entries))).toBeUndefined());
+
+  test('may have any characters in its names and its metadata', () => {
+    const names = ['a":{[,', '\\', '}]\\"', 'ü\n'];
+    const header = headerFor(
+      names.map((name) => [name, 1]),
+      names.join('').repeat(1_000),
+    );
+    expect(parseHeader(header)?.tensors.map(({ name }) => name)).toEqual(names);
+  });
+
+  test('that is long lets other work run while it is parsed, and can be given up', async () => {
+    const header = headerFor(Array.from({ length: 3_000 }, (_, index) => [`t.${index}`, 1]));
+    expect((await parseLongHeader(header, {}))?.tensors).toHaveLength(3_000);
+    const stop = new AbortController();
+    setImmediate(() => stop.abort());
+    await expect(parseLongHeader(header, stop)).rejects.toMatchObject({ code: 'request.aborted' });
+  });
 
   test('of more than 16 MiB is not read', () => {
     const beginning = encodeHeader({});
@@ -113,7 +129,7 @@ describe('a header', () => {
       const found = [];
       for (let at = 0; at < body.byteLength; at += pieceBytes)
         found.push(watcher?.watch(body.subarray(at, at + pieceBytes)));
-      expect(found.filter(Boolean)).toEqual([sectionsOf(header, large)].filter(Boolean));
+      expect(found.filter(Boolean)).toEqual([sectionsOf(parseHeader(header), large)].filter(Boolean));
     }
   });
 });

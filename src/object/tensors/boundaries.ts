@@ -10,7 +10,7 @@
  * docs/decisions/tensors.md gives the reasons for the sizes.
  */
 import type { BlockRef } from '../../catalog/codec/fields.ts';
-import { parseHeader, type Tensor } from './safetensors.ts';
+import type { Tensor, TensorFile } from './safetensors.ts';
 
 /** The offsets at which the sections of a file end, in ascending order. The last one is the size of the file. */
 export type Sections = readonly number[];
@@ -20,9 +20,8 @@ export function minCutBytes(largeTensorBytes: number): number {
   return 4 * largeTensorBytes;
 }
 
-/** Returns undefined if the header is invalid, or if the file that it describes is too small to be cut. */
-export function sectionsOf(header: Uint8Array, largeTensorBytes: number): Sections | undefined {
-  const file = parseHeader(header);
+/** Returns undefined if there is no valid file, or if it is too small to be cut. */
+export function sectionsOf(file: TensorFile | undefined, largeTensorBytes: number): Sections | undefined {
   if (file === undefined || file.bytes < minCutBytes(largeTensorBytes)) return undefined;
   const isLarge = ({ from, to }: Tensor) => to - from >= largeTensorBytes;
   const ends = [file.headerBytes];

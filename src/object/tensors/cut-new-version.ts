@@ -17,8 +17,8 @@ import type { WriteSession } from '../content/write-session.ts';
 import type { ObjectContext } from '../context.ts';
 import { cutStored, mayBeCut, readHeaderBytes } from './cut-stored.ts';
 
-/** The earlier attempt may have failed because the client does not wait long. Most clients wait 30 seconds or more. */
-const maxRepeatedMs = 20_000;
+/** The client may have given up its first attempt because of the cut, and would then give up every further one too. */
+const maxRepeatedMs = 2_000;
 
 type Request = {
   readonly session: WriteSession;

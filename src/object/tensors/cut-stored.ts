@@ -16,7 +16,7 @@ import { toContent } from '../content/write-content.ts';
 import type { WriteSession } from '../content/write-session.ts';
 import type { ObjectContext } from '../context.ts';
 import { blockEnd, isCut, minCutBytes, type Sections, sectionsOf } from './boundaries.ts';
-import { headerBytesOf, signatureBytes } from './safetensors.ts';
+import { headerBytesOf, parseLongHeader, signatureBytes } from './safetensors.ts';
 
 export type StoredFile = Content & Pick<VersionRecord, 'bytes' | 'encryption'>;
 
@@ -96,7 +96,7 @@ async function readSections(context: ObjectContext, file: StoredFile, options: C
   if (headerBytes === undefined) return undefined;
   using _ = await acquireMemory(context, headerBytes, { ...options, waitsFor: 'disks', isFirst: false });
   const header = await readBeginning(context, file, headerBytes, options);
-  const sections = sectionsOf(header, context.limits.largeTensorBytes);
+  const sections = sectionsOf(await parseLongHeader(header, options), context.limits.largeTensorBytes);
   return sections?.at(-1) === file.bytes ? sections : undefined;
 }
 

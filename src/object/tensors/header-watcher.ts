@@ -1,7 +1,7 @@
 /** Recognizes a safetensors file while it is being received, so that its blocks are cut right the first time. */
 import { MiB } from '../../base/units.ts';
 import { minCutBytes, type Sections, sectionsOf } from './boundaries.ts';
-import { headerBytesOf, signatureBytes } from './safetensors.ts';
+import { headerBytesOf, parseHeader, signatureBytes } from './safetensors.ts';
 
 /**
  * The copy of a header is outside the memory budget, because an upload that held a part of the budget while it waits
@@ -43,7 +43,7 @@ export class HeaderWatcher {
       return this.watch(piece.subarray(taken.byteLength));
     }
     this.#buffer = undefined;
-    const sections = sectionsOf(received, this.#largeTensorBytes);
+    const sections = sectionsOf(parseHeader(received), this.#largeTensorBytes);
     return this.#declaredBytes === undefined || this.#declaredBytes === sections?.at(-1) ? sections : undefined;
   }
 

@@ -8,20 +8,23 @@
  * Any client can send any header, so everything is checked, and the work is limited. We do not use a library, because
  * those for JavaScript fetch the header themselves and do not check its ranges.
  */
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { asBuffer } from '../../base/bytes.ts';
-import { MiB } from '../../base/units.ts';
+import { afterTurn } from '../../base/clock.ts';
+import { KiB, MiB } from '../../base/units.ts';
 
 const lengthFieldBytes = 8;
 /** This many bytes show whether a file may be a safetensors file. */
 export const signatureBytes = lengthFieldBytes + 1;
 /** This is enough for about 150,000 tensors. The format itself allows 100 MB. */
 const maxHeaderBytes = 16 * MiB;
-/**
- * The limit for objects and arrays, and also for keys. A tensor needs three and four of them. Text that has many more
- * would take long to parse, and much memory.
- */
-const maxItems = 620_000;
-const [openingBrace, openingBracket, colon] = [0x7b, 0x5b, 0x3a];
+/** The limit for a name, and for the description of a tensor. The metadata may be longer, because it is not parsed. */
+const maxValueBytes = 4 * KiB;
+/** Parsing this much text takes a few milliseconds at most. */
+const stepBytes = 64 * KiB;
+const [quote, comma, colon, backslash] = [0x22, 0x2c, 0x3a, 0x5c];
+const [openingBracket, closingBracket, openingBrace, closingBrace] = [0x5b, 0x5d, 0x7b, 0x7d];
+const decoder = new TextDecoder('utf-8', { fatal: true });
 
 /** `from` and `to` are offsets in the file. */
 export type Tensor = { readonly name: string; readonly from: number; readonly to: number };
@@ -42,34 +45,67 @@ export function headerBytesOf(beginning: Uint8Array): number | undefined {
   return headerBytes > signatureBytes && headerBytes <= maxHeaderBytes ? headerBytes : undefined;
 }
 
-/** Returns undefined unless the bytes are exactly one valid header. The caller must compare the size of the file. */
+/** Returns undefined unless this is a header with valid tensors. The caller must compare the size of the file. */
 export function parseHeader(header: Uint8Array): TensorFile | undefined {
+  const steps = parseInSteps(header);
+  for (let step = steps.next(); ; step = steps.next()) if (step.done) return step.value;
+}
+
+/** Like `parseHeader`, but lets other requests run in between. */
+export async function parseLongHeader(header: Uint8Array, { signal }: CallOptions): Promise<TensorFile | undefined> {
+  const steps = parseInSteps(header);
+  for (let step = steps.next(); ; step = steps.next()) {
+    if (step.done) return step.value;
+    await new Promise<void>(afterTurn);
+    throwIfAborted(signal);
+  }
+}
+
+/** Each entry is parsed on its own, because one `JSON.parse` of a hostile header blocks the thread for a second. */
+function* parseInSteps(header: Uint8Array): Generator<undefined, TensorFile | undefined> {
   const headerBytes = header.byteLength;
-  const entries = headerBytesOf(header) === headerBytes ? parseObject(header.subarray(lengthFieldBytes)) : undefined;
-  if (entries === undefined) return undefined;
+  if (headerBytesOf(header) !== headerBytes) return undefined;
   const tensors: Tensor[] = [];
-  for (const name in entries) {
-    if (name === '__metadata__') continue;
-    const range = rangeOf(entries[name]);
+  let [at, pausesAt] = [lengthFieldBytes, stepBytes];
+  do {
+    const nameEnd = endOfValue(header, at + 1);
+    if (header[nameEnd] !== colon) return undefined;
+    const name = parseValue(header.subarray(at + 1, nameEnd));
+    if (typeof name !== 'string') return undefined;
+    at = endOfValue(header, nameEnd + 1);
+    const range = name === '__metadata__' ? { from: 0, to: 0 } : rangeOf(parseValue(header.subarray(nameEnd + 1, at)));
     if (range === undefined) return undefined;
     if (range.to > range.from) tensors.push({ name, from: headerBytes + range.from, to: headerBytes + range.to });
-  }
+    if (at >= pausesAt) {
+      pausesAt = at + stepBytes;
+      yield;
+    }
+  } while (header[at] === comma);
+  if (header[at] !== closingBrace) return undefined;
   tensors.sort((left, right) => left.from - right.from);
   const hasNoGaps = tensors.every(({ from }, index) => from === (tensors[index - 1]?.to ?? headerBytes));
   const bytes = tensors.at(-1)?.to ?? headerBytes;
   return hasNoGaps && Number.isSafeInteger(bytes) ? { headerBytes, tensors, bytes } : undefined;
 }
 
-/** The text begins with a brace, so it is either an object or invalid. */
-function parseObject(text: Uint8Array): Readonly<Record<string, unknown>> | undefined {
-  let [containers, keys] = [0, 0];
-  for (let at = 0; at < text.length; at++) {
-    if (text[at] === colon) keys += 1;
-    else if (text[at] === openingBrace || text[at] === openingBracket) containers += 1;
+/** Returns the offset of the colon, comma or closing bracket that follows the JSON value at `from`. */
+function endOfValue(text: Uint8Array, from: number): number {
+  let [depth, isInString] = [0, false];
+  for (let at = from; at < text.length; at++) {
+    const byte = text[at];
+    if (byte === quote) isInString = !isInString;
+    else if (byte === backslash) at += 1;
+    else if (isInString) continue;
+    else if (byte === openingBrace || byte === openingBracket) depth += 1;
+    else if (byte === closingBrace || byte === closingBracket) depth -= 1;
+    if (depth < 0 || (depth === 0 && (byte === colon || byte === comma))) return at;
   }
-  if (Math.max(containers, keys) > maxItems) return undefined;
+  return text.length;
+}
+
+function parseValue(text: Uint8Array): unknown {
   try {
-    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(text));
+    return text.length <= maxValueBytes ? JSON.parse(decoder.decode(text)) : undefined;
   } catch {
     // The text is not UTF-8, or not JSON.
     return undefined;
