@@ -135,7 +135,8 @@ export class HubClient {
     for await (const chunk of response.body) {
       const wanted = chunk.subarray(Math.max(0, from - at));
       at += chunk.byteLength;
-      if (at > size) throw unreachable(what, `the hub sends more than the ${size} bytes it lists`, { isFinal: true });
+      if (at > size)
+        throw new CopysetError('request.digest_mismatch', `The hub sends more than the ${size} bytes of ${what}`);
       if (wanted.byteLength > 0) yield wanted;
     }
     if (at < size) throw unreachable(what, `the response has ended after ${at} of ${size} bytes`);

@@ -48,6 +48,8 @@ const repositorySchema = v.looseObject({
   aliasOf: v.optional(v.pipe(v.string(), v.check(isRepositoryId))),
   /** Set if the upstream serves the files only to those who have accepted its terms. */
   isGated: v.optional(v.boolean()),
+  /** Set while the objects of a mirror that has become private or gated are being moved here. */
+  isMoving: v.optional(v.boolean()),
   branches: refsSchema,
   tags: refsSchema,
   /** Commits that are still being written, or that are discarded and being removed. No ref may name them. */

@@ -32,7 +32,7 @@ afterAll(async () => {
 });
 
 beforeEach(() => {
-  Object.assign(relay, { failure: undefined, corrupts: false, description: {} });
+  Object.assign(relay, { failure: undefined, failsDescriptions: false, corrupts: false, description: {} });
   relay.requests.length = 0;
 });
 
@@ -87,6 +87,7 @@ test.for(variants([{ threads: 2, isSpecial: true }], [{ threads: 0, isSpecial: f
     expect(relay.requests.map(({ path }) => /revision|tree|resolve/.exec(path)?.[0])).toEqual([
       'revision',
       'tree',
+      'revision',
       'resolve',
     ]);
     expect(await metricsOf(site)).toContain(`copyset_hub_fetched_bytes_total ${weights.byteLength}\n`);
@@ -127,6 +128,18 @@ test('a file with a wrong hash is neither completed for a client nor stored, and
   const resumed = async () => (await reader.get('acme/wrong/resolve/main/w.bin', `${download.bytes}-`)).text();
   await expect.poll(resumed, patiently).toContain('try again in a minute');
   expect(await reader.text('acme/wrong/resolve/main/small')).toBe('text');
+
+  // This upload stands for a good fetch after that minute.
+  const Metadata = { 'hub-hash': hash('sha256', weights.subarray(0, 2 * MiB)) };
+  await s3.putObject({
+    Bucket,
+    Key: `models/acme/wrong/${commit}/w.bin`,
+    Body: weights.subarray(0, 2 * MiB),
+    Metadata,
+  });
+  const later = (range: string) => reader.download('acme/wrong/resolve/main/w.bin', range).digest;
+  expect(await later(`${download.bytes}-`)).toBe(Metadata['hub-hash']);
+  expect(await later('5-9')).toBe(hash('sha256', weights.subarray(5, 10)));
 });
 
 test('a branch follows the upstream, reuses unchanged files, and stays while the upstream fails', async () => {
@@ -186,7 +199,8 @@ test('other names of a repository share its files, and a local repository wins',
 
   relay.failure = undefined;
   const local = new Uploader(`${shared.server.endpoint}/_hf/hub`, shared.server.credentials);
-  expect((await local.send('DELETE', '/api/repos/delete', { organization: 'acme', name: 'current' })).status).toBe(200);
+  const removal = await runWithText(['hub', 'rm', 'gpt9', '--yes', '--dir', shared.directory]);
+  expect(removal).toMatchObject({ code: 0, out: 'deleted acme/current\n' });
   await expect.poll(() => reader.text('gpt9/resolve/main/a'), patiently).toBe('1');
   expect(await keysOf(s3, 'models/-/gpt9/')).toEqual(['models/-/gpt9/.hub/repository.json']);
 
@@ -230,6 +244,43 @@ test('the first request after a repository has become gated fetches no file for 
   expect((await own.get('api/models/acme/closing')).status).toBe(200);
   relay.description = { gated: 'auto' };
   expect([await own.text(`acme/closing/resolve/${commit}/a`), relay.downloads]).toEqual(['403 GatedRepo', []]);
+});
+
+test('forged documents neither fetch a gated file for the public, nor change the private copy', async () => {
+  const commit = await upstream.add('acme/forged', { a: '1', b: '2' }, true);
+  expect(await reader.text('acme/forged/resolve/main/a')).toBe('1');
+  const [open, closed] = ['models/acme/forged/', 'private/models/acme/forged/'];
+  const copy = (path: string, [from, to] = [closed, open]) =>
+    s3.copyObject({ Bucket, Key: to + path, CopySource: `${Bucket}/${from}${path}` });
+  const forge = () => Promise.all([copy('.hub/repository.json'), copy(`.hub/commits/${commit}.json`)]);
+  await forge();
+  const Metadata = { 'hub-hash': hash('sha1', 'blob 1\u00002') };
+  await s3.putObject({ Bucket, Key: `${open}${commit}/b`, Body: 'X', Metadata });
+  await reader.text('acme/forged/resolve/main/a');
+  await expect.poll(() => keysOf(s3, open), patiently).toEqual([]);
+  expect(await reader.text('acme/forged/resolve/main/b')).toBe('2');
+
+  await forge();
+  await s3.deleteObject({ Bucket, Key: `${closed}.hub/repository.json` });
+  relay.failsDescriptions = true;
+  for (const at of ['main', commit]) expect(await anonymous.text(`acme/forged/resolve/${at}/a`)).toMatch(/^502/);
+});
+
+test('a client hears from a fetch that waits for its turn', async () => {
+  const contents = Array.from({ length: 9 }, (_, at) => weights.subarray(at, MiB + at + 1));
+  await upstream.add('acme/queue', Object.fromEntries(contents.entries()));
+  const started = [];
+  for (const at of contents.keys()) {
+    const resume = relay.stallAfter(64 * 1024);
+    const download = reader.download(`acme/queue/resolve/main/${at}`);
+    await vi.waitUntil(() => download.bytes > 0, patiently);
+    started.push({ resume, download });
+  }
+  expect(relay.downloads).toHaveLength(9);
+  for (const { resume } of started) resume();
+  const digests = await Promise.all(started.map(({ download }) => download.digest));
+  expect(digests).toEqual(contents.map((content) => hash('sha256', content)));
+  expect(relay.downloads.slice(9)).toEqual([expect.stringMatching(/^8 bytes=[1-9]/)]);
 });
 
 test('a download over Xet, which the largest files need, fetches the file too', async () => {

@@ -9,6 +9,8 @@ export class UpstreamRelay implements Disposable {
   readonly requests: Relayed[] = [];
   /** Answers all requests with this status instead, or closes their connections, or never answers them. */
   failure: number | 'reset' | 'hang' | undefined;
+  /** Answers only the questions about revisions with an error. */
+  failsDescriptions = false;
   /** The next download ends after this many bytes. */
   cutAfter: number | undefined;
   /** Flips a bit in each download. */
@@ -62,6 +64,7 @@ export class UpstreamRelay implements Disposable {
     if (this.failure === 'hang') return;
     if (this.failure === 'reset') return void response.destroy();
     if (this.failure !== undefined) return void response.writeHead(this.failure).end();
+    if (this.failsDescriptions && path.includes('/revision/')) return void response.writeHead(400).end();
     for (const [old, current] of this.renamed)
       if (path.includes(`/models/${old}/`))
         return void response.writeHead(307, { location: path.replace(old, current) }).end();

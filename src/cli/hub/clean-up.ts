@@ -6,17 +6,27 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../command/command.ts';
 import { type Column, printBytes, printTable } from '../../command/print.ts';
-import { printName } from '../../hub-format/browse.ts';
+import { findRepository, printName } from '../../hub-format/browse.ts';
 import type { RepositoryName } from '../../hub-format/layout.ts';
 import type { PruneResult } from '../../hub-format/prune.ts';
+import { connectS3 } from '../connect-s3.ts';
+import { withHint } from '../report-error.ts';
+import { parseBucket } from '../s3-location.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
 import { parseRevisionName } from './hub-location.ts';
+import { readerOf } from './stored-hub.ts';
 
-/** The server would guess a missing owner, which is too risky for a delete. */
-function wholeRepository(text = ''): RepositoryName {
-  const { revision, ...name } = parseRevisionName(text);
-  if (revision === undefined && name.id.includes('/')) return name;
-  throw new CopysetError('request.invalid', `expected [datasets/]OWNER/NAME without a revision, not "${text}"`);
+/** Looks up a name without an owner, because the server would take it for a repository of the sender. */
+async function wholeRepository(call: Call<HubOptionName>, context: CommandContext): Promise<RepositoryName> {
+  const { revision, ...name } = parseRevisionName(call.args[0] ?? '');
+  if (revision !== undefined)
+    throw new CopysetError('request.invalid', `this command works on a whole repository; leave out @${revision}`);
+  if (name.id.includes('/')) return name;
+  using client = await connectS3(call, context);
+  const found = await findRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), name);
+  if (found?.id.includes('/')) return found;
+  const problem = new CopysetError('not_found', `the bucket knows no owner for ${name.id}`);
+  throw withHint(problem, 'write OWNER/NAME, as `copyset hub ls` shows it');
 }
 
 const columns: readonly Column<PruneResult['removed'][number]>[] = [
@@ -31,7 +41,7 @@ export async function pruneRepository(
   context: CommandContext,
 ): Promise<ExitCode> {
   const { yes, keptCommits: keep } = call.options;
-  const { type, id } = wholeRepository(call.args[0]);
+  const { type, id } = await wholeRepository(call, context);
   await using hub = await connectHub(call, context);
   const reply = await hub.send('POST', `/api/${type}/${id}/prune`, { json: { keep, dryRun: !yes } });
   const { removed, kept } = JSON.parse(reply) as PruneResult;
@@ -48,7 +58,7 @@ export async function pruneRepository(
 }
 
 export async function removeRepository(call: Call<HubOptionName | 'yes'>, context: CommandContext): Promise<ExitCode> {
-  const repository = wholeRepository(call.args[0]);
+  const repository = await wholeRepository(call, context);
   const shown = printName(repository);
   if (!call.options.yes) {
     const plan = `This would delete ${shown} with all its revisions, which \`copyset hub ls ${shown}\` shows`;

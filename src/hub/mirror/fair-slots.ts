@@ -7,6 +7,8 @@ import type { Cause } from './contract.ts';
 const maxWaitingPerClient = 256;
 const maxWaiting = 1024;
 
+type Need = Cause & { readonly slots?: number };
+
 export class FairSlots {
   readonly #name: string;
   readonly #all: Semaphore;
@@ -17,9 +19,14 @@ export class FairSlots {
     this.#all = new Semaphore(name, slots, maxWaiting);
   }
 
-  /** A client is an access key, or the address of an anonymous sender. Rejects with `busy` if a queue is full. */
-  async use<T>({ requester, slots = 1 }: Cause & { slots?: number }, work: () => Promise<T>, options: CallOptions) {
-    const client = requester?.key || (requester?.address ?? '');
+  wouldWait({ requester, slots = 1 }: Need): boolean {
+    const isFull = (each?: Semaphore) => each !== undefined && (each.waiting > 0 || each.inUse + slots > each.capacity);
+    return isFull(this.#all) || isFull(this.#byClient.get(clientOf({ requester })));
+  }
+
+  /** Rejects with `busy` if a queue is full. */
+  async use<T>({ requester, slots = 1 }: Need, work: () => Promise<T>, options: CallOptions) {
+    const client = clientOf({ requester });
     const create = () => new Semaphore(this.#name, this.#all.capacity / 2, maxWaitingPerClient);
     const own = getOrCreate(this.#byClient, client, create);
     try {
@@ -28,4 +35,9 @@ export class FairSlots {
       if (own.inUse + own.waiting === 0) this.#byClient.delete(client);
     }
   }
+}
+
+/** A client is an access key, or the address of an anonymous sender. */
+function clientOf({ requester }: Cause): string {
+  return requester?.key || (requester?.address ?? '');
 }

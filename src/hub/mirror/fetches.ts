@@ -17,7 +17,9 @@ import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
 import type { Cause, MirroredFile, Progress } from './contract.ts';
 import { FairSlots } from './fair-slots.ts';
+import { noteMismatch } from './mismatches.ts';
 import { findProgress, keyOf, minPartBytes, partBytesOf } from './parts.ts';
+import type { Revisions } from './revisions.ts';
 import { isStored, maxSmallBytes, storeFile } from './store-file.ts';
 
 /** A takeover must be faster than the ten seconds after which a client gives up. */
@@ -30,8 +32,8 @@ const maxWaitMs = 2000;
 /** A failure is repeated for this long, so that a client whose response was cut learns the reason when it resumes. */
 const keptFailureMs = 2000;
 /**
- * Clients may have received wrong bytes before a mismatch is found, and they resume a response that was cut. The file
- * is refused until they have given up, because they would otherwise append the right end to the wrong beginning.
+ * Clients may have received wrong bytes before a mismatch is found, and they repeat a range that has failed. The file
+ * is refused until they have given up. mismatches.ts protects those that resume later.
  */
 const refusedMs = 60_000;
 /** No access key has this id. */
@@ -53,10 +55,18 @@ class Fetch {
   }
 }
 
-type Task = MirroredFile & { readonly bucket: HubBucket; readonly fetch: Fetch; readonly lockName: string };
+type Task = MirroredFile & {
+  readonly bucket: HubBucket;
+  readonly fetch: Fetch;
+  readonly lockName: string;
+  readonly cause: Cause;
+};
+
+type Result = 'stored' | 'started' | 'held' | 'lost';
 
 export class Fetches {
   readonly #context: MirrorContext;
+  readonly #revisions: Revisions;
   readonly #running = new Map<string, Fetch>();
   /** The oldest failure comes first. */
   readonly #failed = new Map<string, Fetch>();
@@ -64,7 +74,8 @@ export class Fetches {
   readonly #large = new FairSlots('fetches of large files', 16);
   readonly #small = new FairSlots('fetches of small files', 16);
 
-  constructor(context: MirrorContext) {
+  constructor(context: MirrorContext, revisions: Revisions) {
+    this.#revisions = revisions;
     this.#context = context;
   }
 
@@ -97,7 +108,7 @@ export class Fetches {
       this.#running.delete(key);
       fetch.report(state);
     };
-    run(cause, key, (bucket) => this.#obtain({ ...file, bucket, fetch, lockName }, cause)).then(
+    run(cause, key, (bucket) => this.#obtain({ ...file, bucket, fetch, lockName, cause })).then(
       () => end('stored'),
       (error: unknown) => {
         fetch.failure = { error, atMs: clock.monotonicMs() };
@@ -108,18 +119,16 @@ export class Fetches {
     return fetch;
   }
 
-  async #obtain(task: Task, cause: Cause): Promise<void> {
+  async #obtain(task: Task): Promise<void> {
     const { bucket, fetch, file, lockName } = task;
     const { store, name, options } = bucket;
-    const lane = file.size <= maxSmallBytes ? this.#small : this.#large;
-    const slots = Math.ceil(partBytesOf(file) / minPartBytes);
     for (let lostLocks = 0; !(await isStored(bucket, task)); ) {
       const locks = await store.listLocks(name, { prefix: lockName, after: '', limit: 2 }, options);
       if (locks.some((lock) => lock.name !== lockName)) {
         const problem = `The upstream has sent ${file.path} with a wrong hash`;
         throw hubError('UpstreamFailed', `${problem}. Delete what you have of this file, and try again in a minute`);
       }
-      const result = locks.length > 0 ? 'held' : await lane.use({ ...cause, slots }, () => this.#lead(task), options);
+      const result = locks.length > 0 ? 'held' : await this.#leadInTurn(task);
       if (result === 'stored') return;
       if (result === 'lost' && ++lostLocks === maxLostLocks)
         throw new CopysetError('busy', `The mirror has lost its lock for ${file.path} ${maxLostLocks} times`);
@@ -130,18 +139,37 @@ export class Fetches {
     }
   }
 
+  /**
+   * A large file may wait minutes for a slot, but its clients give up after ten seconds of silence. So it first gets a
+   * head start of a few KiB, which follow-fetch.ts sends to them byte by byte.
+   */
+  #leadInTurn(task: Task): Promise<Result> {
+    const { bucket, fetch, file, cause } = task;
+    if (file.size <= maxSmallBytes) return this.#small.use(cause, () => this.#lead(task, false), bucket.options);
+    const need = { ...cause, slots: Math.ceil(partBytesOf(file) / minPartBytes) };
+    if (fetch.state === 'waiting' && this.#large.wouldWait(need))
+      return this.#small.use(cause, () => this.#lead(task, true), bucket.options);
+    return this.#large.use(need, () => this.#lead(task, false), bucket.options);
+  }
+
   /** Stores the file, unless another node holds its lock or this one loses it. */
-  async #lead(task: Task): Promise<'stored' | 'held' | 'lost'> {
-    const { bucket, fetch, lockName } = task;
+  async #lead(task: Task, isHeadStart: boolean): Promise<Result> {
+    const { bucket, fetch, lockName, cause } = task;
     const fence = await this.#lock(bucket, lockName, lockTtlMs);
     if (fence === undefined) return 'held';
     using held = new LinkedAbort(bucket.options.signal);
     const renewing = this.#renew(bucket, fence, held);
-    const onMismatch = async () => void (await this.#lock(bucket, `${lockName}/refused`, refusedMs));
-    const hooks = { fence, onMismatch, onProgress: (progress: Progress) => fetch.report(progress) };
+    const hooks = {
+      confirmPlace: () => this.#revisions.confirmPlace(bucket, task, cause),
+      onProgress: (progress: Progress) => fetch.report(progress),
+      onMismatch: async () => {
+        await this.#lock(bucket, `${lockName}/refused`, refusedMs);
+        await noteMismatch(bucket, task).catch(throwIfBug);
+      },
+    };
     try {
-      await storeFile(this.#context, bucket.withSignal(held.signal), { ...task, ...hooks });
-      return 'stored';
+      await storeFile(this.#context, bucket.withSignal(held.signal), { ...task, ...hooks, fence, isHeadStart });
+      return isHeadStart ? 'started' : 'stored';
     } catch (error) {
       if (isCopysetError(held.signal.reason ?? error, 'precondition_failed')) return 'lost';
       throw error;

@@ -1,9 +1,13 @@
 /**
  * Moves a mirrored repository below `private/`, because the upstream has made it private or gated.
  *
- * 1. The private document is written. From then on, the Hub API no longer looks at the public one.
+ * 1. The private document is written with `isMoving`. From then on, the Hub API no longer looks at the public one.
  * 2. All other objects are moved, which closes them to S3 clients.
- * 3. The public document is deleted. As long as it exists, the next question to the upstream continues the move.
+ * 3. `isMoving` is removed, and the public document is deleted. Until then, the next question to the upstream continues
+ *    the move.
+ *
+ * Without `isMoving`, the public objects are only deleted. A key that may write only public repositories could
+ * otherwise forge a mirror there, and have its files copied into the private one.
  */
 import { type RepositoryName, repositoryKey, repositoryPrefix } from '../../hub-format/layout.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
@@ -21,14 +25,19 @@ export async function makePrivate(bucket: HubBucket, { type, id }: RepositoryNam
   ];
   const stored = await bucket.readRepository(from);
   if (stored === undefined || !isMirror(stored)) return;
-  await bucket.writeRepository(to, { ...stored.document, isGated: reason.isGated && reason.isPrivate !== true });
+  const isGated = reason.isGated && reason.isPrivate !== true;
+  await bucket.writeRepository(to, { ...stored.document, isGated, isMoving: true });
+  const isMoving = (await bucket.readRepository(to))?.document.isMoving === true;
   const prefix = repositoryPrefix(from);
   for await (const { key } of objectsBelow(bucket, prefix)) {
     if (key === repositoryKey(from)) continue;
     const target = { bucket: name, key: repositoryPrefix(to) + key.slice(prefix.length) };
     // Another node may be moving the same object.
-    await orMissing(store.copy({ bucket: name, key }, target, options));
+    if (isMoving) await orMissing(store.copy({ bucket: name, key }, target, options));
     await store.delete(name, key, options);
   }
+  const moved = await bucket.readRepository(to);
+  if (moved?.document.isMoving && !(await bucket.writeRepository(moved, { ...moved.document, isMoving: undefined })))
+    return;
   await store.delete(name, repositoryKey(from), options);
 }

@@ -38,7 +38,7 @@ export class Mirror {
     const holder = `hub mirror ${newId(random)}`;
     const context = { settings, clock, holder, upstream: this.#upstream, run: this.#run.bind(this) };
     this.#revisions = new Revisions(context);
-    this.#fetches = new Fetches(context);
+    this.#fetches = new Fetches(context, this.#revisions);
   }
 
   /** Implements `askMirror` of the object API. */

@@ -3,26 +3,17 @@
  * finds it in the bucket like any other. A sender causes only fetches of what it may read. at-replica.ts serves the
  * other sites.
  */
-
 import { commitOfRevision } from '../../hub-format/documents.ts';
 import { isCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
-import { findRepository, followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
+import { followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
-import {
-  askMirror,
-  isAllowed,
-  isMirror,
-  type MirroredFile,
-  type MirrorSettings,
-  type RevisionName,
-} from './contract.ts';
+import { askMirror, isAllowed, isMirror, type MirrorSettings, type RevisionName } from './contract.ts';
 import { followFetch } from './follow-fetch.ts';
-import { keyOf } from './parts.ts';
 
 export class MirroredReads {
   readonly #settings: MirrorSettings;
@@ -52,9 +43,11 @@ export class MirroredReads {
     else await askMirror(call.bucket, 'update', { ...wanted, isStored: commit !== undefined, isInBackground });
     const fetchFile: HubCall['fetchFile'] = async (file, range) => {
       call.stopCountingAsLoad();
-      return await followFetch(call, isInBackground ? await confirmPlace(call, file) : file, range);
+      return await followFetch(call, file, range);
     };
-    return await route.handle({ ...call, fetchFile });
+    const handle = () => route.handle({ ...call, fetchFile });
+    // The fetch may have made the repository private. The second attempt checks the permissions for its new keys.
+    return await handle().catch((error: unknown) => (isHubError(error, 'Conflict') ? handle() : Promise.reject(error)));
   }
 
   async #mayFetch(call: HubCall, name: RepositoryName, stored: Repository | undefined): Promise<boolean> {
@@ -93,16 +86,6 @@ export class MirroredReads {
 function repositoryOf(call: HubCall): RepositoryName | undefined {
   if (call.path.startsWith('/xet/read/')) return xetRepository(call);
   return call.params.id === undefined ? undefined : nameOf(call);
-}
-
-/** Waits for the upstream's answer, so that the operator's token does not fetch a gated file for the public. */
-async function confirmPlace(call: HubCall, target: MirroredFile): Promise<MirroredFile> {
-  if (target.place.isPrivate) return target;
-  await askMirror(call.bucket, 'update', { name: target.place, revision: target.commit, isStored: true });
-  const { isPrivate } = await findRepository(call, target.place);
-  const current = { ...target, place: { ...target.place, isPrivate } };
-  await call.require('s3:GetObject', keyOf(current));
-  return current;
 }
 
 async function storedCommit({ bucket }: HubCall, repository: Repository, revision: string) {

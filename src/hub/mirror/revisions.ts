@@ -7,9 +7,10 @@ import { deadline, settlesWithin } from '../../base/clock.ts';
 import { dropOldest } from '../../base/recent-ids.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
+import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
-import type { Cause, RevisionName, Update } from './contract.ts';
+import type { Cause, MirroredFile, RevisionName, Update } from './contract.ts';
 import { FairSlots } from './fair-slots.ts';
 import { makePrivate } from './make-private.ts';
 import { storeRevision } from './store-revision.ts';
@@ -59,6 +60,18 @@ export class Revisions {
       if (leftMs > 0) await settlesWithin(question.answer, leftMs, { clock, signal });
     }
     return undefined;
+  }
+
+  /**
+   * Rejects unless the upstream confirms that the operator's token may fetch into this place. The stored documents do
+   * not prove that, because they may be old, or forged over S3. The error is `Conflict` if the repository has moved.
+   */
+  async confirmPlace(bucket: HubBucket, { place, commit }: MirroredFile, cause: Cause): Promise<void> {
+    if (place.isPrivate || !this.#context.upstream.hasToken) return;
+    const info = await this.describe({ name: place, revision: commit }, cause, bucket.options);
+    if (!info.isPrivate && !info.isGated) return;
+    await makePrivate(bucket, place, info);
+    throw hubError('Conflict', `${place.id} has just become private or gated; try again`);
   }
 
   /** Returns the running or recent question about the revision, or starts a new one. */

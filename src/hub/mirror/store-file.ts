@@ -24,6 +24,10 @@ const maxSearchedCommits = 16;
 
 type Storing = MirroredFile & {
   readonly fence: Fence;
+  /** If set, the fetch of a large file stops as soon as some bytes are stored. */
+  readonly isHeadStart: boolean;
+  /** Is called before the upstream is asked for the file. */
+  readonly confirmPlace: () => Promise<void>;
   readonly onProgress: (progress: Progress) => void;
   /** Is called if clients may have read wrong bytes, before the parts with those bytes are deleted. */
   readonly onMismatch: () => Promise<void>;
@@ -37,8 +41,10 @@ export async function isStored({ store, name, options }: HubBucket, target: Mirr
 export async function storeFile(context: MirrorContext, bucket: HubBucket, task: Storing): Promise<void> {
   if (await isStored(bucket, task)) return;
   try {
-    if (!(await copyEqualFile(bucket, task)))
+    if (!(await copyEqualFile(bucket, task))) {
+      await task.confirmPlace();
       await (task.file.size <= maxSmallBytes ? fetchWhole : fetchInParts)(context, bucket, task);
+    }
   } catch (error) {
     if (isCopysetError(error, 'request.digest_mismatch')) context.upstream.counters.mismatches.add();
     throw error;
@@ -107,7 +113,9 @@ async function fetchInParts(context: MirrorContext, bucket: HubBucket, task: Sto
   }
   try {
     if (earlier.bytes > 0) task.onProgress(earlier);
+    if (earlier.bytes > 0 && task.isHeadStart) return;
     await storeParts(bucket, task, { upload, earlier, parts, chunks: verified(task.file, chunks()) });
+    if (task.isHeadStart) return;
     await store.completeUpload(upload, { parts }, { ...options, condition: { fence: task.fence } });
   } catch (error) {
     if (isCopysetError(error, 'request.digest_mismatch')) await task.onMismatch();
@@ -185,6 +193,7 @@ async function storeParts({ store, options }: HubBucket, task: Storing, writing:
       parts[number - 1] = { number, etag };
       storedBytes = bytes;
       task.onProgress({ ...earlier, bytes });
+      if (task.isHeadStart) return;
     }
   }
 }

@@ -24,6 +24,7 @@ export class Upstream {
   readonly metadata: HubClient;
   readonly files: HubClient;
   readonly counters: MirrorCounters;
+  readonly hasToken: boolean;
   /** The result of the latest request. It is undefined before the first one. */
   last: { readonly atMs: number; readonly error: CopysetError | undefined } | undefined;
   readonly #clock: Clock;
@@ -36,6 +37,7 @@ export class Upstream {
     this.metadata = new HubClient({ ...common, retries, silenceMs: 15_000 });
     this.files = new HubClient(common);
     this.counters = counters;
+    this.hasToken = token !== undefined;
   }
 
   /** Throws the upstream's last error for as long as the upstream has asked to be left alone. */

@@ -9,6 +9,7 @@ import { contentRange, parseRange } from '../../s3/operations/objects.ts';
 import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
 import { fileAt, findRevision } from '../lookup.ts';
+import { hadMismatch } from '../mirror/mismatches.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetHeaders } from '../xet/advertise.ts';
 
@@ -46,7 +47,7 @@ async function sendFile(call: HubCall, found: FoundFile): Promise<Reply> {
   if (checkReadConditions(call.headers, validators) === 'not-modified')
     return emptyReply(304, { etag: `"${validators.etag}"`, 'x-repo-commit': commit.id });
   const isWhole = file.size === 0 || isRangeOutdated(call.headers, validators);
-  const asked = isWhole ? undefined : parseRange(call.headers.get('range'));
+  const asked = isWhole ? undefined : await trustedRange(call, found);
   const range = resolveRange(asked, file.size);
   const bytes = range.to - range.from;
   const status = asked === undefined ? 200 : 206;
@@ -59,6 +60,13 @@ async function sendFile(call: HubCall, found: FoundFile): Promise<Reply> {
   };
   if (call.method === 'HEAD') return emptyReply(status, headers);
   return { status, headers, body: { kind: 'buffers', bytes, reader: await readFile(call, found, asked) } };
+}
+
+/** Ignores the range of a client that may be resuming a wrong file. */
+async function trustedRange(call: HubCall, { repository: place, file }: FoundFile): Promise<RangeRequest | undefined> {
+  const range = parseRange(call.headers.get('range'));
+  const isResumed = range?.kind === 'from' && range.last === undefined && place.document.upstream !== undefined;
+  return isResumed && (await hadMismatch(call.bucket, { place, file })) ? undefined : range;
 }
 
 export async function readFile(call: HubCall, found: FoundFile, range: RangeRequest | undefined) {
