@@ -190,9 +190,9 @@ async function shareContent(
     ...options,
     onManifest: ({ name }) => manifests.push(name),
   })) {
-    await session.adopt(ref, options);
+    await session.share(ref, options);
   }
-  for (const name of manifests) await session.adopt({ name, bytes: 0 }, options);
+  for (const name of manifests) await session.share({ name, bytes: 0 }, options);
   const { classId, blocks, manifest, manifestDepth } = source;
   return { classId, blocks, manifest, manifestDepth };
 }

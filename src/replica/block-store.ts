@@ -91,6 +91,11 @@ export type BlockStore = {
    * until W members of the current copyset have it.
    */
   confirm(block: BlockRef, options: ConfirmOptions): Promise<WrittenBlock>;
+  /**
+   * Works like `confirm`, but reads nothing, and therefore does not notice a damaged copy. Resolves with undefined
+   * unless every member of the current copyset says soon that it has the block.
+   */
+  keep(block: BlockRef, options: CallOptions & { readonly classId: number }): Promise<WrittenBlock | undefined>;
   /** Returns the precondition that makes a commit fail if the layout of this class has changed. */
   guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
   /** Whether the block's copyset is still the one that it was written to. */

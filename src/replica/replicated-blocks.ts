@@ -3,7 +3,8 @@ import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import { partitionOf } from '../base/block-name.ts';
 import type { ByteRange } from '../base/byte-range.ts';
-import { isCopysetError } from '../base/errors.ts';
+import { deadline } from '../base/clock.ts';
+import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
@@ -35,6 +36,9 @@ export type ReplicatedBlocksOptions = {
 };
 
 type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'>;
+
+/** After this long, reading and writing a block with a quorum is faster than waiting for a slow volume. */
+const keepTimeoutMs = 250;
 
 export class ReplicatedBlocks implements BlockStore {
   readonly #layouts: Layouts;
@@ -149,6 +153,21 @@ export class ReplicatedBlocks implements BlockStore {
     });
     const written = await this.write(sealNamed(ref.name, [bytes], options.classId), options);
     return { ...written, ref };
+  }
+
+  async keep(ref: BlockRef, { classId, signal }: CallOptions & { readonly classId: number }) {
+    const { registry, clock } = this.#write;
+    const layout = await this.#layouts.current(classId, { signal });
+    const copyset = copysetOf(layout, ref.name);
+    if (copyset.length < layout.copies || !copyset.every((id) => registry.isAvailable(id))) return undefined;
+    using limit = deadline(clock, keepTimeoutMs, 'asking the volumes for a block', { signal });
+    const [address, call] = [addressOf({ name: ref.name, classId }), { signal: limit.signal, keep: true }];
+    const copies = await Promise.all(
+      copyset.map(async (id) => registry.volume(id)?.stat(address, call).catch(throwIfBug)),
+    );
+    throwIfAborted(signal);
+    if (copies.includes(undefined)) return undefined;
+    return { ref, classId, copyset, wasPresent: true, missing: () => [], buffersReleased: Promise.resolve(true) };
   }
 
   guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {

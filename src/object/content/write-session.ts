@@ -72,7 +72,18 @@ export class WriteSession {
     return { ...written, buffersReleased: buffersReleased.then((each) => each.every(Boolean)) };
   }
 
-  /** Reuses a block of another record, for a copy of an object. Resolves when W copies of the block are durable. */
+  /**
+   * Works like `adopt`, for a copy of an object in this site. If all volumes have the block, it is not read: the copy
+   * has the same blocks as its source, so neither is safer than the other.
+   */
+  async share(ref: BlockRef, options: CallOptions = {}): Promise<void> {
+    await this.#claim(ref.name, options);
+    const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId });
+    if (kept === undefined) await this.adopt(ref, options);
+    else this.#written.set(ref.name, kept);
+  }
+
+  /** Reuses a block of another record, and verifies it. Resolves when W copies of the block are durable. */
   async adopt(ref: BlockRef, options: CallOptions = {}): Promise<void> {
     const { classId, quorum } = this.#placing;
     await this.#claim(ref.name, options);
