@@ -11,6 +11,14 @@ export async function usageOf(pid: number): Promise<Usage> {
   };
 }
 
+/** The CPU time so far of every thread of the process and its children, by the thread's id. */
+export async function cpuSecondsByThread(pid: number): Promise<Map<string, number>> {
+  const seconds = new Map<string, number>();
+  for (const each of await family(pid))
+    for (const id of await readdir(`/proc/${each}/task`)) seconds.set(id, (await threadCpuNs(each, id)) / 1e9);
+  return seconds;
+}
+
 /** Starts a new measurement of the peak. */
 export async function resetPeak(pid: number): Promise<void> {
   for (const each of await family(pid)) await writeFile(`/proc/${each}/clear_refs`, '5');

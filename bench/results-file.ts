@@ -10,6 +10,8 @@ export type ResultSection =
   | 'data-plane'
   | 'peers'
   | 'encrypted'
+  | 'large-disks'
+  | 'large-threads'
   | 'catalog'
   | 'cache'
   | 'databases'

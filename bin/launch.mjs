@@ -13,6 +13,7 @@ const programs = {
   check: ['tools/check.ts'],
   bench: ['bench/main.ts'],
   'bench:peers': ['bench/peers/main.ts'],
+  'bench:large': ['bench/large/main.ts'],
   'bench:cache': ['bench/cache/main.ts'],
   'bench:catalog': ['bench/catalog/main.ts'],
   'bench:calls': ['bench/calls/main.ts'],

@@ -35,12 +35,6 @@ export function goPackage(name: string, goPath: string, version: string): Recipe
   return { name, version, env, command: ['go', 'install', `${goPath}@${version}`], program: join(folder, name) };
 }
 
-export function cargoPackage(name: string, version: string, options: readonly string[]): Recipe {
-  const folder = folderOf(name, version);
-  const command = ['cargo', 'install', `${name}@${version}`, '--root', folder, ...options];
-  return { name, version, command, program: join(folder, 'bin', name) };
-}
-
 /** Builds with the lowest priority, because other programs may be running. Progress goes to stderr. */
 export async function build({ name, version, command, env = {}, program }: Recipe): Promise<Built> {
   if (existsSync(program)) return { program };
@@ -53,10 +47,6 @@ export async function build({ name, version, command, env = {}, program }: Recip
   const [code] = (await once(child, 'exit').catch((error: Error) => [error.message])) as [number | string | null];
   if (existsSync(program)) return { program };
   return { missing: `${command[0]} could not build it (exit ${code}); is ${command[0]} installed?` };
-}
-
-export function isBuilt({ program }: Recipe): boolean {
-  return existsSync(program);
 }
 
 const condaPeers = {

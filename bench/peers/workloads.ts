@@ -7,9 +7,14 @@ export function peerWorkloads(quick: boolean): readonly Workload[] {
   const large = { bytes: 64 * MiB, connections: quick ? 2 : 8, objects: quick ? 2 : 8 };
   const medium = { bytes: MiB, connections: 8, objects: quick ? 16 : 64 };
   const small = { bytes: 4 * KiB, connections: 32, objects: quick ? 200 : 2000 };
-  const chunked = { bytes: 8 * MiB, connections: quick ? 2 : 8, objects: quick ? 4 : 64 };
-  const listed = { bytes: 16, connections: 4, objects: quick ? 2000 : 100_000 };
+  const chunked = { bytes: 8 * MiB, connections: quick ? 2 : 8, objects: quick ? 4 : 32 };
+  const listed = { bytes: 16, connections: 4, objects: quick ? 2000 : 10_000 };
+  const cold = { kind: 'get-cold', bytes: (quick ? 16 : 256) * MiB, objects: 8 } as const;
+  const coldName = `GET ${cold.bytes / MiB} MiB from the disk`;
   return [
+    named({ what: coldName, ...cold, connections: 4 }),
+    named({ what: coldName, ...cold, connections: 1 }),
+    named({ what: 'GET 64 MiB before warm-up', kind: 'get-new', ...large }),
     named({ what: 'GET 64 MiB', kind: 'get', ...large }),
     named({ what: 'PUT 64 MiB', kind: 'put', ...large }),
     named({ what: 'GET 1 MiB', kind: 'get', ...medium }),

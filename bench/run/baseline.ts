@@ -29,8 +29,8 @@ export function askBoth(asked: readonly Asked[]): readonly Asked[] {
 
 export function withBaselines(ours: readonly Contender[], clone: string): readonly Contender[] {
   return ours.flatMap((contender) => {
-    const prepare: Contender['prepare'] = async (isAsked) => {
-      const prepared = await contender.prepare(isAsked);
+    const prepare: Contender['prepare'] = async () => {
+      const prepared = await contender.prepare();
       if ('missing' in prepared) return prepared;
       const { target } = prepared;
       const name = `${target.name} (baseline)`;

@@ -15,6 +15,7 @@ export type CellRow = {
   /** Of the server. */
   readonly cpu: number | undefined;
   readonly cpuUnit: CpuUnit;
+  /** 0 if it was not measured. */
   readonly peakRssMB: number;
   /** The CPU usage of the load generator. Near 1, the result is limited by the load generator and not by the server. */
   readonly loadBusy: number;
@@ -77,7 +78,7 @@ export function cellTable(rows: readonly CellRow[], more: readonly Column[] = []
     row.cpu === undefined
       ? '-'
       : `${row.cpuUnit === 's/GB' ? row.cpu.toFixed(2) : formatWhole(row.cpu)} ${row.cpuUnit}`,
-    formatWhole(row.peakRssMB),
+    row.peakRssMB === 0 ? '-' : formatWhole(row.peakRssMB),
     formatFixed(row.loadBusy, 2),
     Object.entries(row.failed)
       .map(([what, count]) => `${what}: ${count}`)

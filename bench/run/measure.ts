@@ -111,7 +111,7 @@ class Bench {
   async #start({ name, role, prepare }: Contender): Promise<void> {
     const folder = join(this.#folder, name);
     await mkdir(folder);
-    const prepared = await prepare(false);
+    const prepared = await prepare();
     if ('missing' in prepared) throw new Error(`${name} is no longer available: ${prepared.missing}`);
     try {
       const running = await prepared.target.start(folder, this.#job.cellMs);

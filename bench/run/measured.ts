@@ -14,13 +14,13 @@ const program = fileURLToPath(new URL('measure.ts', import.meta.url));
 
 export type Ready = { readonly names: readonly string[]; readonly missing: Readonly<Record<string, string>> };
 
-/** Downloads and builds the contenders. `isAsked` is true if the user named them. */
-export async function prepareContenders(names: readonly string[], { isAsked = false } = {}): Promise<Ready> {
+/** Downloads and builds the contenders. */
+export async function prepareContenders(names: readonly string[]): Promise<Ready> {
   await mkdir(cacheFolder(), { recursive: true });
   const ready: string[] = [];
   const missing: Record<string, string> = {};
   for (const { name, prepare } of contenders.filter((each) => names.includes(each.name))) {
-    const outcome = await prepare(isAsked);
+    const outcome = await prepare();
     if ('missing' in outcome) missing[name] = outcome.missing;
     else ready.push(name);
   }

@@ -20,12 +20,13 @@ export type Requests = {
 
 /** The objects that must exist before the first measurement. */
 export function objectsBefore(workload: Workload): readonly string[] {
-  return workload.kind.startsWith('put') ? [] : keysOf(workload);
+  return workload.kind.startsWith('put') || workload.kind === 'get-new' ? [] : keysOf(workload);
 }
 
-/** The objects that each measurement deletes in part, so that they must be restored before the next. */
+/** The objects that are written before each measurement, because it needs new ones or deletes some of them. */
 export function objectsBeforeEach(workload: Workload): readonly string[] {
   const { kind, objects } = workload;
+  if (kind === 'get-new') return keysOf(workload);
   return kind === 'mixed' ? upTo(objects).map((at) => temporaryKeyOf(workload, at)) : [];
 }
 
@@ -38,6 +39,7 @@ export function requestsOf(endpoint: HttpEndpoint, workload: Workload): Requests
   const keys = keysOf(workload);
   switch (kind) {
     case 'get':
+    case 'get-new':
       return { requests: keys.map((key) => getOf(endpoint, key, bytes)) };
     case 'get-cold':
       return { requests: keys.map((key) => getOf(endpoint, key, bytes)), once: true };

@@ -7,6 +7,8 @@ export type Workload = {
     | 'get'
     /** Reads each object once, from the disk. */
     | 'get-cold'
+    /** Reads objects that were written just before, without reading them once first. */
+    | 'get-new'
     /** Reads all ranges of `rangeBytes` in no order. */
     | 'get-range'
     | 'put'

@@ -1,5 +1,5 @@
 /**
- * S3 servers that are available as Go packages, each with one copy in one directory, as its documentation says.
+ * S3 servers that are written in Go, each with one copy in one directory, as its documentation says.
  * `durable` was determined with strace during a PUT of 1 MiB.
  */
 import type { ChildProcess } from 'node:child_process';
@@ -17,11 +17,6 @@ const parallelWrites = 64;
 const refreshMs = 500;
 const keys = { accessKeyId: 'bench-access-key', secretAccessKey: 'bench-secret-key' };
 
-/** MinIO's module has no version numbers, only a date: `v0.0.0-20260212201848-7aac2a2c5b7c`. */
-function dayOf(version: string): string {
-  return version.replace(/^v0\.0\.0-(\d{4})(\d\d)(\d\d).*$/, '$1-$2-$3');
-}
-
 type Launch = {
   readonly program: string;
   readonly args: (port: number, files: string) => readonly string[];
@@ -30,7 +25,7 @@ type Launch = {
 
 export function minio(program: string, version: string, env: Launch['env'] = {}): Target {
   return {
-    name: `MinIO ${dayOf(version)}`,
+    name: `MinIO ${version}`,
     durable: 'its data is (one fdatasync, one O_DSYNC write), its directory is not',
     lists: true,
     start: (folder) =>

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { loadProgram } from '../../bench/load/program.ts';
-import { build, isBuilt } from '../../bench/peers/packages.ts';
+import { build } from '../../bench/peers/packages.ts';
 import { peerWorkloads } from '../../bench/peers/workloads.ts';
 import { type CellOptions, runRepeat } from '../../bench/run/cells.ts';
 import type { ParticipantServer } from '../../bench/run/participant.ts';
@@ -148,7 +148,6 @@ test('a peer is built once; the reason is reported if it cannot be built', async
   process.env.XDG_CACHE_HOME = folder;
   const program = join(folder, 'made');
   const recipe = { name: 'made', version: '1', command: ['cp', process.execPath, program], program };
-  expect(isBuilt(recipe)).toBe(false);
   expect(await build(recipe)).toEqual({ program });
   expect(await build({ ...recipe, command: ['false'] })).toEqual({ program });
   const missing = await build({ ...recipe, command: ['no-such-tool'], program: join(folder, 'other') });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import type { HttpEndpoint } from '../../bench/load/endpoint.ts';
-import { type PeerRow, peerRows, peerTable } from '../../bench/peers/report.ts';
+import { type PeerRow, peerRows, peerTable, summaryRows, summaryTable } from '../../bench/peers/report.ts';
 import { peerWorkloads } from '../../bench/peers/workloads.ts';
 import type { Sample } from '../../bench/run/cells.ts';
 import { objectsBefore, objectsBeforeEach, requestsOf } from '../../bench/run/requests.ts';
@@ -53,6 +53,9 @@ test('a row has the median of the repeats; ratios compare with the fastest peer 
   expect(ours).toMatchObject({ unit: 'MB/s', cpuUnit: 's/GB', p50Ms: 0.05, p99Ms: 20, loadBusy: 0.5, failed: {} });
   expect(ours.cpu).toBeCloseTo(4 / ((200 * get.bytes) / 1e9));
   expect(ours.peakRssMB).toBeCloseTo(104.86, 1);
+  expect(summaryTable(summaryRows(samples, rows)).split('\n').at(-1)).toBe(
+    `| ${get.name} | 6,711 MB/s | good: 3,355 MB/s | 2.00 | 0.22 of nginx |`,
+  );
 });
 
 test('failures are counted; a server without a success has no latency and is not the fastest peer', () => {
@@ -124,7 +127,7 @@ test.skipIf(process.platform !== 'linux' || !isFullRun)(
     const cache = await mkdtemp(join(tmpdir(), 'copyset-bench-cache-'));
     try {
       const only = installIfPossible(nginxProgram, 'nginx-light') === undefined ? 'copyset-1,nginx' : 'copyset-1';
-      const args = [program, '--quick', '--json', '--only', `${only},seaweedfs`, '--dir', folder];
+      const args = [program, '--quick', '--json', '--only', only, '--dir', folder];
       const { code, out, err } = await run(process.execPath, args, { ...process.env, XDG_CACHE_HOME: cache });
       expect(code, err).toBe(0);
       const { rows, missing, durable } = JSON.parse(out) as Printed;
@@ -137,7 +140,7 @@ test.skipIf(process.platform !== 'linux' || !isFullRun)(
         expect(row.peakRssMB).toBeGreaterThan(1);
       }
       expect(durable[0]).toBe('Copyset, M = 1: yes');
-      expect(missing).toEqual([expect.stringContaining('without seaweedfs: ')]);
+      expect(missing).toEqual([]);
       expect(await readdir(folder)).toEqual([]);
     } finally {
       await rm(folder, { recursive: true });

@@ -1,0 +1,33 @@
+/** SeaweedFS as one process with a master, a volume server, a filer and the S3 gateway. */
+import { dirname } from 'node:path';
+import { setTimeout as wait } from 'node:timers/promises';
+import { freePorts, kill } from '../../tools/engines/child.ts';
+import { seaweedfs as service, serviceKey } from '../../tools/engines/s3-services.ts';
+import { makeBucket } from './bucket.ts';
+import { loopback, startServer } from './server-process.ts';
+import type { Target } from './target.ts';
+
+/** Its parts reconnect to the master soon after the start. An upload during that time stalls for 15 seconds. */
+const settleMs = 5_000;
+
+export function seaweedfs(program: string, version: string): Target {
+  return {
+    name: `SeaweedFS ${version}`,
+    durable: 'no, by default it syncs nothing',
+    lists: true,
+    start: async (folder) => {
+      const ports = await freePorts(8);
+      const [port = 0] = ports;
+      const [, ...args] = await service.configure({ bin: dirname(program), folder, ports });
+      const child = await startServer(program, ['-alsologtostderr=false', ...args], { port });
+      const endpoint = { host: loopback, port, ...serviceKey };
+      await wait(settleMs);
+      await makeBucket(endpoint).catch(async (error: unknown) => {
+        await kill(child);
+        throw error;
+      });
+      // A graceful stop takes more than ten seconds.
+      return { endpoint, pid: child.pid, stop: () => kill(child) };
+    },
+  };
+}
