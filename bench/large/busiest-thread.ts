@@ -1,6 +1,6 @@
 /**
- * Measures the CPU time of the busiest thread, with four volumes and three copies. With enough cores, disks and network,
- * that thread is the limit. So its inverse estimates what a large machine can deliver, even if this one is small.
+ * Measures the CPU time of the busiest thread, with four volumes and three copies. With enough cores, disks and
+ * network, that thread is the limit. So its inverse estimates what a large machine delivers, even on a small one.
  */
 import { execFileSync } from 'node:child_process';
 import { rm } from 'node:fs/promises';
@@ -85,7 +85,7 @@ async function measure({ endpoints, pid, directory }: Store, workload: Workload,
   };
   // The first runs fill the page cache and let the compiler finish.
   if (workload.kind === 'get') await send({ endpoints, workload }, options);
-  await run();
+  for (let round = 0; round < (workload.bytes < MiB ? 3 : 1); round++) await run();
   return await run();
 }
 

@@ -27,6 +27,8 @@ export type Libc = {
    * with false if that fails, or if `isResident` does not work on this kernel.
    */
   load(file: FileSpan): Promise<boolean>;
+  /** Starts to read exactly this span into the page cache, from a thread of the pool (POSIX_FADV_WILLNEED). */
+  request(file: FileSpan): Promise<void>;
   /**
    * Reads from the page cache only (preadv2(2), RWF_NOWAIT), up to the first missing page. `into` must not be shared
    * with other threads. Returns the bytes read, or `-errno`.
@@ -65,6 +67,7 @@ const openCachedPath = BigUint64Array.of(0x28_0000n, 0n, 0x20n);
 const currentDirectory = -100;
 const [ipprotoTcp, tcpCork, tcpQuickAck] = [6, 3, 12];
 const rwfNowait = 8;
+const willNeed = 3;
 const sendFlags = { dontWait: 0x40, noSignal: 0x4000, more: 0x8000 } as const;
 
 /** The offsets of fields in `struct statx`. They are part of the kernel's stable ABI. */
@@ -143,8 +146,17 @@ function bind(koffi: Koffi): Libc {
       return state < 0 ? undefined : state !== clockIsUnsynchronized;
     },
     load: bindLoad(sendfile, (fd) => cachestat(cachestatCall, fd, BigUint64Array.of(0n, 1n), stat, 0) === 0),
+    request: bindRequest(lib),
     ...bindFileStatus(lib),
   };
+}
+
+function bindRequest(lib: ReturnType<Koffi['load']>): Libc['request'] {
+  const advise = lib.func('int posix_fadvise(int fd, int64_t offset, int64_t bytes, int advice)');
+  return ({ fd, position, bytes }) =>
+    new Promise<void>((resolve) => advise.async(fd, position, bytes, willNeed, () => resolve())).catch(
+      () => undefined, // Too many calls are running. This one was only a hint.
+    );
 }
 
 function bindLoad(sendfile: NativeFunction, hasCachestat: (fd: number) => boolean): Libc['load'] {

@@ -49,8 +49,8 @@ export type DiskFile = {
    */
   cachedRange?(position: number, bytes: number): FileSpan | undefined;
   /**
-   * Reads a range into the page cache without copying it. Resolves with false if that is not possible or not faster
-   * than `read`, and also if the device fails; `read` then reports the error.
+   * Reads a range into the page cache without copying it. Resolves with false if that is not possible, and also
+   * if the device fails; `read` then reports the error.
    */
   load?(position: number, bytes: number, options?: CallOptions): Promise<boolean>;
   /**

@@ -1,5 +1,4 @@
 /** Downloads of data that is not in the page cache, or not verified yet, from volumes on the real disk. */
-import { statSync } from 'node:fs';
 import { mkdtemp, open, readdir, readFile, rm, truncate } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,14 +12,12 @@ import { present } from '../base/assert.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { seededRandom } from '../base/random.ts';
 import { scanRepairQueue } from '../catalog/repair-queue.ts';
-import { hasEnoughReadAhead } from '../disk/os/read-ahead-size.ts';
 import type { Volume } from '../volume/volume.ts';
 
 const blockBytes = 2 * 2 ** 20;
 const content = seededRandom(3).bytes(2 * blockBytes - 12_345);
-const canLoad = readsAtOnce() && (await hasEnoughReadAhead(statSync(tmpdir(), { bigint: true }).dev));
 
-describe.runIf(canLoad)('a download of unverified data', () => {
+describe.runIf(readsAtOnce())('a download of unverified data', () => {
   let root: string;
   let storage: MemoryStorage;
   /** The reads that copied a block into a buffer. */

@@ -156,7 +156,7 @@ function armHedge(context: ReadContext, request: ReadRequest, hedge: Hedge, onDu
   const { clock } = context;
   const [bytes, startedMs] = [expectedBytes(request), clock.monotonicMs()];
   const check = () => {
-    const leftMs = startedMs + busyLinkMs(context, hedge, bytes) - clock.monotonicMs();
+    const leftMs = startedMs + patienceMs(context, hedge, bytes) - clock.monotonicMs();
     if (leftMs >= 1) cancel = clock.timer(Math.min(leftMs, context.hedge.maxMs), check);
     else onDue();
   };
@@ -164,14 +164,17 @@ function armHedge(context: ReadContext, request: ReadRequest, hedge: Hedge, onDu
   return () => cancel();
 }
 
-/** The time that a read from another node gets. It grows while the reads from the next volume are slow too. */
-function busyLinkMs(
+/**
+ * The time that a read gets if it goes to another node, or if the next volume is busy, so that a second read would only
+ * join its queue. It grows while the reads from the next volume are slow too.
+ */
+function patienceMs(
   { registry, clock, hedge }: ReadContext,
   { asked, next }: Hedge,
   bytes: number | undefined,
 ): number {
-  const other = next && registry.get(next)?.speed;
-  if (registry.get(asked)?.isOnOtherNode !== true || other === undefined) return 0;
+  const { speed: other, inFlight = 0 } = (next && registry.get(next)) ?? {};
+  if (other === undefined || (registry.get(asked)?.isOnOtherNode !== true && inFlight === 0)) return 0;
   const otherMs = Math.max(other.p95Ms(bytes) ?? hedge.maxMs, other.longestRunningMs(clock.monotonicMs()));
   return remoteHedgeMs(bytes ?? 0, otherMs);
 }

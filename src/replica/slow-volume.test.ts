@@ -89,6 +89,22 @@ describe('reads', () => {
       }
     }));
 
+  test('of large blocks are spread over local disks, and are not hedged while all of those are busy', () =>
+    withTimedSite({ disks: [3] }, async (site) => {
+      const blocks = await site.writeMany(9, MiB);
+      slowDown(site.disks, 900);
+      await Promise.all(blocks.map((block) => site.read(block)));
+      expect(site.disks.map((disk) => readsOf([disk]))).toEqual([3, 3, 3]);
+    }));
+
+  test('of large blocks still avoid a disk that hangs while the others are busy', () =>
+    withTimedSite({ disks: [3] }, async (site) => {
+      const blocks = await site.writeMany(9, MiB);
+      slowDown(site.disks, 900);
+      slowDown(site.disks.slice(0, 1), 60_000);
+      expect(Math.max(...(await Promise.all(blocks.map((block) => site.read(block)))))).toBeLessThan(4_000);
+    }));
+
   test('try a disk again whose last read failed, even if nothing is written', () =>
     withTimedSite({ disks: [1, 1, 1] }, async (site) => {
       const local = site.disks.slice(0, 1);

@@ -20,8 +20,8 @@ import {
   type OpenOptions,
 } from '../disk.ts';
 import { absolutePath, compareNames, splitNames } from '../path.ts';
+import { type DeviceQueue, deviceQueueOf, explicitRequests } from './kernel-read-ahead.ts';
 import { lockFile } from './lock.ts';
-import { hasEnoughReadAhead } from './read-ahead-size.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_RDONLY, O_RDWR } = constants;
 
@@ -188,6 +188,9 @@ async function freeSpace(absolute: string): Promise<DiskSpace> {
  */
 const probeBytes = 64 * 1024;
 
+/** A read of this size is loaded first, because that limits the kernel's read-ahead. */
+const minLoadedBytes = 2 * 2 ** 20;
+
 class OsFile implements DiskFile {
   readonly #handle: FileHandle;
   readonly #path: string;
@@ -196,7 +199,7 @@ class OsFile implements DiskFile {
   #descriptorUsers = 0;
   #onUnused: (() => void) | undefined;
   #closing: Promise<void> | undefined;
-  #isLoadFast: Promise<boolean> | undefined;
+  #queue: Promise<DeviceQueue | undefined> | undefined;
 
   constructor(handle: FileHandle, path: string, { direct }: { readonly direct: boolean }) {
     this.#handle = handle;
@@ -205,7 +208,13 @@ class OsFile implements DiskFile {
   }
 
   read(into: Uint8Array, position: number, options?: CallOptions): Promise<number> {
-    return this.#call('read', () => this.#readFully(into, position), options);
+    if (into.byteLength < minLoadedBytes || this.cachedRange(position, into.byteLength) !== undefined)
+      return this.#call('read', () => this.#readFully(into, position), options);
+    const loadAndRead = async () => {
+      await this.#load(position, into.byteLength);
+      return await this.#readFully(into, position);
+    };
+    return this.#call('read', () => this.#keptOpen(loadAndRead), options);
   }
 
   write(pieces: readonly Uint8Array[], position: number, options?: CallOptions): Promise<void> {
@@ -232,18 +241,30 @@ class OsFile implements DiskFile {
   }
 
   load(position: number, bytes: number, options?: CallOptions): Promise<boolean> {
-    const load = async () => {
-      this.#isLoadFast ??= this.#handle.stat({ bigint: true }).then(
-        ({ dev }) => hasEnoughReadAhead(dev),
-        () => false,
-      );
-      if (libc === undefined || !(await this.#isLoadFast) || this.#closing !== undefined) return false;
-      const start = libc.load;
-      return await this.#withDescriptor<boolean>((fd, done) => {
-        void start({ fd, position, bytes }).then((isLoaded) => done(null, isLoaded));
-      });
-    };
-    return this.#call('read', load, options);
+    return this.#call('read', () => this.#keptOpen(() => this.#load(position, bytes)), options);
+  }
+
+  async #load(position: number, bytes: number): Promise<boolean> {
+    if (libc === undefined || this.#direct) return false;
+    this.#queue ??= this.#handle.stat({ bigint: true }).then(
+      ({ dev }) => deviceQueueOf(dev),
+      () => undefined,
+    );
+    const [{ fd }, queue] = [this.#handle, await this.#queue];
+    for (const part of queue === undefined ? [] : explicitRequests(queue, { position, bytes }))
+      await libc.request({ fd, ...part });
+    return await libc.load({ fd, position, bytes });
+  }
+
+  /** Makes `close` wait for work that consists of several calls. */
+  async #keptOpen<T>(work: () => Promise<T>): Promise<T> {
+    this.#descriptorUsers += 1;
+    try {
+      return await work();
+    } finally {
+      this.#descriptorUsers -= 1;
+      this.#onUnused?.();
+    }
   }
 
   /**
@@ -274,8 +295,8 @@ class OsFile implements DiskFile {
   }
 
   /**
-   * Runs a call on the raw descriptor. The callback functions of `node:fs` need much less CPU time than the methods of
-   * `FileHandle`.
+   * Runs a write or a sync on the raw descriptor. The callback functions of `node:fs` need much less CPU time than the
+   * methods of `FileHandle`.
    */
   #withDescriptor<T>(start: (fd: number, done: (error: Error | null, result: T) => void) => void): Promise<T> {
     return new Promise((resolve, reject) => {

@@ -13,8 +13,8 @@ const minLargeBytes = 256 * KiB;
 export const maxPatienceMs = 10_000;
 
 /**
- * Returns how long a read from another node runs before it is hedged. `otherMs` is what the next volume needs for such
- * a read at present. Returns 0 for a small read, which has no delay of its own.
+ * Returns how long a read from another node, or among busy disks, runs before it is hedged. `otherMs` is what the next
+ * volume needs for such a read at present. Returns 0 for a small read, which has no delay of its own.
  */
 export function remoteHedgeMs(bytes: number, otherMs: number): number {
   return bytes < minLargeBytes ? 0 : Math.min(maxPatienceMs, slowFactor * otherMs);

@@ -52,8 +52,8 @@ const localAdvantageMs = 5;
 
 /**
  * Sorts the candidates from best to worst. Volumes that should have the block come first. Ties are broken by health,
- * then by whether the volume is on this node and not slow, then by the shortest expected wait, and then randomly to
- * spread the load. A volume whose latency is unknown counts as fast, so that it gets measured.
+ * then by whether the volume is on this node and not slow, then by the shortest expected wait, then by the number of
+ * running reads, and then randomly. A volume whose latency is unknown counts as fast, so that it gets measured.
  */
 export function orderCandidates(candidates: readonly Candidate[], random: Random): VolumeId[] {
   const first = candidates.length > 1 ? random.integer(candidates.length) : 0;
@@ -66,7 +66,8 @@ export function orderCandidates(candidates: readonly Candidate[], random: Random
         Number(left.isLastResort) - Number(right.isLastResort) ||
         Number(left.isUnreliable) - Number(right.isUnreliable) ||
         Number(isPreferred(right)) - Number(isPreferred(left)) ||
-        left.latencyMs * (left.inFlight + 1) - right.latencyMs * (right.inFlight + 1),
+        left.latencyMs * (left.inFlight + 1) - right.latencyMs * (right.inFlight + 1) ||
+        left.inFlight - right.inFlight,
     )
     .map(({ volume }) => volume);
 }
