@@ -1,18 +1,15 @@
 import { describe, expect, test } from 'vitest';
-import { allocateAligned, pageOffsetOf } from './aligned-memory.ts';
+import { allocateAligned, allocateAlignedShared, pageOffsetOf } from './aligned-memory.ts';
 import { libc, pageBytes } from './libc.ts';
 
 test('allocates the requested size', () => {
   for (const bytes of [1, 4096, 270_000]) expect(allocateAligned(bytes).byteLength).toBe(bytes);
 });
 
-test('the address of shared memory is unknown', () => {
-  expect(pageOffsetOf(new Uint8Array(new SharedArrayBuffer(10)))).toBeUndefined();
-});
-
 describe.runIf(libc !== undefined)('with memory addresses', () => {
   test('memory begins at a page boundary', () => {
     for (const bytes of [1, 5000, 270_000]) expect(pageOffsetOf(allocateAligned(bytes))).toBe(0);
+    expect(pageOffsetOf(allocateAlignedShared(5000))).toBe(0);
   });
 
   test('the page offset of every byte is known', () => {

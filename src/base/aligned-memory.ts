@@ -18,8 +18,15 @@ export function allocateAligned(bytes: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(buffer, (pageBytes - offset) % pageBytes, bytes);
 }
 
+/** Like `allocateAligned`, for memory that other threads can use. */
+export function allocateAlignedShared(bytes: number): Uint8Array<SharedArrayBuffer> {
+  const buffer = new SharedArrayBuffer(bytes + pageBytes);
+  const offset = pageOffsetOf(new Uint8Array(buffer)) ?? 0;
+  return new Uint8Array(buffer, (pageBytes - offset) % pageBytes, bytes);
+}
+
 /** Offset of the first byte in its memory page; undefined if the address cannot be read. */
 export function pageOffsetOf(bytes: Uint8Array): number | undefined {
-  if (libc === undefined || !(bytes.buffer instanceof ArrayBuffer)) return undefined;
+  if (libc === undefined) return undefined;
   return libc.addressOf(bytes) % pageBytes;
 }

@@ -4,6 +4,7 @@ import {
   addPiece,
   compareBytes,
   concatBytes,
+  copyInto,
   emptyBytes,
   equalBytes,
   fromHex,
@@ -120,4 +121,14 @@ test('writeHex decodes every byte, in both cases', () => {
   const all = Uint8Array.from({ length: 256 }, (_, at) => at);
   for (const digits of [hex(all), hex(all).toUpperCase()])
     expect(writeHex(digits, new Uint8Array(258), 2).subarray(2)).toEqual(all);
+});
+
+test('copyInto copies to and from shared memory, and changes nothing else', () => {
+  const shared = new Uint8Array(new SharedArrayBuffer(8), 1, 6);
+  copyInto(shared, Uint8Array.of(1, 2), 3);
+  copyInto(shared, new Uint8Array(0), 1);
+  const target = new Uint8Array(8).fill(9);
+  copyInto(target, shared, 1);
+  expect([...target]).toEqual([9, 0, 0, 0, 1, 2, 0, 9]);
+  expect(() => copyInto(shared, target)).toThrow(RangeError);
 });

@@ -147,3 +147,13 @@ function joined({ buffer, byteOffset, byteLength }: Uint8Array, next: Uint8Array
 export function successor(key: Uint8Array): Uint8Array {
   return concatBytes(key, Uint8Array.of(0));
 }
+
+/**
+ * Works like `target.set(source, at)`. If either side is shared memory, V8 copies word by word or even byte by byte,
+ * which takes 3 to 13 times as long as the `memcpy` behind `fill`.
+ */
+export function copyInto(target: Uint8Array, source: Uint8Array, at = 0): void {
+  const isShared = target.buffer instanceof SharedArrayBuffer || source.buffer instanceof SharedArrayBuffer;
+  if (isShared && source.byteLength > 0) asBuffer(target).fill(source, at, at + source.byteLength);
+  else target.set(source, at);
+}

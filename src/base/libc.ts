@@ -46,7 +46,7 @@ export type Libc = {
   cachedIdentity(path: string): string | undefined;
   /** Whether the kernel's clock follows a time server (adjtimex(2)). Undefined if unknown. */
   isClockSynchronized(): boolean | undefined;
-  /** The memory address of `bytes`, which must not be shared with other threads. The address never changes. */
+  /** The memory address of `bytes`. It never changes. */
   addressOf(bytes: Uint8Array): number;
 };
 

@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
 import { seededRandom } from '../random.ts';
 import { Md5Threads } from './md5-threads.ts';
@@ -21,6 +21,21 @@ test('bodies that share threads get their own digests, although the caller reuse
       piece.fill(round, 0, 100);
     }
     expect(await stream.finish()).toBe(expected.digest('hex'));
+  });
+  await Promise.all(digests);
+});
+
+test('pieces of random sizes do not overwrite those that still wait for the thread', async () => {
+  const threads = startThreads(1);
+  const digests = [1, 2, 3, 4, 5, 6].map(async (seed) => {
+    const random = seededRandom(seed);
+    const content = randomBytes(6_000_000);
+    using stream = threads.start();
+    for (let at = 0, bytes = 0; at < content.byteLength; at += bytes) {
+      bytes = 1 + random.integer(600_000);
+      await stream.update(content.subarray(at, at + bytes));
+    }
+    expect(await stream.finish()).toBe(createHash('md5').update(content).digest('hex'));
   });
   await Promise.all(digests);
 });

@@ -7,6 +7,7 @@ import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { type CallOptions, raceAbort } from '../async/abort.ts';
 import { Semaphore } from '../async/semaphore.ts';
+import { copyInto } from '../bytes.ts';
 import { CopysetError } from '../errors.ts';
 
 /** Computes the digest of one body. Always dispose of the stream, even after an error. */
@@ -18,10 +19,10 @@ export type Md5Stream = Disposable & {
 };
 
 /**
- * A message without bytes ends the stream. The thread answers every message, in order. Its answer to the last message
- * is the digest.
+ * A message names a range of the thread's ring. One without a range ends the stream. The thread answers every message,
+ * in order. Its answer to the last message is the digest.
  */
-type Md5Message = { readonly stream: number; readonly bytes?: Uint8Array<ArrayBuffer> };
+type Md5Message = { readonly stream: number; readonly from?: number; readonly to?: number };
 
 /** Eight threads hash about 5 GB/s, which is more than the serving thread can store. */
 const defaultMaxThreads = Math.min(8, availableParallelism());
@@ -63,8 +64,14 @@ export class Md5Threads {
 }
 
 class Md5Thread {
+  /**
+   * The queued bytes. Allocating a buffer for each message would cost more than the copy. A message does not wrap
+   * around, so the ring is one message larger than the queue.
+   */
+  readonly #ring = new Uint8Array(new SharedArrayBuffer(maxQueuedBytes + maxMessageBytes));
+  #ringEnd = 0;
   /** The thread does not inherit the flags of the process, because it could not start with `--input-type`. */
-  readonly #worker = new Worker(new URL('./md5-worker.js', import.meta.url), { execArgv: [] });
+  readonly #worker = new Worker(new URL('./md5-worker.js', import.meta.url), { execArgv: [], workerData: this.#ring });
   readonly #queue = new Semaphore('bytes that wait for MD5', maxQueuedBytes, Number.POSITIVE_INFINITY);
   /** One callback for each message that the thread has not answered. */
   readonly #unanswered: ((digest: string | undefined) => void)[] = [];
@@ -107,9 +114,10 @@ class Md5Thread {
       if (!this.isRunning) this.#throwStopped();
       const piece = bytes.subarray(at, at + maxMessageBytes);
       const permit = await this.#queue.acquire(Math.max(piece.byteLength, minMessageBytes), options);
-      const copy = new Uint8Array(Buffer.allocUnsafeSlow(piece.byteLength).buffer);
-      copy.set(piece);
-      this.#send({ stream, bytes: copy }, permit.release);
+      const from = this.#ringEnd + piece.byteLength <= this.#ring.byteLength ? this.#ringEnd : 0;
+      this.#ringEnd = from + piece.byteLength;
+      copyInto(this.#ring, piece, from);
+      this.#send({ stream, from, to: this.#ringEnd }, permit.release);
     }
   }
 
@@ -121,7 +129,7 @@ class Md5Thread {
   #send(message: Md5Message, onAnswer: (digest: string | undefined) => void): void {
     if (this.isRunning) {
       this.#unanswered.push(onAnswer);
-      this.#worker.postMessage(message, message.bytes === undefined ? [] : [message.bytes.buffer]);
+      this.#worker.postMessage(message);
     } else onAnswer(undefined);
   }
 

@@ -3,6 +3,7 @@
  * when it releases them.
  */
 import { assert } from '../../base/assert.ts';
+import { copyInto } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { freeMemory } from '../../base/read-buffer-pool.ts';
 import type { FileRange, Piece, PooledBuffer } from '../../object/store.ts';
@@ -91,7 +92,7 @@ export class SharedPieces {
         yield { kind: 'value', bytes: new Uint8Array(part) };
         continue;
       }
-      memory.set(part);
+      copyInto(memory, part);
       const release = () => this.#free.push(memory);
       const abandon = () => {
         this.#sharedCopies -= 1;

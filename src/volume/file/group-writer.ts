@@ -6,7 +6,7 @@
  */
 import { pageOffsetOf } from '../../base/aligned-memory.ts';
 import { allDone } from '../../base/async/promises.ts';
-import { alignUp, totalBytes } from '../../base/bytes.ts';
+import { alignUp, copyInto, totalBytes } from '../../base/bytes.ts';
 import { alignedMemory, canDirect } from '../../disk/direct.ts';
 import { type Disk, type DiskFile, directAlignBytes } from '../../disk/disk.ts';
 import { alignBytes } from '../segment/format.ts';
@@ -78,7 +78,7 @@ function directWriter(memory: Uint8Array, { spanBytes, maxSpansInFlight }: SpanL
 function copyTogether(pieces: readonly Uint8Array[], span: Uint8Array): Uint8Array {
   let end = 0;
   for (const piece of pieces) {
-    span.set(piece, end);
+    copyInto(span, piece, end);
     end += piece.byteLength;
   }
   const whole = alignUp(end, directAlignBytes);
@@ -161,7 +161,7 @@ export class DirectGroup {
       const wanted = this.#fits(this.#rest) ? toBlock : this.#rest.byteLength;
       if (wanted === 0) break;
       const part = this.#take(Math.min(wanted, span.byteLength - filled));
-      span.set(part, filled);
+      copyInto(span, part, filled);
       filled += part.byteLength;
     }
     const whole = alignUp(filled, directAlignBytes);

@@ -3,7 +3,7 @@
  * again when all views are released and the connection no longer reads into it.
  */
 
-import { allocateAligned } from '../../../base/aligned-memory.ts';
+import { allocateAligned, allocateAlignedShared } from '../../../base/aligned-memory.ts';
 import { assert } from '../../../base/assert.ts';
 import { freeMemory } from '../../../base/read-buffer-pool.ts';
 import type { PooledBuffer } from '../../../object/store.ts';
@@ -60,7 +60,7 @@ export class BufferPool {
 
   #allocate(): Uint8Array {
     const bytes = this.#bufferBytes;
-    return this.#isShared ? new Uint8Array(new SharedArrayBuffer(bytes)) : allocateAligned(bytes);
+    return this.#isShared ? allocateAlignedShared(bytes) : allocateAligned(bytes);
   }
 }
 
