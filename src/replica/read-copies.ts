@@ -173,8 +173,8 @@ function patienceMs(
   { asked, next }: Hedge,
   bytes: number | undefined,
 ): number {
-  const { speed: other, inFlight = 0 } = (next && registry.get(next)) ?? {};
-  if (other === undefined || (registry.get(asked)?.isOnOtherNode !== true && inFlight === 0)) return 0;
+  const other = next && registry.get(next)?.speed;
+  if (other === undefined || (registry.get(asked)?.isOnOtherNode !== true && other.running.size === 0)) return 0;
   const otherMs = Math.max(other.p95Ms(bytes) ?? hedge.maxMs, other.longestRunningMs(clock.monotonicMs()));
   return remoteHedgeMs(bytes ?? 0, otherMs);
 }
