@@ -31,7 +31,7 @@ export type ResultSection =
   | 'locks'
   | 'limits'
   | 'baseline'
-  | 'start';
+  | 'overview';
 
 export async function writeResult(section: ResultSection, result: string): Promise<void> {
   const text = await readFile(resultsFile, 'utf8');
