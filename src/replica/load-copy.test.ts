@@ -27,7 +27,7 @@ describe.runIf(readsAtOnce())('a download of unverified data', () => {
   async function watchedVolume(id: VolumeId): Promise<Volume> {
     const volume = await newFileVolume(join(root, id), id);
     const pageCache = present(volume.pageCache, 'a volume in files');
-    const [read, load] = [volume.read.bind(volume), present(pageCache.load, 'it can load').bind(pageCache)];
+    const [read, load] = [volume.read.bind(volume), present(pageCache.load?.bind(pageCache), 'it can load')];
     volume.read = (...args) => {
       copyingReads += 1;
       return read(...args);

@@ -49,10 +49,11 @@ afterEach(() => expect.poll(() => storage.context.memory.inUse).toBe(0));
 /** Checks every byte. `onBlock` gets the number of each block; the download stops if it returns false. */
 async function download(onBlock: (number: number) => unknown = () => true, signal?: AbortSignal): Promise<number> {
   let at = 0;
-  for await (const { bytes, release } of (await storage.store.get('models', 'weights', { signal })).buffers) {
+  for await (const buffer of (await storage.store.get('models', 'weights', { signal })).buffers) {
+    const { bytes } = buffer;
     expect(Buffer.compare(bytes, content.subarray(at, at + bytes.byteLength))).toBe(0);
     at += bytes.byteLength;
-    release();
+    buffer.release();
     if ((await onBlock(at / blockBytes)) === false) break;
   }
   return at;

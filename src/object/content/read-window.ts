@@ -31,7 +31,7 @@ export type Releasable = { release(): void };
 export type WindowPart<T> = {
   readonly bytes: number;
   /** `isExtra` is true for a part beyond those that every download fetches ahead. */
-  fetch(isExtra: boolean): Promise<T>;
+  readonly fetch: (isExtra: boolean) => Promise<T>;
 };
 
 type WindowContext = Pick<ObjectContext, 'blocks' | 'clock' | 'memory'>;
