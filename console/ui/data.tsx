@@ -37,7 +37,7 @@ export function DataTable<Row>({ label, columns, rows, keyOf }: TableProps<Row>)
           {rows.map((row) => (
             <Table.Tr key={keyOf(row)}>
               {columns.map(({ head, cell, right }) => (
-                <Table.Td key={head} ta={right ? 'right' : 'left'}>
+                <Table.Td key={head} ta={right ? 'right' : 'left'} style={right ? { whiteSpace: 'nowrap' } : {}}>
                   {cell(row)}
                 </Table.Td>
               ))}

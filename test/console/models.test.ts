@@ -35,6 +35,7 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     expect(await page.getByRole('row').count()).toBe(2);
     await page.getByRole('link', { name: 'team/model' }).click();
     await visit.section('Files').getByText('1 added, 1 changed, 1 removed').waitFor();
+    expect(await visit.section('Files').getByRole('row').last().textContent()).toContain('weights.bin');
     await visit.section('History').getByRole('link', { name: markup }).waitFor();
     await visit
       .section('Use this revision')

@@ -14,12 +14,12 @@ import { Badge } from '../../ui/state.tsx';
 import { hrefOf } from '../objects/address.ts';
 import { type Revision, useParent, usePresence } from './data.ts';
 
-const maxRows = 200;
+const maxRows = 50;
 const changeTones = { added: 'good', changed: 'accent', removed: 'bad' } as const;
 
 type Row = HubFile & { readonly change?: keyof typeof changeTones | undefined };
 
-/** Returns the files of the commit, followed by those that it has removed. */
+/** Returns the files of the commit and those that it has removed. Changes come first, because few rows are shown. */
 function compare({ files }: Commit, parent: Commit | null | undefined): readonly Row[] {
   if (!parent) return files;
   const before = new Map(parent.files.map(({ path, oid }) => [path, oid]));
@@ -29,7 +29,7 @@ function compare({ files }: Commit, parent: Commit | null | undefined): readonly
   return [
     ...files.map((file): Row => ({ ...file, change: changeOf(file) })),
     ...parent.files.filter(({ path }) => !paths.has(path)).map((file): Row => ({ ...file, change: 'removed' })),
-  ];
+  ].toSorted((left, right) => Number(!left.change) - Number(!right.change));
 }
 
 export function Files(revision: Revision) {

@@ -1,5 +1,5 @@
 /** The commits that led to a revision, with their branches and tags. */
-import { Anchor, Button, Group } from '@mantine/core';
+import { Anchor, Box, Button, Group } from '@mantine/core';
 import { useState } from 'react';
 import { Link } from 'wouter';
 import { printBytes, printLine } from '../../../src/command/print.ts';
@@ -18,14 +18,20 @@ export function History(revision: Revision) {
   const [count, setCount] = useState(10);
   const history = useHistory(revision, count);
   const title = (commit: Commit) => (
-    <Named detail={printLine([commit.id.slice(0, 8), commit.author].filter(Boolean).join(' by '))}>
-      <Anchor component={Link} href={hrefOf(bucket, { repository: printName(repository), revision: commit.id })}>
-        {printLine(commit.title) || 'No title'}
-      </Anchor>
-    </Named>
+    <Box miw="10rem">
+      <Named detail={printLine([commit.id.slice(0, 8), commit.author].filter(Boolean).join(' by '))}>
+        <Anchor
+          component={Link}
+          href={hrefOf(bucket, { repository: printName(repository), revision: commit.id })}
+          style={{ overflowWrap: 'anywhere' }}
+        >
+          {printLine(commit.title) || 'No title'}
+        </Anchor>
+      </Named>
+    </Box>
   );
   const refs = ({ id }: Commit) => (
-    <Group gap={4}>
+    <Group gap={4} maw="16rem" style={{ overflow: 'hidden' }}>
       {[...new Set(refsTo(repository.document, id))].map((name) => (
         <Badge key={name} tone="accent">
           {printLine(name)}

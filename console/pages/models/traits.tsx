@@ -6,7 +6,7 @@ const tones: Readonly<Record<string, Tone>> = { mirror: 'accent', private: 'warn
 
 export function Traits({ repository }: { readonly repository: StoredRepository }) {
   return (
-    <Group gap={4}>
+    <Group gap={4} wrap="nowrap">
       {traitsOf(repository).map((trait) => (
         <Badge key={trait} tone={tones[trait] ?? 'neutral'}>
           {trait}
