@@ -82,7 +82,8 @@ test('hub prune and hub rm delete only with --yes', async () => {
   expect(await hub(...prune, '--yes')).toMatchObject({ code: 0, last: { deleted: [{}, {}] } });
   expect(await uploader.read(old)).toBeUndefined();
 
-  expect((await hub('rm', 'team/model')).code).toBe(3);
+  expect(await hub('rm', 'team/model')).toMatchObject({ code: 3, last: { wouldDelete: 'team/model' } });
+  expect(await hub('rm', 'team/typo')).toMatchObject({ code: 2, err: expect.stringContaining('no repository') });
   expect((await hub('rm', 'team/model@main', '--yes')).code).toBe(2);
   expect((await uploader.read())?.files).toEqual({ a: '2' });
   expect((await hub('rm', 'team/model', '--yes')).code).toBe(0);
@@ -99,12 +100,26 @@ test('hub pull fetches the chosen files that a mirror lacks', async () => {
   await site.admin.createBucket({ bucket: 'hub' });
   const hub = (...args: string[]) => runCommand(['hub', ...args, '--dir', site.directory]);
 
-  expect((await hub('pull', 'team/model', '--exclude', 'onnx/*')).last).toMatchObject({ objects: 2, failed: 0 });
+  expect((await hub('pull', 'team/model', '--include', '*.json', '--include', 'empty')).last).toMatchObject({
+    objects: 2,
+    failed: 0,
+  });
   expect((await hub('ls')).last).toMatchObject({ traits: ['model', 'mirror'], missingBytes: weights.length });
   expect((await hub('path', 'team/model', '--json')).err).toContain('`copyset hub pull team/model@');
   expect((await hub('pull', 'team/model')).last).toMatchObject({ objects: 1, unchanged: 2 });
   expect((await hub('ls')).last).toMatchObject({ missingFiles: 0 });
   expect(await hub('pull', 'team/other')).toMatchObject({ code: 2, err: expect.stringContaining('hub-upstream') });
+});
+
+test('hub pull repeats a request that was cut or throttled', async () => {
+  await using sandbox = await CommandSandbox.start();
+  await storeRepository(sandbox.api.storage.store, model, { a: '1' });
+  const faults: Unruly[] = ['lose', 'throttle'];
+  // A key that cannot list the files makes the command ask for all of them.
+  await sandbox.usePolicy([{ Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' }]);
+  sandbox.proxy.decide = (asked) => (asked.target.includes('/resolve/') ? faults.shift() : undefined);
+  expect(await sandbox.run('hub', 'pull', 'team/model', '--bucket', 'bucket')).toMatchObject({ code: 0 });
+  expect(faults).toEqual([]);
 });
 
 test.for([
@@ -130,7 +145,7 @@ test('cp copies from a hub to a bucket, continues after a failure, and skips wha
   await using target = await CommandSandbox.start();
   await using source = await startSource(target);
   target.proxy.next(1, 'deny', (asked) => asked.target.includes('partNumber=2'));
-  expect((await source.cp('-r', 'hf://team/model', target.url('m'))).last).toMatchObject({ objects: 2, failed: 1 });
+  expect((await source.cp('-r', 'hf://team/model', target.url('m'))).err).toContain('no permission');
   const again = await source.cp('-r', 'hf://team/model', target.url('m'));
   expect(again.last).toMatchObject({ objects: 1, unchanged: 2, failed: 0 });
   expect(source.downloads()).toBe(2);
@@ -141,6 +156,14 @@ test('cp copies from a hub to a bucket, continues after a failure, and skips wha
   expect((await source.cp('-r', 'hf://team/model', target.url('m'))).last).toMatchObject({ objects: 1, unchanged: 2 });
 });
 
+test('cp does not fill the state directory with files that the bucket refuses', async () => {
+  await using target = await CommandSandbox.start();
+  await using source = await startSource(target);
+  target.proxy.decide = (asked) => (asked.method === 'HEAD' ? undefined : 'deny');
+  expect((await source.cp('-r', 'hf://team/model', target.url('m'), '--parallel', '1')).code).not.toBe(0);
+  expect(await readdir(`${target.environment.COPYSET_STATE_DIR}/from-hub`)).toHaveLength(1);
+});
+
 test('cp copies a folder or one file of a hub to local paths', async () => {
   await using target = await CommandSandbox.start();
   await using source = await startSource(target);
@@ -149,7 +172,7 @@ test('cp copies a folder or one file of a hub to local paths', async () => {
   expect((await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'))).code).toBe(3);
   expect((await source.cp('-r', 'hf://team/model@main/onnx', target.path('a'))).last.resumedBytes).toBeGreaterThan(0);
   await source.cp('hf://team/model/config.json', target.path('b/'));
-  await source.cp('-r', 'hf://team/model', target.path('c'), '--exclude', '*n*');
+  await source.cp('-r', 'hf://team/model', target.path('c'), '--include', 'e*');
   expect(await target.files()).toEqual({ 'a/weights': weights, 'b/config.json': '{}', 'c/empty': '' });
   expect((await source.cp('-r', 'hf://team/model/onnx', target.path('a'))).last).toMatchObject({ unchanged: 1 });
   expect((await source.cp('hf://team/model', target.path())).err).toContain('use -r');
@@ -166,7 +189,7 @@ test('cp stores nothing that does not match the hash of the hub', async () => {
       headers: { metadata: { [hashMetadata]: hashOf(file) } },
     });
   }
-  for (const to of [target.url(), target.path()])
-    expect(await source.cp('-r', 'hf://team/model', to)).toMatchObject({ code: 3, last: { failed: 2 } });
+  expect((await source.cp('-r', 'hf://team/model', target.url())).err).toContain('does not match');
+  expect(await source.cp('-r', 'hf://team/model', target.path())).toMatchObject({ code: 3, last: { failed: 2 } });
   expect([await target.objects(), await target.files()]).toEqual([{ empty: '' }, { empty: '' }]);
 });

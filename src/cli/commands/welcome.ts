@@ -81,6 +81,7 @@ ${table.replace(/^(?=.)/gm, '  ')}
   secret key  ${home.secretAccessKey}
 
 ${openConsole(home)}${shellSetup(home, options)}
+${hubSteps(options, sites)}
 ${steps}
 Press Ctrl-C to stop.
 `;
@@ -155,8 +156,10 @@ ${hubSteps(options)}`;
 }
 
 /** The line is separate from `shellSetup`, because it takes the user's Hugging Face clients away from their hub. */
-function hubSteps({ hubUpstream, hubBucket = 'hub' }: ServerOptions): string {
+function hubSteps({ hubUpstream, hubBucket = 'hub' }: ServerOptions, sites: readonly RunningSite[] = []): string {
   const bucket = shellWord(hubBucket);
+  const names = sites.map(({ name }) => name).join(',');
+  const replicate = sites.length > 1 ? ` && copyset bucket replicate ${bucket} --sites ${names}` : '';
   const mirror =
     hubUpstream === undefined
       ? 'To mirror public models, too, start with `--hub-upstream https://huggingface.co`.'
@@ -164,6 +167,6 @@ function hubSteps({ hubUpstream, hubBucket = 'hub' }: ServerOptions): string {
   return `This line makes \`hf\` and \`transformers\` in that terminal use the store as their Hugging Face Hub.
 ${mirror}
 
-  copyset mb ${bucket} && eval "$(copyset hub token ${bucket} --export)"
+  copyset mb ${bucket}${replicate} && eval "$(copyset hub token ${bucket} --export)"
 `;
 }

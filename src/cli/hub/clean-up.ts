@@ -14,7 +14,7 @@ import { withHint } from '../report-error.ts';
 import { parseBucket } from '../s3-location.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
 import { parseRevisionName } from './hub-location.ts';
-import { readerOf } from './stored-hub.ts';
+import { readerOf, requireRepository } from './stored-hub.ts';
 
 /** Looks up a name without an owner, because the server would take it for a repository of the sender. */
 async function wholeRepository(call: Call<HubOptionName>, context: CommandContext): Promise<RepositoryName> {
@@ -61,6 +61,9 @@ export async function removeRepository(call: Call<HubOptionName | 'yes'>, contex
   const repository = await wholeRepository(call, context);
   const shown = printName(repository);
   if (!call.options.yes) {
+    // The Hub API would make a mirror fetch a repository that it lacks.
+    using client = await connectS3(call, context);
+    await requireRepository(readerOf(client, parseBucket(call.options.repositoryBucket)), repository);
     const plan = `This would delete ${shown} with all its revisions, which \`copyset hub ls ${shown}\` shows`;
     context.output.value({ wouldDelete: shown }, () => `${plan}. Add --yes to delete it.\n`);
     return exitCodes.notMet;

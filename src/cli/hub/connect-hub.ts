@@ -1,7 +1,8 @@
 /** Connects to the Hub API of a bucket, with the endpoint, the key and the certificates of the S3 commands. */
 import { Agent } from 'undici';
+import { type Retrying, retry } from '../../base/async/retry.ts';
 import { systemClock } from '../../base/clock.ts';
-import { CopysetError, type ErrorCode } from '../../base/errors.ts';
+import { CopysetError, type ErrorCode, isCopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { dayMs } from '../../base/units.ts';
 import type { Call, CommandContext } from '../../command/command.ts';
@@ -27,6 +28,14 @@ const codes: Readonly<Record<number, ErrorCode>> = {
   409: 'conflict',
 };
 
+const retrying: Retrying = {
+  policy: { maxAttempts: 6, firstPauseMs: 500, maxPauseMs: 8000 },
+  clock: systemClock,
+  random: systemRandom,
+  isTransient: (error): error is CopysetError => isCopysetError(error, 'not_serving'),
+  isOver: () => false,
+};
+
 export async function connectHub(call: Call<HubOptionName>, context: CommandContext) {
   const bucket = parseBucket(call.options.repositoryBucket);
   const { endpoint, token, tls } = await hubAccessOf(call, context, bucket);
@@ -49,5 +58,7 @@ export async function connectHub(call: Call<HubOptionName>, context: CommandCont
       details: { status: response.statusCode },
     });
   };
-  return { bucket, client, send, [Symbol.asyncDispose]: () => client.close() };
+  /** Like `send`, but repeats the request after a broken connection, or while the server is overloaded or starting. */
+  const get = (path: string, extras?: Extras) => retry(() => send('GET', path, extras), retrying);
+  return { bucket, client, send, get, [Symbol.asyncDispose]: () => client.close() };
 }

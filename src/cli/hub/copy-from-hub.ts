@@ -3,10 +3,10 @@
  *
  * A hub knows only the hash of a whole file, and the parts of an upload cannot be read back. So a file on its way to a
  * bucket is downloaded into the state directory, verified, and then uploaded. Both steps resume, and a wrong file never
- * becomes an object.
+ * becomes an object. The first failure ends such a copy, because a file that has failed keeps its space.
  */
 import { hash } from 'node:crypto';
-import { lstat, mkdir, rm } from 'node:fs/promises';
+import { lstat, mkdir, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { utf8 } from '../../base/bytes.ts';
@@ -24,7 +24,7 @@ import { Verifier } from '../../transfer/checksums.ts';
 import type { Transfer, TransferContext } from '../../transfer/transfer.ts';
 import { defaultStateDirectory } from '../../transfer/upload-states.ts';
 import { connectS3 } from '../connect-s3.ts';
-import { withHint } from '../report-error.ts';
+import { toCommandError, withHint } from '../report-error.ts';
 import { parseLocation, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { downloadFile, type RemoteFile } from '../transfer/download.ts';
 import { infoOf, isDirectory, keyFor, lastName } from '../transfer/plan-transfers.ts';
@@ -33,6 +33,7 @@ import { openSource } from '../transfer/source-file.ts';
 import { pathBelow, TargetDirectory } from '../transfer/target-directory.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import { uploadFile } from '../transfer/upload.ts';
+import { onlyIncluded } from './hub-filter.ts';
 import { type HubLocation, parseHubLocation } from './hub-location.ts';
 
 type CopyCall = Call<(typeof transferOptionNames)[number] | 'versionId' | 'force' | 'dryRun' | 'exclude' | 'include'>;
@@ -45,7 +46,7 @@ type Source = {
   readonly read: RemoteFile['read'];
 };
 
-/** The files in the state directory take at most this much space together, unless a single file is larger. */
+/** The files in the state directory take at most this much, and half of its free space, unless one file is larger. */
 const maxStagedBytes = 16 * 2 ** 30;
 
 export async function copyFromHub(call: CopyCall, context: CommandContext): Promise<ExitCode> {
@@ -54,7 +55,8 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
   if (options.versionId !== undefined)
     throw new CopysetError('request.invalid', 'a hub has no version ids; name a revision, as in hf://OWNER/NAME@v1');
   if (args[1] === '-') throw new CopysetError('request.invalid', 'the target must be s3://BUCKET/KEY or a local path');
-  const [from, to, filter] = [parseHubLocation(args[0] ?? ''), parseLocation(args[1] ?? ''), filterOf(options)];
+  const [from, to] = [parseHubLocation(args[0] ?? ''), parseLocation(args[1] ?? '')];
+  const filter = filterOf({ recursive, ...onlyIncluded(options) });
   await using cleanup = new AsyncDisposableStack();
   const hub = cleanup.adopt(clientOf(context), (client) => client.close());
   const sources = (await sourcesAt(hub, from, recursive).catch(withAdvice)).filter(({ name }) => filter.includes(name));
@@ -65,10 +67,10 @@ export async function copyFromHub(call: CopyCall, context: CommandContext): Prom
     transfers = downloads(sources, { path: to.path, isBelow }, (bytes) => progress.advance(bytes));
   } else {
     const client = cleanup.use(await connectS3(call, context, options.parallel + 2));
-    transfers = uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
+    transfers = await uploads(sources, to, { ...options, ...contextOf(options, client, progress) });
   }
   const chosen = force ? transfers.map((transfer) => ({ ...transfer, isUnchanged: undefined })) : transfers;
-  return await runAll(chosen, progress, { ...options, isOnly: !recursive });
+  return await runAll(chosen, progress, { ...options, isOnly: !recursive || to.kind !== 'local' });
 }
 
 function clientOf({ terminal: { environment } }: CommandContext): HubClient {
@@ -129,9 +131,19 @@ function downloads(
   });
 }
 
-function uploads(sources: readonly Source[], to: S3Location, context: TransferContext & CopyCall['options']) {
+async function uploads(sources: readonly Source[], to: S3Location, context: TransferContext & CopyCall['options']) {
   const folder = join(context.stateDir ?? defaultStateDirectory(), 'from-hub');
-  const space = new Semaphore('space for files from a hub', maxStagedBytes, context.parallel);
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  const { bavail, bsize } = await statfs(folder);
+  const capacity = Math.min(maxStagedBytes, 1 + Math.floor((bavail * bsize) / 2));
+  const space = new Semaphore('space for files from a hub', capacity, context.parallel);
+  let failure: CopysetError | undefined;
+  const fail = (thrown: unknown): never => {
+    const error = toCommandError(thrown);
+    const isFull = error.code === 'disk.full' && error.details.status === undefined;
+    failure ??= isFull ? withHint(error, `each file passes through ${folder}; name a larger --state-dir`) : error;
+    throw failure;
+  };
   return sources.map((source): Transfer => {
     const { file, name } = source;
     const target = { bucket: to.bucket, key: context.recursive ? prefixBelow(to.key) + name : keyFor(to.key, name) };
@@ -140,9 +152,8 @@ function uploads(sources: readonly Source[], to: S3Location, context: TransferCo
       const info = await infoOf(target, context);
       return info?.bytes === file.size && info.headers.metadata?.[hashMetadata] === hashOf(file);
     };
-    const run = async () => {
-      using _ = await space.acquire(Math.min(maxStagedBytes, Math.max(1, file.size)));
-      await mkdir(folder, { recursive: true, mode: 0o700 });
+    const copy = async () => {
+      if (failure !== undefined) throw failure;
       const isStaged = await hasContent(path, file);
       if (isStaged) context.onBytes(file.size);
       const resumedBytes = isStaged ? file.size : (await download(source, path, context.onBytes)).resumedBytes;
@@ -152,6 +163,7 @@ function uploads(sources: readonly Source[], to: S3Location, context: TransferCo
       await rm(path);
       return { ...outcome, resumedBytes };
     };
+    const run = () => space.use(Math.min(capacity, Math.max(1, file.size)), () => copy().catch(fail));
     return { from: source.url, to: printS3Location(target), bytes: file.size, isUnchanged, run };
   });
 }

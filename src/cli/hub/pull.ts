@@ -19,6 +19,7 @@ import { nameFilter } from '../transfer/name-filter.ts';
 import { runAll } from '../transfer/run-transfers.ts';
 import { TransferProgress } from '../transfer/transfer-progress.ts';
 import { connectHub, type HubOptionName } from './connect-hub.ts';
+import { onlyIncluded } from './hub-filter.ts';
 import { parseRevisionName } from './hub-location.ts';
 import { readerOf } from './stored-hub.ts';
 
@@ -30,19 +31,19 @@ export async function pullRevision(call: PullCall, context: CommandContext): Pro
   const { type, revision = 'main', ...asked } = parseRevisionName(call.args[0] ?? '');
   await using hub = await connectHub(call, context);
   using client = await connectS3(call, context);
-  const described = hub.send('GET', `/api/${type}/${asked.id}/revision/${encodeURIComponent(revision)}`);
+  const described = hub.get(`/api/${type}/${asked.id}/revision/${encodeURIComponent(revision)}`);
   const { id, commit } = parseRevision(await described.catch(withAdvice), asked.id);
   const name = { type, id };
   const stored = await storedPaths(readerOf(client, hub.bucket), name, commit);
-  const filter = nameFilter(call.options);
+  const filter = nameFilter(onlyIncluded(call.options));
   const files = (await hub.client.listFiles(name, commit)).filter(({ path }) => filter.includes(path));
   const progress = new TransferProgress(context, systemClock);
   const transfers = files.map((file): Transfer => {
     const path = `/${printName(name)}/resolve/${commit}/${file.path.split('/').map(encodeURIComponent).join('/')}`;
     const run = async () => {
-      if (file.size === 0) await hub.send('GET', path);
+      if (file.size === 0) await hub.get(path);
       for (const { from, to } of cutParts(file.size, stepBytes)) {
-        await hub.send('GET', path, { headers: { range: `bytes=${to - 1}-${to - 1}` } });
+        await hub.get(path, { headers: { range: `bytes=${to - 1}-${to - 1}` } });
         progress.advance(to - from);
       }
       return { bytes: file.size, resumedBytes: 0, etag: hashOf(file) };

@@ -2,6 +2,7 @@
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { type BucketReader, defaultCommit, findRepository, printName, readCommit } from '../../hub-format/browse.ts';
 import { type Commit, commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
+import type { RepositoryName } from '../../hub-format/layout.ts';
 import type { S3Client } from '../../s3-client/client.ts';
 import { unlessDenied } from '../../transfer/denied.ts';
 import { withHint } from '../report-error.ts';
@@ -27,12 +28,15 @@ export function readerOf(client: S3Client, bucket: string): BucketReader {
   };
 }
 
+export async function requireRepository(reader: BucketReader, name: RepositoryName) {
+  const repository = await findRepository(reader, name);
+  return repository ?? missing(`the bucket has no repository ${printName(name)} that this key may read`);
+}
+
 /** Finds what `OWNER/NAME@REVISION` names. The branches of a mirror are those that it has last seen. */
 export async function requireRevision(reader: BucketReader, text: string) {
   const { revision, ...name } = parseRevisionName(text);
-  const repository =
-    (await findRepository(reader, name)) ??
-    missing(`the bucket has no repository ${printName(name)} that this key may read`);
+  const repository = await requireRepository(reader, name);
   const id = revision ? commitOfRevision(repository.document, revision) : await defaultCommit(reader, repository);
   const commit: Commit | undefined = id === undefined ? undefined : await readCommit(reader, repository, id);
   return {
