@@ -63,7 +63,7 @@ function FirstModel({ bucket, hasBucket }: { readonly bucket: string; readonly h
     <div className="card">
       <Empty icon={Boxes} title={title} command={lines.join('\n')}>
         {'Any bucket is a Hugging Face Hub: point `HF_ENDPOINT` to it, and upload as usual. If the server runs with ' +
-          '`--hub-upstream https://huggingface.co`, it also keeps every model that a client asks for.'}
+          '`--hub-upstream https://huggingface.co`, the bucket `hub` also fetches every model that a client asks for.'}
       </Empty>
     </div>
   );
