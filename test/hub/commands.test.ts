@@ -189,7 +189,8 @@ test('cp stores nothing that does not match the hash of the hub', async () => {
       headers: { metadata: { [hashMetadata]: hashOf(file) } },
     });
   }
-  expect((await source.cp('-r', 'hf://team/model', target.url())).err).toContain('does not match');
+  for (const path of ['config.json', 'onnx/weights'])
+    expect((await source.cp(`hf://team/model/${path}`, target.url())).err).toContain('does not match');
   expect(await source.cp('-r', 'hf://team/model', target.path())).toMatchObject({ code: 3, last: { failed: 2 } });
-  expect([await target.objects(), await target.files()]).toEqual([{ empty: '' }, { empty: '' }]);
+  expect([await target.objects(), await target.files()]).toEqual([{}, { empty: '' }]);
 });
