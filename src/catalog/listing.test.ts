@@ -143,7 +143,7 @@ describe('a listing', () => {
       };
       const [one, many] = [await cost(1), await cost(1000)];
       expect(one.entries).toBeLessThanOrEqual(many.entries);
-      expect(one.ranges).toBeLessThanOrEqual(many.ranges + 2); // the first two reads are small
+      expect(one.ranges).toBeLessThanOrEqual(many.ranges + 3); // the first three reads are small
     },
   );
 

@@ -186,7 +186,8 @@ type Page<R> = {
   readonly next: R | string | undefined;
 };
 
-const pageSize = 256;
+/** Without a delimiter, one read fills a page of S3. With one, a seek may skip most of what was read. */
+const pageSizes = { flat: 1024, grouped: 256 };
 /**
  * The page size after a common prefix has filled a whole page. The next prefix will probably be skipped by a seek as
  * well, so a large read would be wasted.
@@ -213,6 +214,7 @@ async function walk<R extends { readonly key: string }>(
   let next: R | string | undefined;
   let skipped = 0;
   let hidden = 0;
+  const pageSize = query.delimiter === '' ? pageSizes.flat : pageSizes.grouped;
   let size = pageSize;
   while (from !== undefined) {
     const left = query.limit - records.length - commonPrefixes.length;

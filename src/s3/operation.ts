@@ -9,7 +9,6 @@ import type { Action, ConditionValues, Resource } from '../access/action.ts';
 import type { Identity } from '../access/credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
-import { utf8 } from '../base/bytes.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { WriteOrigin } from '../base/notifications.ts';
 import type { ObjectReader, ObjectStore, PooledBuffer } from '../object/store.ts';
@@ -192,7 +191,7 @@ export function errorReply(
 }
 
 function documentReply(status: number, text: string, headers: Readonly<Record<string, string>>): Reply {
-  const bytes = utf8(text);
+  const bytes = Buffer.from(text); // This is faster than TextEncoder for long documents.
   return { status, headers: { 'content-type': 'application/xml', ...headers }, body: { kind: 'bytes', bytes } };
 }
 

@@ -74,8 +74,17 @@ export function readXml(pieces: readonly Uint8Array[], root: string): XmlElement
  * The content of an element. Child elements are written in the order of their fields. `undefined` omits an element, and
  * a list repeats it. A name that starts with `@` is an attribute.
  */
-type XmlValue = string | number | boolean | undefined | XmlFields | readonly (string | XmlFields)[];
+type XmlValue = string | number | boolean | undefined | WrittenXml | XmlFields | readonly (string | XmlFields)[];
 export type XmlFields = { readonly [name: string]: XmlValue };
+
+/** Complete elements as text, which is inserted unchanged. The name of its field is not used. */
+export class WrittenXml {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = text;
+  }
+}
 
 export const declaration = '<?xml version="1.0" encoding="UTF-8"?>\n';
 const s3NameSpace = 'http://s3.amazonaws.com/doc/2006-03-01/';
@@ -96,7 +105,7 @@ export function writeErrorXml(fields: XmlFields): string {
 }
 
 /** Writes child elements. This function must be fast, because listings call it for every key. */
-function elements(fields: XmlFields): string {
+export function elements(fields: XmlFields): string {
   let text = '';
   for (const name in fields) if (!isAttribute(name)) text += element(name, fields[name]);
   return text;
@@ -106,6 +115,7 @@ function element(name: string, value: XmlValue): string {
   if (value === undefined) return '';
   if (typeof value === 'string') return `<${name}>${escapeXml(value)}</${name}>`;
   if (typeof value !== 'object') return `<${name}>${value}</${name}>`;
+  if (value instanceof WrittenXml) return value.text;
   if (!isList(value)) return `<${name}${attributes(value)}>${elements(value)}</${name}>`;
   let text = '';
   for (const each of value) text += element(name, each);

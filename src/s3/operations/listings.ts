@@ -8,7 +8,7 @@ import { quoteEtag } from '../fields/object-headers.ts';
 import { countField, isoTimes, nameEncoding, owner } from '../fields/values.ts';
 import { type AnyOperation, type Call, type Operation, xmlReply } from '../operation.ts';
 import type { BucketTarget } from '../request.ts';
-import type { XmlFields } from '../xml.ts';
+import { elements, escapeXml, WrittenXml, type XmlFields } from '../xml.ts';
 
 const maxKeys = { min: 0, max: 1000, default: 1000 };
 
@@ -69,19 +69,28 @@ function requestElements(query: Call['query']): XmlFields {
 
 function pageElements(query: Call['query'], page: ListPage): XmlFields {
   const encode = nameEncoding(query);
-  const time = isoTimes();
   const shownOwner = query.get('fetch-owner') === 'true' ? owner : undefined;
   return {
     KeyCount: page.objects.length + page.commonPrefixes.length,
     IsTruncated: page.next !== undefined,
     NextContinuationToken: page.next === undefined ? undefined : encodeToken(page.next),
-    Contents: page.objects.map((object) => ({
-      Key: encode(object.key),
-      ...objectElements(object, time),
-      Owner: shownOwner,
-    })),
+    Contents: contents(page.objects, encode, shownOwner),
     ...prefixElements(page.commonPrefixes, encode),
   };
+}
+
+/** Writes the elements of `objectElements` from a template, which is several times faster for a page of 1,000 keys. */
+function contents(objects: ListPage['objects'], encode: Format['encode'], shownOwner?: XmlFields): WrittenXml {
+  const time = isoTimes();
+  const end = `</Size>${elements({ StorageClass: 'STANDARD', Owner: shownOwner })}</Contents>`;
+  let text = '';
+  for (const { key, modifiedAtMs, etag, checksum, bytes } of objects) {
+    text += `<Contents><Key>${escapeXml(encode(key))}</Key><LastModified>${time(modifiedAtMs)}`;
+    text += `</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>`;
+    if (checksum !== undefined) text += elements(uploadChecksumElements(checksum));
+    text += `<Size>${bytes}${end}`;
+  }
+  return new WrittenXml(text);
 }
 
 /** GET /bucket, the original version of the listing API. */
@@ -111,7 +120,6 @@ const listObjects = {
 
 function resultElements(query: Call['query'], page: ListPage): XmlFields {
   const encode = nameEncoding(query);
-  const time = isoTimes();
   const delimiter = query.get('delimiter') || undefined;
   return {
     Prefix: encode(query.get('prefix') ?? ''),
@@ -121,11 +129,7 @@ function resultElements(query: Call['query'], page: ListPage): XmlFields {
     Delimiter: delimiter && encode(delimiter),
     EncodingType: query.get('encoding-type'),
     IsTruncated: page.next !== undefined,
-    Contents: page.objects.map((object) => ({
-      Key: encode(object.key),
-      ...objectElements(object, time),
-      Owner: owner,
-    })),
+    Contents: contents(page.objects, encode, owner),
     ...prefixElements(page.commonPrefixes, encode),
   };
 }
