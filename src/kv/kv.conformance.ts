@@ -1,6 +1,7 @@
 /** The contract of kv.ts as tests. All drivers and wrappers run them and declare where they differ. */
 import { describe, expect, test } from 'vitest';
 import { concatBytes, equalBytes, utf8 } from '../base/bytes.ts';
+import { batches } from './conformance/batches.conformance.ts';
 import { fixedLengthRanges } from './conformance/fixed-length-ranges.conformance.ts';
 import { logConformance } from './conformance/log.conformance.ts';
 import { modelConformance } from './conformance/model.conformance.ts';
@@ -39,6 +40,7 @@ export function kvConformance(name: string, open: () => Promise<Kv>, capabilitie
   describe(`${name}: kv`, () => {
     keysAndRanges(withKv);
     fixedLengthRanges(withKv);
+    batches(withKv);
     commits(withKv, capabilities);
     limits(withKv);
     concurrency(withKv);

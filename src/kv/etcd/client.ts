@@ -22,6 +22,7 @@ import {
 import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../base/errors.ts';
+import type { RangeResult } from '../kv.ts';
 import {
   Auth,
   KV,
@@ -32,6 +33,7 @@ import {
   type WatchResponse,
   WatchResponseSchema,
 } from './generated/rpc_pb.js';
+import { decodeRange, decodeRanges } from './ranges.ts';
 
 /** PEM files. Certificate and key are for client authentication, if etcd requires it. */
 export type EtcdTls = { readonly ca: Uint8Array; readonly certificate?: Uint8Array; readonly key?: Uint8Array };
@@ -53,6 +55,16 @@ type Method<I extends DescMessage, O extends DescMessage> = {
   readonly input: I;
   readonly output: O;
 };
+
+/** A method, and the function that decodes its answers. */
+type Call<I extends DescMessage, Answer> = {
+  readonly method: Method<I, DescMessage>;
+  readonly decode: (bytes: Uint8Array) => Answer;
+};
+
+function generated<I extends DescMessage, O extends DescMessage>(method: Method<I, O>): Call<I, MessageShape<O>> {
+  return { method, decode: (bytes) => fromBinary(method.output, bytes) };
+}
 
 /**
  * Responses need no size limit, because every request limits its own result. A dead connection is detected within 15 s.
@@ -82,15 +94,30 @@ export class EtcdClient {
   }
 
   range(request: MessageInitShape<typeof KV.method.range.input>, options?: CallOptions) {
-    return this.#call(KV.method.range, request, options);
+    return this.#call(generated(KV.method.range), request, options);
   }
 
   txn(request: MessageInitShape<typeof KV.method.txn.input>, options?: CallOptions) {
-    return this.#call(KV.method.txn, request, options);
+    return this.#call(generated(KV.method.txn), request, options);
+  }
+
+  /** Reads ranges from one revision, with one call. `keyOf` converts the keys. */
+  async readRanges(
+    requests: readonly MessageInitShape<typeof KV.method.range.input>[],
+    keyOf: (etcdKey: Uint8Array) => Uint8Array,
+  ): Promise<readonly RangeResult[]> {
+    const [first] = requests;
+    if (requests.length === 1 && first !== undefined)
+      return [await this.#call({ method: KV.method.range, decode: (bytes) => decodeRange(bytes, keyOf) }, first)];
+    const success = requests.map((value) => ({ request: { case: 'requestRange' as const, value } }));
+    const decode = (bytes: Uint8Array) => decodeRanges(bytes, keyOf);
+    const ranges = await this.#call({ method: KV.method.txn, decode }, { success });
+    if (ranges.length !== requests.length) throw new CopysetError('bug', 'etcd answered a read with something else');
+    return ranges;
   }
 
   compact(request: MessageInitShape<typeof KV.method.compact.input>, options?: CallOptions) {
-    return this.#call(KV.method.compact, request, options);
+    return this.#call(generated(KV.method.compact), request, options);
   }
 
   /** Yields past events from one watch. The call timeout limits the whole watch. */
@@ -123,18 +150,18 @@ export class EtcdClient {
   }
 
   /** Sends a call. If the token has expired, logs in again and repeats the call once. */
-  async #call<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
+  async #call<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
     request: MessageInitShape<I>,
     options: CallOptions = {},
-  ): Promise<MessageShape<O>> {
+  ): Promise<Answer> {
     const metadata = await this.#metadata(options);
     try {
-      return await this.#send(method, { request, metadata }, options);
+      return await this.#send(call, { request, metadata }, options);
     } catch (error) {
       if (!isCopysetError(error) || !isServiceError(error.cause) || !hasExpired(error.cause)) throw error;
       this.#token = undefined;
-      return this.#send(method, { request, metadata: await this.#metadata(options) }, options);
+      return this.#send(call, { request, metadata: await this.#metadata(options) }, options);
     }
   }
 
@@ -149,25 +176,27 @@ export class EtcdClient {
 
   async #logIn(user: EtcdUser): Promise<string> {
     try {
-      return (await this.#send(Auth.method.authenticate, { request: user, metadata: new Metadata() }, {})).token;
+      return (await this.#send(generated(Auth.method.authenticate), { request: user, metadata: new Metadata() }, {}))
+        .token;
     } catch (error) {
       this.#token = undefined;
       throw error;
     }
   }
 
-  async #send<I extends DescMessage, O extends DescMessage>(
-    method: Method<I, O>,
+  async #send<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
     { request, metadata }: { readonly request: MessageInitShape<I>; readonly metadata: Metadata },
     options: CallOptions,
-  ): Promise<MessageShape<O>> {
+  ): Promise<Answer> {
     throwIfAborted(options.signal);
     const { clock, callTimeoutMs } = this.options;
     const member = this.#current;
-    using expiry = deadline(clock, callTimeoutMs, `etcd's ${method.name}`, options);
+    using expiry = deadline(clock, callTimeoutMs, `etcd's ${call.method.name}`, options);
     const { signal } = expiry;
     try {
-      return await unary(this.#channel(member), method, { message: create(method.input, request), metadata, signal });
+      const message = create(call.method.input, request);
+      return await unary(this.#channel(member), call, { message, metadata, signal });
     } catch (error) {
       throw this.#failure(error, member, signal);
     }
@@ -206,19 +235,19 @@ export class EtcdClient {
 
 type UnaryRequest<M> = { readonly message: M; readonly metadata: Metadata; readonly signal: AbortSignal };
 
-function unary<I extends DescMessage, O extends DescMessage>(
+function unary<I extends DescMessage, Answer>(
   channel: GrpcClient,
-  method: Method<I, O>,
+  { method, decode }: Call<I, Answer>,
   { message, metadata, signal }: UnaryRequest<MessageShape<I>>,
-): Promise<MessageShape<O>> {
-  const { promise, resolve, reject } = Promise.withResolvers<MessageShape<O>>();
+): Promise<Answer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Answer>();
   const call = channel.makeUnaryRequest(
     pathOf(method),
     (sent: MessageShape<I>) => Buffer.from(toBinary(method.input, sent)),
-    (bytes: Buffer) => fromBinary(method.output, plainBytes(bytes)),
+    (bytes: Buffer) => decode(plainBytes(bytes)),
     message,
     metadata,
-    (error: ServiceError | null, answer?: MessageShape<O>) =>
+    (error: ServiceError | null, answer?: Answer) =>
       error === null && answer !== undefined ? resolve(answer) : reject(error),
   );
   const cancel = () => call.cancel();

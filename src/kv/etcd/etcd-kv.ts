@@ -31,7 +31,7 @@ import { checkChanges, checkCommit, checkKey, checkRange, checkTrim, isAcceptedW
 import { checkNotTrimmed } from '../log-rules.ts';
 import { commitError, EtcdClient, type EtcdTls, type EtcdUser } from './client.ts';
 import type { KeyValue } from './generated/kv_pb.js';
-import type { RangeRequestSchema, RangeResponse } from './generated/rpc_pb.js';
+import type { RangeRequestSchema } from './generated/rpc_pb.js';
 import { checkNotCancelled, collectChanges } from './history.ts';
 import { readSpace, type SpaceUsage } from './space.ts';
 import {
@@ -40,7 +40,7 @@ import {
   KeySpace,
   newGroup,
   operation,
-  revisionOf,
+  transactionWithSharedChecks,
   unchangedSince,
 } from './transaction.ts';
 
@@ -126,8 +126,8 @@ export class EtcdKv implements Kv {
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
     return this.#admit(options, async () => {
       checkKey(key, this.limits);
-      const { kvs } = await this.#reads.read({ key: this.#space.inside(key) }, options);
-      return kvs.map((kv) => this.#entry(kv))[0];
+      const { entries } = await this.#reads.read({ key: this.#space.inside(key) }, options);
+      return entries[0];
     });
   }
 
@@ -135,7 +135,7 @@ export class EtcdKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
-      const found = await this.#reads.read(
+      return await this.#reads.read(
         {
           key: this.#space.inside(from),
           rangeEnd: to === undefined ? this.#space.end : this.#space.inside(to),
@@ -143,7 +143,6 @@ export class EtcdKv implements Kv {
         },
         options,
       );
-      return { entries: found.kvs.map((kv) => this.#entry(kv)), revision: revisionOf(found), more: found.more };
     });
   }
 
@@ -212,15 +211,8 @@ export class EtcdKv implements Kv {
     return raceAbort(this.#inFlight.track(work()), signal);
   }
 
-  async #readAll(requests: readonly RangeRequest[]): Promise<readonly RangeResponse[]> {
-    const [first] = requests;
-    if (requests.length === 1 && first !== undefined) return [await this.#client.range(first)];
-    const success = requests.map((request) => operation('requestRange', request));
-    const { responses, header } = await this.#client.txn({ success });
-    return responses.map(({ response }) => {
-      if (response.case !== 'responseRange') throw new CopysetError('bug', 'etcd answered a read with something else');
-      return { ...response.value, header };
-    });
+  #readAll(requests: readonly RangeRequest[]): Promise<readonly RangeResult[]> {
+    return this.#client.readRanges(requests, (key) => this.#space.ofEntry(key));
   }
 
   async #commitAll(commits: readonly Commit[]): Promise<readonly (CommitResult | CopysetError)[]> {
@@ -236,6 +228,9 @@ export class EtcdKv implements Kv {
 
   async #send(commits: readonly Commit[], group: { readonly isFull: boolean }): Promise<CommitResult[]> {
     try {
+      const short = group.isFull ? undefined : transactionWithSharedChecks(commits, this.#space);
+      const results = short?.resultsOf(await this.#client.txn(short.transaction));
+      if (results !== undefined) return results;
       const answer = await this.#client.txn(groupTransaction(commits, this.#space, group));
       return groupResults(commits, answer, group);
     } catch (error) {
@@ -310,10 +305,6 @@ export class EtcdKv implements Kv {
     } catch (error) {
       if (!isCopysetError(error, 'kv.compacted')) throw error; // This means that etcd was already compacted further.
     }
-  }
-
-  #entry({ key, value, modRevision }: KeyValue): Entry {
-    return { key: this.#space.outside(key) ?? key, value, revision: Number(modRevision) };
   }
 }
 

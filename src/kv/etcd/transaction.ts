@@ -69,6 +69,11 @@ export class KeySpace {
   /** Converts an etcd key to the key of an entry. Returns undefined for the head key. */
   outside(etcdKey: Uint8Array): Uint8Array | undefined {
     if (asBuffer(etcdKey).equals(this.head)) return undefined;
+    return this.ofEntry(etcdKey);
+  }
+
+  /** Like `outside`, for a key that is known to be that of an entry. */
+  ofEntry(etcdKey: Uint8Array): Uint8Array {
     return etcdKey.subarray(this.#entries.byteLength);
   }
 }
@@ -134,6 +139,45 @@ export function groupTransaction(commits: readonly Commit[], space: KeySpace, { 
   return { success: [...inner, isFull ? operation('requestTxn', { success: [head] }) : head] };
 }
 
+type ShortTransaction = {
+  readonly transaction: Transaction;
+  /** Returns undefined if a shared expectation has failed. Nothing was written then, and `groupTransaction` tells why. */
+  resultsOf(answer: TxnResponse): CommitResult[] | undefined;
+};
+
+/** For a smaller group, sharing saves too little to risk a second call. */
+const minSharingCommits = 4;
+
+/**
+ * Concurrent PUTs all expect the same lease, bucket and epoch, and every member of etcd would read them for each commit.
+ * This function moves the expectations that all commits share to the outer transaction. That changes nothing, because
+ * no commit of a group writes what another one expects. Returns undefined if there is nothing to share.
+ */
+export function transactionWithSharedChecks(commits: readonly Commit[], space: KeySpace): ShortTransaction | undefined {
+  if (commits.length < minSharingCommits) return undefined;
+  const isInAll = (one: Expectation) => commits.every(({ expect = [] }) => expect.some((own) => isSameValue(one, own)));
+  // With at most one comparison for each commit, the outer transaction counts no more against `maxOperations`.
+  const shared = (commits[0]?.expect ?? []).filter(isInAll).slice(0, commits.length);
+  if (shared.length === 0) return undefined;
+  const isOwn = (own: Expectation) => !shared.some((one) => isSameValue(one, own));
+  const rest = commits.map((commit) => ({ ...commit, expect: (commit.expect ?? []).filter(isOwn) }));
+  const group = { isFull: false };
+  const withOriginalIndex = (result: CommitResult, at: number): CommitResult => {
+    if (result.committed) return result;
+    const failed = present(rest[at]?.expect[result.failed], 'the expectation that failed');
+    return { committed: false, failed: commits[at]?.expect?.indexOf(failed) as number };
+  };
+  return {
+    transaction: { ...groupTransaction(rest, space, group), compare: shared.map((one) => comparison(one, space)) },
+    resultsOf: (answer) => (answer.succeeded ? groupResults(rest, answer, group).map(withOriginalIndex) : undefined),
+  };
+}
+
+function isSameValue(left: Expectation, right: Expectation): boolean {
+  if (left.kind !== 'value' || right.kind !== 'value') return false;
+  return equalBytes(left.key, right.key) && equalBytes(left.value, right.value);
+}
+
 /** Extracts the result of each commit from the response to `groupTransaction`. */
 export function groupResults(
   commits: readonly Commit[],
@@ -180,7 +224,7 @@ function firstFailed({ expect = [] }: Commit, { responses }: TxnResponse): numbe
   });
 }
 
-export function revisionOf({ header }: { readonly header?: { readonly revision: bigint } | undefined }): Revision {
+function revisionOf({ header }: { readonly header?: { readonly revision: bigint } | undefined }): Revision {
   return Number(header?.revision ?? 0n);
 }
 

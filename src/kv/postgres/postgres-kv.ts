@@ -50,6 +50,8 @@ export type PostgresKvOptions = {
 const defaultCallTimeoutMs = 5_000;
 const defaultFailoverWaitMs = 4_000;
 const maxKeysPerStatement = 500;
+/** Ranges with this limit are read in batches, like single keys. Each request for an object reads such a range. */
+const maxShortRange = 2;
 const queueLimits = {
   maxQueuedCommits: 10_000,
   maxQueuedBytes: 64 * 1024 * 1024,
@@ -57,6 +59,7 @@ const queueLimits = {
   maxBatchBytes: 4 * 1024 * 1024,
 };
 
+type ShortRange = { readonly from: Uint8Array; readonly to: Uint8Array; readonly limit: number };
 type HeadRow = { readonly head: string; readonly trimmed_to: string };
 type EntryRow = { readonly key: Buffer | null; readonly value: Buffer; readonly revision: string };
 
@@ -78,6 +81,7 @@ export class PostgresKv implements Kv {
   readonly #names: Names;
   readonly #inFlight = new InFlight();
   readonly #gets = new GroupedReads(maxKeysPerStatement, (keys: readonly Uint8Array[]) => this.#readKeys(keys));
+  readonly #shortRanges = new GroupedReads(maxKeysPerStatement, (all: readonly ShortRange[]) => this.#readRanges(all));
   readonly #commits = this.#newQueue(() => this.#settled());
   /** Essential commits have their own queue, so that they can pass the commits that wait after a failover. */
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
@@ -107,6 +111,7 @@ export class PostgresKv implements Kv {
     return this.#admit(options, async () => {
       checkRange(query);
       const { from, to, limit } = query;
+      if (to !== undefined && limit <= maxShortRange) return this.#shortRanges.read({ from, to, limit }, options);
       const { entries, head } = this.#names;
       const rows = await this.#read<HeadRow & EntryRow>({
         name: `range ${to === undefined}`,
@@ -116,8 +121,7 @@ export class PostgresKv implements Kv {
                ) AS found ON true ORDER BY found.key`,
         values: [asBuffer(from), limit + 1, ...(to === undefined ? [] : [asBuffer(to)])],
       });
-      const found = rows.filter(({ key }) => key !== null).map(entryOf);
-      return { entries: found.slice(0, limit), revision: Number(rows[0]?.head), more: found.length > limit };
+      return rangeOf(rows, limit);
     });
   }
 
@@ -196,6 +200,26 @@ export class PostgresKv implements Kv {
     return keys.map((key) => found.get(mapKey(key)));
   }
 
+  async #readRanges(ranges: readonly ShortRange[]): Promise<readonly RangeResult[]> {
+    const { entries, head } = this.#names;
+    const rows = await this.#read<HeadRow & EntryRow & { readonly number: number }>({
+      name: 'ranges',
+      text: `SELECT (SELECT revision FROM ${head}) AS head, asked.number::int, found.*
+             FROM unnest($1::bytea[], $2::bytea[], $3::int[]) WITH ORDINALITY AS asked (low, high, most, number)
+             LEFT JOIN LATERAL (
+               SELECT key, value, revision FROM ${entries}
+               WHERE key >= asked.low AND key < asked.high ORDER BY key LIMIT asked.most
+             ) AS found ON true ORDER BY asked.number, found.key`,
+      values: [
+        ranges.map(({ from }) => asBuffer(from)),
+        ranges.map(({ to }) => asBuffer(to)),
+        ranges.map(({ limit }) => limit + 1),
+      ],
+    });
+    const byRange = Map.groupBy(rows, ({ number }) => number - 1);
+    return ranges.map(({ limit }, at) => rangeOf(byRange.get(at) ?? [], limit));
+  }
+
   async #status(): Promise<KvStatus> {
     const session = await this.#settled();
     const [row] = await session.read<HeadRow>({
@@ -234,6 +258,12 @@ export class PostgresKv implements Kv {
     this.#session = session;
     return session;
   }
+}
+
+/** `rows` were read with a limit that is greater by one. An empty range has one row without a key. */
+function rangeOf(rows: readonly (HeadRow & EntryRow)[], limit: number): RangeResult {
+  const found = rows.filter(({ key }) => key !== null).map(entryOf);
+  return { entries: found.slice(0, limit), revision: Number(rows[0]?.head), more: found.length > limit };
 }
 
 function entryOf({ key, value, revision }: EntryRow): Entry {
