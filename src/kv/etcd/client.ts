@@ -20,6 +20,7 @@ import {
   status,
 } from '@grpc/grpc-js';
 import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { asBuffer } from '../../base/bytes.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, isCopysetError } from '../../base/errors.ts';
 import type { RangeResult } from '../kv.ts';
@@ -72,6 +73,7 @@ function generated<I extends DescMessage, O extends DescMessage>(method: Method<
  */
 const channelOptions = {
   'grpc.max_receive_message_length': -1,
+  'grpc.enable_channelz': 0,
   'grpc.max_send_message_length': -1,
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
@@ -195,8 +197,9 @@ export class EtcdClient {
     using expiry = deadline(clock, callTimeoutMs, `etcd's ${call.method.name}`, options);
     const { signal } = expiry;
     try {
-      const message = create(call.method.input, request);
-      return await unary(this.#channel(member), call, { message, metadata, signal });
+      const { method, decode } = call;
+      const message = asBuffer(toBinary(method.input, create(method.input, request)));
+      return decode(plainBytes(await unary(this.#channel(member), pathOf(method), { message, metadata, signal })));
     } catch (error) {
       throw this.#failure(error, member, signal);
     }
@@ -233,22 +236,15 @@ export class EtcdClient {
   }
 }
 
-type UnaryRequest<M> = { readonly message: M; readonly metadata: Metadata; readonly signal: AbortSignal };
+type UnaryRequest = { readonly message: Buffer; readonly metadata: Metadata; readonly signal: AbortSignal };
 
-function unary<I extends DescMessage, Answer>(
-  channel: GrpcClient,
-  { method, decode }: Call<I, Answer>,
-  { message, metadata, signal }: UnaryRequest<MessageShape<I>>,
-): Promise<Answer> {
-  const { promise, resolve, reject } = Promise.withResolvers<Answer>();
-  const call = channel.makeUnaryRequest(
-    pathOf(method),
-    (sent: MessageShape<I>) => Buffer.from(toBinary(method.input, sent)),
-    (bytes: Buffer) => decode(plainBytes(bytes)),
-    message,
-    metadata,
-    (error: ServiceError | null, answer?: Answer) =>
-      error === null && answer !== undefined ? resolve(answer) : reject(error),
+const unchanged = (bytes: Buffer) => bytes;
+
+/** gRPC gets only bytes, because a finished call keeps its messages alive until a full garbage collection. */
+function unary(channel: GrpcClient, path: string, { message, metadata, signal }: UnaryRequest): Promise<Buffer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  const call = channel.makeUnaryRequest(path, unchanged, unchanged, message, metadata, (error, answer) =>
+    error === null && answer !== undefined ? resolve(answer) : reject(error),
   );
   const cancel = () => call.cancel();
   signal.addEventListener('abort', cancel, { once: true });
