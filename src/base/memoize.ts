@@ -1,13 +1,27 @@
-/** Calls `make` once for each object and caches the result for as long as the object exists. */
+/** Its constructor returns the given object, so a subclass adds its private fields to that object. */
+const Extending = function (object: object) {
+  return object;
+} as unknown as new (object: object) => object;
+
+/**
+ * Calls `make` once for each object and caches the result for as long as the object exists. The result is kept in a
+ * private field of the object. A WeakMap would keep short-lived objects and their results until a full garbage
+ * collection.
+ */
 export function memoize<K extends object, V extends object | string>(make: (key: K) => V): (key: K) => V {
-  const known = new WeakMap<K, V>();
-  return (key) => {
-    const cached = known.get(key);
-    if (cached !== undefined) return cached;
-    const made = make(key);
-    known.set(key, made);
-    return made;
-  };
+  class Memo extends Extending {
+    readonly #value: V;
+
+    constructor(key: K, value: V) {
+      super(key);
+      this.#value = value;
+    }
+
+    static of(key: K): V {
+      return #value in key ? key.#value : new Memo(key, make(key)).#value;
+    }
+  }
+  return Memo.of;
 }
 
 /** Returns the map's value for the key. If the key is missing, creates a value and adds it to the map. */
