@@ -58,7 +58,9 @@ async function warmUp(cluster: Cluster, workload: Workload, cellMs: number): Pro
   await upload(cluster, workload);
   await untilQuiet(cluster);
   const { requests } = requestsOf(endpointOf(cluster), workload);
-  await send(cluster, requests, { connections: workload.connections, milliseconds: cellMs });
+  // Small requests need a few seconds until the JIT compiler has finished.
+  const warmUpMs = workload.bytes < MiB ? 3 * cellMs : cellMs;
+  await send(cluster, requests, { connections: workload.connections, milliseconds: warmUpMs });
   await untilQuiet(cluster);
 }
 

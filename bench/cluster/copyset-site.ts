@@ -10,6 +10,7 @@ import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';
 
+export const metricsPort = 9101;
 const program = fileURLToPath(new URL('../../bin/copyset.mjs', import.meta.url));
 
 /** The site ends with its network. */
@@ -22,6 +23,7 @@ export async function startCopyset(network: Network, count: number, catalog: Dat
   for (const node of nodes) {
     node.launch([
       ...[process.execPath, program, 'serve', '--catalog', database.url, '--listen', `0.0.0.0:${s3Port}`],
+      `--metrics-listen=0.0.0.0:${metricsPort}`,
       ...['--dir', join(node.local, 'data'), '--volumes', join(node.local, 'volume')],
       ...['--root-access-key-id', serviceKey.accessKeyId, '--root-secret-key-file', secret],
     ]);

@@ -59,13 +59,18 @@ export type CatalogWork = {
   readonly writes: number | undefined;
 };
 
-export async function catalogWorkOf(members: readonly Machine[]): Promise<CatalogWork> {
-  const ask = ({ address }: Machine) => fetch(`http://${address}:2379/metrics`).then((response) => response.text());
-  const metrics = await Promise.all(members.map(ask)).catch(() => undefined);
-  const total = (name: string) => {
-    const lines = metrics?.join('\n').matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'));
-    return lines && sum(Array.from(lines, ([, value]) => Number(value)));
+/** Reads the metrics of these machines. The result returns the sum of all series with a name. */
+export async function scrape(machines: readonly Machine[], port: number): Promise<(name: string) => number> {
+  const ask = ({ address }: Machine) => fetch(`http://${address}:${port}/metrics`).then((response) => response.text());
+  const text = (await Promise.all(machines.map(ask))).join('\n');
+  return (name) => {
+    const lines = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'));
+    return sum(Array.from(lines, ([, value]) => Number(value)));
   };
+}
+
+export async function catalogWorkOf(members: readonly Machine[]): Promise<CatalogWork> {
+  const total = await scrape(members, 2379).catch(() => (_: string) => undefined); // PostgreSQL has no such metrics.
   const puts = total('etcd_mvcc_put_total');
   const counts = { calls: total('grpc_server_started_total'), reads: total('etcd_mvcc_range_total') };
   return { cpuSeconds: cpuSecondsOf(members), ...counts, writes: puts && puts / members.length };

@@ -70,9 +70,10 @@ export function requestCostTable(costs: readonly RequestCost[]): string {
 }
 
 export function idleTable(rows: readonly IdleRow[]): string {
-  const titles = ['one idle node, in a second', 'CPU', 'bytes sent', ...catalogTitles, 'connections per peer', 'RSS'];
+  const own = ['one idle node, in a second', 'CPU', 'bytes sent', 'calls from other nodes'];
+  const titles = [...own, ...catalogTitles, 'connections per peer', 'RSS'];
   const cells = (row: IdleRow) => [
-    ...[`of ${row.nodes} nodes`, microseconds(row.cpuSeconds), formatWhole(row.sentBytes)],
+    ...[`of ${row.nodes} nodes`, microseconds(row.cpuSeconds), formatWhole(row.sentBytes), formatFixed(row.peerCalls, 1)],
     ...[...catalogCells(row.catalog), String(row.connectionsPerPeer), `${formatWhole(row.rssMiB)} MiB`],
   ];
   return markdownTable(titles, rows.map(cells));

@@ -17,6 +17,8 @@ import { type Address, address as addressType } from '../config/value.ts';
 import { isUrl } from '../config/volume-location.ts';
 import type { Kv } from '../kv/kv.ts';
 import { connectRpc } from '../rpc/connect.ts';
+import type { Counter } from '../observe/metrics/metrics.ts';
+import type { RpcHandler, RpcHandlers } from '../rpc/rpc.ts';
 import { listenRpc, type RpcListener } from '../rpc/listen.ts';
 import { withoutSecrets } from '../storage/catalog/catalog-url.ts';
 import { type Database, openDatabase, withoutJournals } from '../storage/catalog/shared-catalog.ts';
@@ -61,6 +63,8 @@ export type NodeOptions = NodeSettings &
     readonly lostAfterMs?: number;
     /** The memory for the calls of other nodes. */
     readonly incomingBytes: number;
+    /** Counts the calls of other nodes. */
+    readonly calls?: Counter;
     /** Called with the reason while the start is delayed, and with undefined afterwards. */
     readonly onWaiting: (reason: string | undefined) => void;
   };
@@ -124,12 +128,27 @@ export async function openNode(
   stack.defer(() => directory.close());
   stack.defer(() => site.stopServing());
   stack.defer(() => listener.close());
-  listener.serve({ secret, handlers: site.handlers, mayConnect: (caller, each) => site.isMember(caller, each) });
+  const handlers = options.calls === undefined ? site.handlers : counted(site.handlers, options.calls);
+  listener.serve({ secret, handlers, mayConnect: (caller, each) => site.isMember(caller, each) });
   const failed = joined.membership.lease.lost;
   // An expelled node closes its volumes at once, so that other nodes can take over those on shared storage.
   void failed.then(() => directory.close());
   await updateCatalog(joined.kv, directory, clock);
   return { site, directory, store, key, dataKey, catalog: withoutJournals({ kv: joined.kv, failed, database, log }) };
+}
+
+function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {
+  const entries = Object.entries(handlers).map(([op, handler]): [string, RpcHandler] => {
+    const series = calls.with({ op });
+    return [
+      op,
+      (request, context) => {
+        series.add();
+        return handler(request, context);
+      },
+    ];
+  });
+  return Object.fromEntries(entries);
 }
 
 /** A PostgreSQL server in the data directory has only this node, so the key can be in the data directory too. */

@@ -291,10 +291,11 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const jobs = new Jobs(systemClock);
   const { catalog: url } = options;
   const onWaiting = (reason: string | undefined) => monitoring.waitFor(reason);
-  const incomingBytes = shares.incomingBytes;
+  const { incomingBytes } = shares;
+  const calls = monitoring.metrics.counter('copyset_node_calls_total', 'Calls that other nodes made to this one.');
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
-    : openNode(stack, { ...options, own, url, version, incomingBytes, onWaiting }, call));
+    : openNode(stack, { ...options, own, url, version, incomingBytes, calls, onWaiting }, call));
   return { clock, monitoring, notices, diskErrors, history, jobs, shares, memory, ...opened };
 }
 
