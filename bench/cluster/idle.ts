@@ -2,8 +2,16 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { run } from '../../test/nodes/machines/machine.ts';
 import type { Cluster } from './cluster.ts';
-import { type CatalogWork, catalogWorkOf, catalogWorkPer, cpuSecondsOf, linkBytesOf, memoryMiBOf, scrape } from './meters.ts';
 import { metricsPort } from './copyset-site.ts';
+import {
+  type CatalogWork,
+  catalogWorkOf,
+  catalogWorkPer,
+  cpuSecondsOf,
+  linkBytesOf,
+  memoryMiBOf,
+  scrape,
+} from './meters.ts';
 
 /** Except for `nodes`, all numbers are for one node, and rates are per second. */
 export type IdleRow = {

@@ -7,14 +7,14 @@
  * `--only` selects sites for scaling and stores for the comparison. `--workloads` keeps the workloads whose names
  * contain one of the texts. `--write` replaces the sections of the parts that ran.
  */
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { type DatabaseKind, etcdMembers, patroniPair } from '../../test/nodes/machines/databases.ts';
 import { Network, whyNoNetwork } from '../../test/nodes/machines/network.ts';
 import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
 import { loadText, machine } from '../machine.ts';
 import { installPeer } from '../peers/packages.ts';
-import { peerRows, peerTable } from '../peers/report.ts';
+import { peerRows, peerTable, summaryRows, summaryTable } from '../peers/report.ts';
 import { writeResult } from '../results-file.ts';
 import { addNodes, type Cluster, untilWritable } from './cluster.ts';
 import { clusterWorkloads, compare } from './compare.ts';
@@ -27,7 +27,7 @@ import { measureReads, measureWrites, prepareScaling, type ScalingRow, writers }
 const siteSizes: Readonly<Record<string, number>> = { 'scaling-3': 3, 'scaling-6': 6 };
 const names = [...Object.keys(siteSizes), 'copyset', ...Object.keys(otherStores)];
 const catalogs: Readonly<Record<string, DatabaseKind>> = { etcd: etcdMembers, postgres: patroniPair };
-const resultsFile = new URL('../../docs/results/cluster.json', import.meta.url);
+const resultsFile = new URL('../../docs/benchmarks-cluster.json', import.meta.url);
 
 function readOptions(args: readonly string[]) {
   const text = { type: 'string' } as const;
@@ -105,12 +105,12 @@ async function compareClusters(options: Options, others: Awaited<ReturnType<type
   }
   const samples = clusters.size === 0 ? [] : await compare(clusters, options.workloads, options);
   const titles = Array.from(clusters.values(), ({ title }) => title);
-  return { rows: peerRows(samples, titles), costs: requestCosts(samples) };
+  const rows = peerRows(samples, titles);
+  return { summary: summaryRows(samples, rows), rows, costs: requestCosts(samples) };
 }
 
 /** Keeps the results of the parts that did not run. */
 async function saveResults(results: object): Promise<void> {
-  await mkdir(new URL('.', resultsFile), { recursive: true });
   const before = JSON.parse(await readFile(resultsFile, 'utf8').catch(() => '{}')) as object;
   const rounded = (_: string, value: unknown) => (typeof value === 'number' ? Number(value.toPrecision(4)) : value);
   await writeFile(resultsFile, `${JSON.stringify({ ...before, ...results }, rounded, 2)}\n`);
@@ -122,13 +122,13 @@ const others = await installOthers(options);
 process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
 const loadBefore = loadText();
 const { scaling, idle } = await measureScaling(options);
-const { rows, costs } = await compareClusters(options, others);
+const { summary, rows, costs } = await compareClusters(options, others);
 const load = `load average before ${loadBefore}, after ${loadText()}`;
 const about = `catalog in ${options.catalog.name}; ${machine()}; ${load}`;
 const effort = `median of ${options.repeats} runs of ${options.cellMs / 1000} s`;
 const sections = [
   ['scaling', scaling.length > 0 ? [scalingTable(scaling)] : []],
-  ['clusters', rows.length > 0 ? [peerTable(rows), effort] : []],
+  ['clusters', rows.length > 0 ? [summaryTable(summary), peerTable(rows), effort] : []],
   [
     'site-costs',
     [...(costs.length > 0 ? [requestCostTable(costs)] : []), ...(idle.length > 0 ? [idleTable(idle)] : [])],
@@ -136,7 +136,7 @@ const sections = [
 ] as const;
 const results = {
   ...(scaling.length > 0 && { scaling: { about, rows: scaling, idle } }),
-  ...(rows.length > 0 && { clusters: { about: `${effort}; ${about}`, rows, costs } }),
+  ...(rows.length > 0 && { clusters: { about: `${effort}; ${about}`, summary, rows, costs } }),
 };
 console.log(options.json ? JSON.stringify(results) : [...sections.flatMap(([, parts]) => parts), about].join('\n\n'));
 if (options.write) {

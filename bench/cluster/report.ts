@@ -73,7 +73,12 @@ export function idleTable(rows: readonly IdleRow[]): string {
   const own = ['one idle node, in a second', 'CPU', 'bytes sent', 'calls from other nodes'];
   const titles = [...own, ...catalogTitles, 'connections per peer', 'RSS'];
   const cells = (row: IdleRow) => [
-    ...[`of ${row.nodes} nodes`, microseconds(row.cpuSeconds), formatWhole(row.sentBytes), formatFixed(row.peerCalls, 1)],
+    ...[
+      `of ${row.nodes} nodes`,
+      microseconds(row.cpuSeconds),
+      formatWhole(row.sentBytes),
+      formatFixed(row.peerCalls, 1),
+    ],
     ...[...catalogCells(row.catalog), String(row.connectionsPerPeer), `${formatWhole(row.rssMiB)} MiB`],
   ];
   return markdownTable(titles, rows.map(cells));

@@ -1,7 +1,5 @@
 /** Its constructor returns the given object, so a subclass adds its private fields to that object. */
-const Extending = function (object: object) {
-  return object;
-} as unknown as new (object: object) => object;
+const Extending = ((object: object) => object) as unknown as new (object: object) => object;
 
 /**
  * Calls `make` once for each object and caches the result for as long as the object exists. The result is kept in a

@@ -141,7 +141,7 @@ export function groupTransaction(commits: readonly Commit[], space: KeySpace, { 
 
 type ShortTransaction = {
   readonly transaction: Transaction;
-  /** Returns undefined if a shared expectation has failed. Nothing was written then, and `groupTransaction` tells why. */
+  /** Returns undefined if a shared expectation has failed. Nothing was written; `groupTransaction` tells why. */
   resultsOf(answer: TxnResponse): CommitResult[] | undefined;
 };
 
@@ -149,9 +149,9 @@ type ShortTransaction = {
 const minSharingCommits = 4;
 
 /**
- * Concurrent PUTs all expect the same lease, bucket and epoch, and every member of etcd would read them for each commit.
- * This function moves the expectations that all commits share to the outer transaction. That changes nothing, because
- * no commit of a group writes what another one expects. Returns undefined if there is nothing to share.
+ * Concurrent PUTs all expect the same lease, bucket and epoch, and every member of etcd would read them for each
+ * commit. This function moves the expectations that all commits share to the outer transaction. That changes nothing,
+ * because no commit of a group writes what another one expects. Returns undefined if there is nothing to share.
  */
 export function transactionWithSharedChecks(commits: readonly Commit[], space: KeySpace): ShortTransaction | undefined {
   if (commits.length < minSharingCommits) return undefined;
