@@ -48,7 +48,6 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'move-from-minio.ci.test.ts': [/^cat > (minio-key|photos-policy.json) /],
   'commands/minio.ci.test.ts': [/^find \/mnt\/minio-disk /],
   'hub/guide.ci.test.ts': ['eval "$(copyset hub token hub --export)"'],
-  'hub/upload-clients.ci.test.ts': [/^hf upload /],
   'clients/events.test.ts': [/^echo "whsec_/, /^aws s3api put-bucket-notification-configuration /],
   'clients/lifecycle.test.ts': [/^copyset lifecycle explain /, /^aws s3api put-bucket-lifecycle-configuration /],
   'nodes/application-cache.ci.test.ts': [/^copyset cache /, /^copyset bucket create results /],
