@@ -1,5 +1,10 @@
 /** Its constructor returns the given object, so a subclass adds its private fields to that object. */
-const Extending = ((object: object) => object) as unknown as new (object: object) => object;
+class Extending {
+  constructor(object: object) {
+    // biome-ignore lint/correctness/noConstructorReturn: this is the purpose of the class.
+    return object;
+  }
+}
 
 /**
  * Calls `make` once for each object and caches the result for as long as the object exists. The result is kept in a
