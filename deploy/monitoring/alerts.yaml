@@ -372,6 +372,14 @@ groups:
           summary: "The upstream hub has sent a file with a wrong hash"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubwronghash
 
+      - alert: CopysetHubCleanup
+        expr: sum by (job) (increase(copyset_hub_cleanups_total{result="failed"}[13h])) > 1.5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The leftovers of uploads to a hub are not being removed"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethubcleanup
+
       - alert: CopysetOpenIdProvider
         expr: sum by (job, way) (increase(copyset_role_sessions_total{result="failed"}[10m])) > 2
         for: 5m

@@ -4,6 +4,7 @@ export type JobKind =
   | 'repair'
   | 'move'
   | 'cut-tensors'
+  | 'hub-cleanup'
   | 'drain'
   | 'retire'
   | 'replace'
@@ -39,7 +40,7 @@ export type JobProgress = {
   readonly ofNode?: string | undefined;
   /** The bucket that the job is about, if any. */
   readonly bucket?: string | undefined;
-  readonly unit: 'blocks' | 'bytes' | 'partitions' | 'revisions' | 'records' | 'packs';
+  readonly unit: 'blocks' | 'bytes' | 'partitions' | 'revisions' | 'records' | 'packs' | 'buckets';
   readonly done: number;
   /** The total number of units, or undefined while it is unknown. */
   readonly total?: number | undefined;

@@ -135,6 +135,12 @@ export async function quotaUsage(kv: Kv, bucket: BucketRecord, options: CallOpti
   };
 }
 
+/** Returns the bytes that the quota has left, or undefined if the bucket has no quota. */
+export async function freeQuota(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<number | undefined> {
+  const usage = await quotaUsage(kv, bucket, options);
+  return usage && Math.max(0, (bucket.quotaBytes ?? 0) - usage.bytes);
+}
+
 /**
  * Returns a function that throws if a body of the given size cannot fit into the quota, assuming that the body replaces
  * `replacedBytes`. This check rejects oversized writes before they fill the disks; only the commit enforces the quota
@@ -146,11 +152,10 @@ export async function quotaCheck(
   replacedBytes: number,
   options: CallOptions,
 ): Promise<((bytes: number) => void) | undefined> {
-  const usage = await quotaUsage(kv, bucket, options);
-  if (usage === undefined) return undefined;
-  const maxBytes = replacedBytes + Math.max(0, (bucket.quotaBytes ?? 0) - usage.bytes);
+  const freeBytes = await freeQuota(kv, bucket, options);
+  if (freeBytes === undefined) return undefined;
   return (bytes) => {
-    if (bytes > maxBytes) throw quotaExceeded(bucket);
+    if (bytes > replacedBytes + freeBytes) throw quotaExceeded(bucket);
   };
 }
 

@@ -12,6 +12,7 @@ import { systemRandom } from '../base/random.ts';
 import { hubEndpoint } from '../hub-format/layout.ts';
 import { checkBucketName } from '../object/names.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
+import type { BucketInfo } from '../object/store.ts';
 import { limitToEdge, needsOwnCopy } from '../s3/edge-requests.ts';
 import { hasMoved } from '../s3/forwarding.ts';
 import { type HubApi, parseHubTarget, type SideCall } from '../s3/hub-api.ts';
@@ -76,7 +77,7 @@ export class Hub implements HubApi {
       return await (forwardToHome() ?? Promise.reject(hasMoved(replicaOf.home)));
     const sender = { principal: requester.key || 'Anonymous', address: plainAddress(client.address) };
     const origin = { ...sender, operation: route.name, requestId: request.requestId };
-    const facts = { bucket: name, holder, nowMs: clock.wallMs(), accountId: accountId() };
+    const facts = { bucket: name, holder, encryption: sites.encryption, nowMs: clock.wallMs(), accountId: accountId() };
     const permissions = new Permissions(request, { ...facts, authorizer: this.#api.authorizer });
     using held = new DisposableStack();
     try {
@@ -139,7 +140,7 @@ export class Hub implements HubApi {
     return await readBytes(source, bytes, 'The body');
   }
 
-  async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketSitesInfo> {
+  async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketInfo> {
     const info = await this.#options.store.headBucket(bucket, { signal }).catch((error: unknown) => {
       if (!isCopysetError(error, 'not_found')) throw error;
       throw hubError('RepoNotFound', `There is no bucket ${bucket}. Create it with \`copyset mb s3://${bucket}\``);

@@ -1,7 +1,9 @@
 /** Decides what the sender of a request may do. These are the S3 permissions for the keys that the request uses. */
 import { anonymous } from '../access/credentials.ts';
 import type { CopysetError } from '../base/errors.ts';
+import type { BucketInfo } from '../object/store.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
+import { encryptionValues } from '../s3/fields/encryption.ts';
 import type { SideCall } from '../s3/hub-api.ts';
 import { HeaderFields } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
@@ -16,6 +18,8 @@ type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
   readonly authorizer: Authorizer;
   readonly bucket: string;
   readonly holder: TokenHolder | undefined;
+  /** The bucket's default, which applies to every object that the hub writes. */
+  readonly encryption: BucketInfo['encryption'];
 };
 
 export class Permissions {
@@ -59,7 +63,7 @@ export class Permissions {
   }
 
   async #findRefused(action: HubAction, keys: readonly string[]): Promise<string | undefined> {
-    const { authorizer, bucket, holder } = this.#parts;
+    const { authorizer, bucket, holder, encryption } = this.#parts;
     const hidden = holder === undefined ? keys.find((key) => key.startsWith('private/')) : undefined;
     if (hidden !== undefined) return hidden;
     const permissions = keys.map((key) =>
@@ -67,8 +71,14 @@ export class Permissions {
         ? { action, resource: { bucket }, values: { 's3:prefix': key } }
         : { action, resource: { bucket, key }, values: {} },
     );
-    const { signal } = this.#request;
-    return keys[(await authorizer.allows(this.#sender, permissions, { signal })).indexOf(false)];
+    const options = { signal: this.#request.signal };
+    const allowed = await authorizer.allows(this.#sender, permissions, options);
+    const refused = permissions.filter((_, at) => !allowed[at]);
+    if (action !== 's3:PutObject' || encryption?.kind === undefined) return keys[allowed.indexOf(false)];
+    // Clients cannot ask for encryption. An S3 client would get the same object if it asked for the bucket's default.
+    const values = encryptionValues({ ...encryption, kind: encryption.kind });
+    const asked = refused.map((each) => ({ ...each, values }));
+    return refused[(await authorizer.allows(this.#sender, asked, options)).indexOf(false)]?.resource.key;
   }
 
   /** The audit log names the key that was checked last, and the last action that changes something. */

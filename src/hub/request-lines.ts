@@ -6,18 +6,15 @@ import type { BodySource } from '../object/store.ts';
 import { hubError } from './errors.ts';
 import type { HubCall } from './route.ts';
 
-type BodyCall = Pick<HubCall, 'headers' | 'signal' | 'memory'>;
-
 /** Long bodies have their own memory, because they would keep the documents of S3 requests waiting. */
 export function newStreamBudget(clock: Clock, maxWaitMs: number): MemoryBudget {
   const shares = { capacityBytes: 128 * MiB, smallBytes: MiB / 4, reservedForSmallBytes: 16 * MiB };
   return new MemoryBudget({ ...shares, reservedForLargeBytes: 0, clock, maxWaitMs });
 }
 
-/** Reserves memory for the body, or for `maxBytes` of it at a time. Rejects with `busy` if the wait is too long. */
-export function reserveBody({ headers, memory, signal }: BodyCall, maxBytes: number): Promise<Disposable> {
-  const declaredBytes = Number(headers.get('content-length') ?? (headers.has('transfer-encoding') ? maxBytes : 0));
-  return memory.acquire(Math.max(1, Math.min(declaredBytes, maxBytes)), { signal });
+/** Returns the size of the body, or `maxBytes` if it is larger or unknown. */
+export function bodyBytes({ headers }: Pick<HubCall, 'headers'>, maxBytes: number): number {
+  return Math.min(maxBytes, Number(headers.get('content-length') ?? (headers.has('transfer-encoding') ? maxBytes : 0)));
 }
 
 /** Yields the lines of a body that are not blank. The last line need not end with a line feed. */

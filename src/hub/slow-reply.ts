@@ -16,15 +16,15 @@ export async function slowJsonReply(
   work: Promise<unknown>,
   received?: Promise<void>,
 ): Promise<Reply> {
-  // The wait is longer than that of S3, because a later error cannot be explained to the client.
-  const patienceMs = 4 * call.limits.lateReplyMs;
+  // Clients do not show the reason of a later error, so the wait is nearly as long as proxies allow.
+  const patienceMs = 10 * call.limits.lateReplyMs;
   if (received !== undefined) await Promise.race([received, work]);
   call.stopCountingAsLoad();
   if (await settlesWithin(work, patienceMs, call)) return jsonReply(await work);
   const bufferOf = (text: string): PooledBuffer => ({ bytes: utf8(text), release: () => undefined });
   async function* buffers() {
     do yield bufferOf(' ');
-    while (!(await settlesWithin(work, patienceMs, call)));
+    while (!(await settlesWithin(work, call.limits.lateReplyMs, call)));
     yield bufferOf(JSON.stringify(await work));
   }
   return { status: 200, headers: { 'content-type': 'application/json' }, body: { kind: 'stream', buffers: buffers() } };

@@ -2,6 +2,7 @@
 
 import { findKeyChain } from '../catalog/access-keys.ts';
 import { findBucket, listBuckets, removeBucket } from '../catalog/buckets.ts';
+import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
 import type { ObjectContext } from './context.ts';
@@ -21,6 +22,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     changeBucket: (name, change, options = {}) => changeBucket(context, name, { ...options, change }),
     deleteBucket: (name, options) => removeBucket(context.kv, name, options),
     headBucket: async (name, options) => bucketInfo((await findBucket(context.kv, name, options)).record),
+    freeQuota: async (name, options) =>
+      freeQuota(context.kv, (await findBucket(context.kv, name, options)).record, options),
     findKeyChain: (accessKeyId, options) => findKeyChain(context.kv, accessKeyId, options),
     listBuckets: async (options) => (await listBuckets(context.kv, options)).map(bucketInfo),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),

@@ -324,6 +324,8 @@ type ObjectCalls = {
   changeBucket(name: string, change: BucketChange, options?: BucketChangeOptions): Promise<BucketInfo>;
   deleteBucket(name: string, options?: CallOptions): Promise<void>;
   headBucket(name: string, options?: CallOptions): Promise<BucketInfo>;
+  /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
+  freeQuota(name: string, options?: CallOptions): Promise<number | undefined>;
   listBuckets(options?: CallOptions): Promise<readonly BucketInfo[]>;
   /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
   findKeyChain(accessKeyId: string, options?: CallOptions): Promise<readonly AccessKeyRecord[]>;

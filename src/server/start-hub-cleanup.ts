@@ -2,21 +2,39 @@
 import { systemClock as clock } from '../base/clock.ts';
 import { systemRandom as random } from '../base/random.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
+import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { ObjectStore } from '../object/store.ts';
-import type { Log } from '../observe/log.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Monitoring } from './monitoring/monitoring.ts';
 
 const minuteMs = 60_000;
 
-type Parts = { readonly duties: Duties; readonly log: Log };
+type Parts = {
+  readonly storage: Storage;
+  readonly duties: Duties;
+  readonly jobs: Jobs;
+  readonly monitoring: Monitoring;
+};
 
-export function startHubCleanup(store: ObjectStore, { duties, log }: Parts): BackgroundJob {
+export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, monitoring }: Parts): BackgroundJob {
+  const { log, metrics } = monitoring;
+  const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
+  for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
   const round = async (signal: AbortSignal) => {
     // A server that has just started has more urgent work.
     await clock.sleep(10 * minuteMs, { signal });
-    if (!duties.isCoordinator()) return;
+    // An old copy of the catalog may list a commit as unfinished that was finished since.
+    if (!duties.isCoordinator() || storage.history?.isOld === true) return;
     const { removeLeftovers } = await import('../hub/changes/leftovers.ts');
-    await removeLeftovers({ store, clock, random, signal });
+    const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress });
+    try {
+      await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
+      runs.with({ result: 'ok' }).add(1);
+    } catch (error) {
+      runs.with({ result: 'failed' }).add(1);
+      throw error;
+    }
   };
   return new BackgroundJob({ name: 'cleanup of hubs', clock, log, pauseMs: 350 * minuteMs, round });
 }

@@ -21,6 +21,7 @@ const storageJobs: readonly JobKind[] = [
   'repair',
   'move',
   'cut-tensors',
+  'hub-cleanup',
   'drain',
   'retire',
   'replace',

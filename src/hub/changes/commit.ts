@@ -25,6 +25,7 @@ import type { ObjectInfo } from '../../object/store.ts';
 import { hubError, isHubError } from '../errors.ts';
 import { bodyOf, orMissing, type Repository } from '../hub-bucket.ts';
 import { findContent, headersWithHash, incomingKey } from '../incoming.ts';
+import { requireRoom } from '../quota.ts';
 import { forgetCommits, inParallel, purgeBelow, removeCommit } from './removal.ts';
 import {
   changeRepository,
@@ -230,6 +231,7 @@ class Draft {
       throw tooManyChanges(repository);
     };
     const missing = files.filter(({ path }) => !this.#stored.has(path));
+    await requireRoom(bucket, missing);
     await eachBounded(missing, inParallel, store, bucket.options);
   }
 

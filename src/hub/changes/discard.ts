@@ -6,7 +6,6 @@
  * 2. Their objects are deleted, and then their entries. If the server dies first, leftovers.ts finishes that.
  */
 import { isCopysetError } from '../../base/errors.ts';
-import { getOrCreate } from '../../base/memoize.ts';
 import type { RepositoryDocument } from '../../hub-format/documents.ts';
 import {
   commitKey,
@@ -21,9 +20,10 @@ import type { PruneResult } from '../../hub-format/prune.ts';
 import { isHubError } from '../errors.ts';
 import type { HubBucket, Repository } from '../hub-bucket.ts';
 import { commitIds, foldersBelow, objectsBelow, uploadsBelow } from '../listings.ts';
+import { isQuotaError } from '../quota.ts';
 import { commit } from './commit.ts';
 import { abortUpload, deleteBelow, finishRemovals, purgeBelow, removeCommit } from './removal.ts';
-import { changeRepository, findBranch, namedCommits, readAgain, type Writer } from './repository.ts';
+import { changeRepository, findBranch, namedCommits, readAgain, tooManyChanges, type Writer } from './repository.ts';
 
 /** Keeps the commits that branches and tags name, and the `keep` newest commits. */
 export async function prune(writer: Writer, place: RepositoryPlace, keep: number, isDryRun: boolean) {
@@ -74,7 +74,9 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace): 
   const removeUnmarked = async (error: unknown) => {
     if (isHubError(error, 'RepoNotFound')) return;
     if (!isCopysetError(error, 'format.damaged') && !isQuotaError(error)) throw error;
-    await deleteBelow(bucket, repositoryPrefix(place));
+    // The document goes last. Until then nobody can create the repository anew, and the deletion can be repeated.
+    await deleteBelow(bucket, repositoryPrefix(place), repositoryKey(place));
+    await bucket.store.delete(bucket.name, repositoryKey(place), bucket.options);
   };
   for await (const upload of uploadsBelow(bucket, repositoryPrefix(place))) await abortUpload(bucket, upload);
   await purgeBelow(bucket, incomingPrefix(place));
@@ -99,8 +101,10 @@ async function discard(writer: Writer, place: RepositoryPlace, choose: Choose): 
   await mark(writer, place, chooseAllowed).catch(async (error: unknown) => {
     if (!isQuotaError(error)) throw error;
     // A full bucket has no room for the entries, and its users prune to make room.
-    for (const id of await chooseAllowed(await readAgain(writer.bucket, place)))
-      await removeCommit(writer.bucket, place, id);
+    const before = await readAgain(writer.bucket, place);
+    const ids = await chooseAllowed(before);
+    if ((await readAgain(writer.bucket, place)).etag !== before.etag) throw tooManyChanges(place);
+    for (const id of ids) await removeCommit(writer.bucket, place, id);
   });
   await finishRemovals(writer, place);
 }
@@ -115,10 +119,6 @@ function mark(writer: Writer, place: RepositoryPlace, choose: Choose, more?: Par
   });
 }
 
-function isQuotaError(error: unknown): boolean {
-  return isCopysetError(error, 'request.too_large') && error.details.reason === 'quota';
-}
-
 /** The permissions are checked before the first step, because the server may take the second one on its own. */
 async function requireDeletion({ bucket, require }: Writer, prefix: string): Promise<void> {
   for await (const { key } of objectsBelow(bucket, prefix)) await require('s3:DeleteObject', key);
@@ -130,13 +130,21 @@ async function storedCommits(bucket: HubBucket, place: RepositoryPlace): Promise
   return new Set([...(await Array.fromAsync(commitIds(bucket, place))), ...folders.filter(isCommitId)]);
 }
 
-/** Returns a function that reads each commit once. Files without a document count as the oldest commit. */
+/**
+ * Returns a function that reads each commit once. Files without a document count as the oldest commit. That answer is
+ * not remembered, because the commit may be running.
+ */
 function describer(bucket: HubBucket, place: RepositoryPlace) {
   const read = async (id: string) => {
     const found = await bucket.readCommit(place, id);
     const { title = '', createdAt = new Date(0).toISOString(), files = [], parent } = found ?? {};
-    return { id, parent, title, createdAt, files: files.length, bytes: files.reduce((sum, { size }) => sum + size, 0) };
+    const bytes = files.reduce((sum, { size }) => sum + size, 0);
+    return { id, parent, title, createdAt, files: files.length, bytes, hasDocument: found !== undefined };
   };
-  const known = new Map<string, ReturnType<typeof read>>();
-  return (id: string) => getOrCreate(known, id, () => read(id));
+  const known = new Map<string, Awaited<ReturnType<typeof read>>>();
+  return async (id: string) => {
+    const described = known.get(id) ?? (await read(id));
+    if (described.hasDocument) known.set(id, described);
+    return described;
+  };
 }

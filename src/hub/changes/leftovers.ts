@@ -26,13 +26,18 @@ const roots = [false, true].flatMap((isPrivate) =>
   repositoryTypes.map((type) => ({ type, isPrivate, prefix: `${isPrivate ? 'private/' : ''}${type}/` })),
 );
 
-type Parts = Omit<Cleaner, 'bucket'> & { readonly store: ObjectStore; readonly signal: AbortSignal };
+type Parts = Omit<Cleaner, 'bucket'> & {
+  readonly store: ObjectStore;
+  readonly signal: AbortSignal;
+  /** Counts the buckets. */
+  readonly progress?: { expect(left: number): void; advance(done: number): void };
+};
 
 /**
  * Cleans all buckets. Open uploads are not replicated, so each site removes its own, but only a bucket's home removes
  * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end.
  */
-export async function removeLeftovers({ store, clock, random, signal }: Parts): Promise<void> {
+export async function removeLeftovers({ store, clock, random, signal, progress }: Parts): Promise<void> {
   const beforeMs = clock.wallMs() - graceMs;
   let failure: CopysetError | undefined;
   const goOn = (error: unknown) => {
@@ -47,7 +52,12 @@ export async function removeLeftovers({ store, clock, random, signal }: Parts): 
     for await (const place of placesIn(bucket))
       await cleanRepository({ bucket, clock, random }, place, beforeMs).catch(goOn);
   };
-  for (const bucket of await store.listBuckets({ signal })) await cleanBucket(bucket).catch(goOn);
+  const buckets = await store.listBuckets({ signal });
+  progress?.expect(buckets.length);
+  for (const bucket of buckets) {
+    await cleanBucket(bucket).catch(goOn);
+    progress?.advance(1);
+  }
   if (failure !== undefined) throw failure;
 }
 

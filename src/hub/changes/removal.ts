@@ -1,7 +1,13 @@
 /** Removes the objects of commits and uploads. */
 import { eachBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { commitKey, type RepositoryPlace, repositoryKey, revisionPrefix } from '../../hub-format/layout.ts';
+import {
+  commitKey,
+  hashMetadata,
+  type RepositoryPlace,
+  repositoryKey,
+  revisionPrefix,
+} from '../../hub-format/layout.ts';
 import type { UploadInfo, VersionInfo } from '../../object/store.ts';
 import { type HubBucket, orMissing } from '../hub-bucket.ts';
 import { objectsBelow, uploadsBelow, versionsBelow } from '../listings.ts';
@@ -14,9 +20,11 @@ export type Cleaner = Pick<Writer, 'bucket' | 'clock' | 'random'>;
 export const inParallel = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
 
 /** Deletes as an S3 client would, so a bucket with versioning keeps the old versions. */
-export async function deleteBelow(bucket: HubBucket, prefix: string): Promise<void> {
+export async function deleteBelow(bucket: HubBucket, prefix: string, keptKey?: string): Promise<void> {
   const { store, name, options } = bucket;
-  const remove = async ({ key }: { readonly key: string }) => void (await store.delete(name, key, options));
+  const remove = async ({ key }: { readonly key: string }) => {
+    if (key !== keptKey) await store.delete(name, key, options);
+  };
   await eachBounded(objectsBelow(bucket, prefix), inParallel, remove, options);
 }
 
@@ -43,8 +51,15 @@ export async function purgeBelow(
   await eachBounded(versionsBelow(bucket, prefix), inParallel, purge, options);
 }
 
+type Remove = (bucket: HubBucket, prefix: string) => Promise<void>;
+
 /** The document goes first, so that no client finds a commit whose files are missing. Only mirrors have uploads. */
-export async function removeCommit(bucket: HubBucket, place: RepositoryPlace, id: string, remove = deleteBelow) {
+export async function removeCommit(
+  bucket: HubBucket,
+  place: RepositoryPlace,
+  id: string,
+  remove: Remove = deleteBelow,
+) {
   await remove(bucket, commitKey(place, id));
   for await (const upload of uploadsBelow(bucket, revisionPrefix(place, id))) await abortUpload(bucket, upload);
   await remove(bucket, revisionPrefix(place, id));
@@ -67,9 +82,10 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
   const ids = new Set(unlisted.filter((each) => each.isDiscarded === true).map((each) => each.commit));
   // A mirror may have fetched a discarded commit again.
   for (const id of ids.difference(new Set(namedCommits(repository.document)))) {
-    // The list can be forged over S3, so it must not be enough to destroy the versions of a finished commit.
+    // The list can be forged over S3, so it must not be enough to destroy the versions of a finished commit,
+    // or objects that the hub has not written.
     const wasFinished = (await versionsBelow(bucket, commitKey(place, id)).next()).done !== true;
-    await removeCommit(bucket, place, id, wasFinished ? deleteBelow : purgeBelow);
+    await removeCommit(bucket, place, id, wasFinished ? deleteBelow : purgeHubFiles);
   }
   if (!isDeleted) return await forgetCommits(writer, place, ids);
   const condition = { ifMatch: [repository.etag] };
@@ -79,6 +95,10 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
     // Another deletion has finished first, and the name is in use again.
     if (!isCopysetError(error, 'precondition_failed')) throw error;
   }
+}
+
+function purgeHubFiles(bucket: HubBucket, prefix: string): Promise<void> {
+  return purgeBelow(bucket, prefix, ({ headers }) => headers.metadata[hashMetadata] !== undefined);
 }
 
 /** It is no error if the upload has just ended. */

@@ -6,15 +6,17 @@ import { type Commit, hashOf } from '../../hub-format/documents.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { commit, type FileChange } from '../changes/commit.ts';
+import { reserveCommit } from '../changes/memory.ts';
 import { findBranch } from '../changes/repository.ts';
 import { checkPath } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';
 import { ignoredPaths } from '../git-ignore.ts';
 import { orMissing, type Repository, readBytes } from '../hub-bucket.ts';
 import { fileAt } from '../lookup.ts';
+import { requireRoom } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
 import { parseJson, readJson } from '../request-body.ts';
-import { readLines, reserveBody } from '../request-lines.ts';
+import { bodyBytes, readLines } from '../request-lines.ts';
 import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';
 import { userName } from '../user-name.ts';
@@ -49,6 +51,9 @@ async function preupload(call: HubCall): Promise<Reply> {
     // As in Git, the rules do not apply to a file that is already in the repository.
     return { path, uploadMode: isLarge ? 'lfs' : 'regular', shouldIgnore: !current && ignored.has(path), oid };
   };
+  // The Xet client does not show why a xorb was refused. If no size has changed, there may be nothing to commit.
+  const sent = files.filter((file) => !describe(file).shouldIgnore);
+  if (sent.some(({ path, size }) => size !== (head && fileAt(head, path))?.size)) await requireRoom(call.bucket, sent);
   return jsonReply({ files: files.map(describe) });
 }
 
@@ -101,20 +106,27 @@ function toChange({ key, value }: v.InferOutput<typeof changeSchema>): FileChang
 /** The body has one JSON value in each line: a header, and then the changes. */
 async function commitFiles(call: HubCall): Promise<Reply> {
   const repository = await findWritable(call);
-  using memory = new DisposableStack();
-  memory.use(await reserveBody(call, maxLineBytes));
+  const branch = call.params.revision ?? '';
+  using held = new DisposableStack();
+  const memory = held.use(await reserveCommit(call, repository, branch, bodyBytes(call, maxLineBytes)));
   const lines = readLines(call.source, maxLineBytes);
   const { summary, description, parentCommit } = parseJson(headerSchema, (await lines.next()).value ?? '').value;
   const received = Promise.withResolvers<void>();
   async function* changes() {
-    for await (const line of lines) yield toChange(parseJson(changeSchema, line));
-    memory.dispose();
+    let count = 0;
+    for await (const line of lines) {
+      count += 1;
+      yield toChange(parseJson(changeSchema, line));
+    }
+    memory.shrinkToChanges(count);
     received.resolve();
   }
   const work = commit(call, repository, {
     ...{ title: summary, description: description || undefined, author: userName(call.identity) },
-    ...{ branch: call.params.revision ?? '', parentCommit: parentCommit ?? undefined, changes: changes() },
-  });
+    ...{ branch, parentCommit: parentCommit ?? undefined, changes: changes() },
+  }).finally(memory[Symbol.dispose]);
+  // The commit may outlast this call.
+  held.move();
   const url = repositoryUrl(call, repository);
   const describe = (id: string) => ({ success: true, commitOid: id, commitUrl: `${url}/commit/${id}`, hookOutput: '' });
   return await slowJsonReply(call, work.then(describe), received.promise);

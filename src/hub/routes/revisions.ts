@@ -4,6 +4,7 @@ import { repositoryKey } from '../../hub-format/layout.ts';
 import { pruneRequestSchema } from '../../hub-format/prune.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { prune, squash } from '../changes/discard.ts';
+import { reserveCommit } from '../changes/memory.ts';
 import { createRef, deleteRef, type Ref } from '../changes/refs.ts';
 import { findRepository } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
@@ -47,8 +48,11 @@ async function squashBranch(call: HubCall): Promise<Reply> {
   const repository = await findWritable(call);
   const { message } = await readJson(call, squashSchema);
   const request = { branch: call.params.name ?? '', title: message, author: userName(call.identity) };
-  const work = squash(call, repository, request).then((commitId) => ({ commitId }));
-  return await slowJsonReply(call, work);
+  const work = async () => {
+    using _ = await reserveCommit(call, repository, request.branch);
+    return { commitId: await squash(call, repository, request) };
+  };
+  return await slowJsonReply(call, work());
 }
 
 async function pruneCommits(call: HubCall): Promise<Reply> {

@@ -92,7 +92,6 @@ export class XetSession {
   }
 
   async #discardIfEnded(announced: readonly string[], isLast: boolean): Promise<boolean> {
-    const { store, options } = this.#bucket;
     const uploads = await this.#list('');
     const below = (start: string) => uploads.filter(({ key }) => key.startsWith(this.prefix + start));
     const needed = new Set(below('xorbs/').map(({ key }) => key.slice(-64)));
@@ -104,8 +103,18 @@ export class XetSession {
         needed.delete(receipt.toString('hex', at, at + 32));
     }
     if (needed.size > 0) return false;
-    await mapBounded(uploads, 8, (upload) => orGone(store.abortUpload(upload, options)));
+    await this.#abort(uploads);
     return true;
+  }
+
+  /** Removes everything that the client has sent. */
+  async discard(): Promise<void> {
+    await this.#abort(await this.#list(''));
+  }
+
+  async #abort(uploads: readonly UploadPath[]): Promise<void> {
+    const { store, options } = this.#bucket;
+    await mapBounded(uploads, 8, (upload) => orGone(store.abortUpload(upload, options)));
   }
 
   async #findXorb(hash: string): Promise<StoredXorb> {

@@ -20,6 +20,7 @@ import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContent, storeIncoming } from '../incoming.ts';
+import { isQuotaError } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';
@@ -62,7 +63,7 @@ async function receiveXorb(call: HubCall): Promise<Reply> {
   const { session } = await findUpload(call);
   const { hash = '' } = call.params;
   if (!/^[0-9a-f]{64}$/.test(hash)) throw hubError('BadRequest', 'The hash of a xorb has 64 hex digits');
-  await session.storeXorb(hash, call.source, declaredBytes(call));
+  await session.storeXorb(hash, call.source, declaredBytes(call)).catch((error) => giveUp(session, error));
   return jsonReply({ was_inserted: true });
 }
 
@@ -93,9 +94,15 @@ async function finishShard(call: HubCall, upload: Upload, shard: Shard, progress
   } catch (error) {
     throwIfBug(error);
     // An earlier attempt of the client may still have been running, and have discarded the xorbs when it finished.
-    if ((await findMissing(call, upload, missing)).length > 0) throw error;
+    if ((await findMissing(call, upload, missing)).length > 0) await giveUp(upload.session, error);
   }
   await upload.session.finishShard(shard);
+}
+
+/** Always rejects. The client does not retry if the quota is full, and its xorbs would keep it full for days. */
+async function giveUp(session: XetSession, error: unknown): Promise<never> {
+  if (isQuotaError(error)) await session.discard().catch(throwIfBug);
+  throw error;
 }
 
 async function findMissing(call: HubCall, { repository }: Upload, files: readonly ShardFile[]): Promise<ShardFile[]> {

@@ -122,6 +122,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   changeBucket: { args: 2, options: { origin: true, testsWebhooks: true } },
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
+  freeQuota: { args: 1, options: {} },
   listBuckets: { args: 0, options: {} },
   findKeyChain: { args: 1, options: {} },
   put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true } },

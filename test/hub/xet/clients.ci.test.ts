@@ -171,7 +171,7 @@ describeClient(description, client, (tool) => {
     expect(upstream.relay.downloads).toEqual(['file']);
   });
 
-  fullRunTest('the user is told if the quota has no room for the assembled files', async () => {
+  fullRunTest('the user is told if the quota has no room for the files', async () => {
     await using site = await TestSite.start('site');
     await site.client().createBucket({ Bucket: 'bucket' });
     await site.admin.setQuota({ bucket: 'bucket', bytes: 2 ** 20 });

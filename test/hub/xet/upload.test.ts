@@ -145,14 +145,13 @@ test('an upload needs permission to write to the repository', async () => {
   expect((await upload.post('/v2/shards', shardOf([], []), tokenOf(reader))).status).toBe(403);
 });
 
-test('xorbs and assembled files count against the quota', async () => {
-  const [upload, xorb] = [await begin(), newXorb()];
-  await upload.sendXorb(xorb);
+test('xorbs and assembled files count against the quota, and an upload that exceeds it is discarded', async () => {
+  const [first, second, xorb] = [await begin(), await begin(), newXorb()];
+  for (const upload of [first, second]) await upload.sendXorb(xorb);
   const limitTo = (bytes: number | undefined) => setQuota(kv, 'bucket', bytes, { clock: context.clock });
   await limitTo(1);
-  expect(await upload.sendXorb(newXorb())).toBe(403);
-  expect(await upload.sendShard([fileOf(xorb.term())], [xorb.name])).toEqual(failed(/quota/));
+  expect(await first.sendXorb(newXorb())).toBe(403);
+  expect(await second.sendShard([fileOf(xorb.term())], [xorb.name])).toEqual(failed(/quota/));
   await limitTo(undefined);
-  expect(await upload.sendShard([fileOf(xorb.term())], [xorb.name])).toEqual(done);
-  expect([await upload.keptXorbs(), context.memory.inUse]).toEqual([0, 0]);
+  expect([await first.keptXorbs(), await second.keptXorbs(), context.memory.inUse]).toEqual([0, 0, 0]);
 });
