@@ -19,6 +19,7 @@ import { type HubApi, parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import type { Reply } from '../s3/operation.ts';
 import type { RequestHead } from '../s3/request.ts';
 import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
+import { joinTinyPieces } from '../s3/tiny-pieces.ts';
 import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
 import { CommitCache, HubBucket, readBytes } from './hub-bucket.ts';
@@ -62,7 +63,8 @@ export class Hub implements HubApi {
   }
 
   async #serve(request: SideCall): Promise<Reply> {
-    const { head, client, signal, source, outcome, stopCountingAsLoad } = request;
+    const { head, client, signal, outcome, stopCountingAsLoad } = request;
+    const source = Object.assign(joinTinyPieces(request.source), { grant: request.source.grant?.bind(request.source) });
     const { method, headers } = head;
     const { clock, store, limits, accountId } = this.#options;
     const { name, path, query, route, params, holder, isEdgesOwn } = await this.#admit(request);
@@ -89,7 +91,7 @@ export class Hub implements HubApi {
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>
           holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),
-        readBody: () => this.#readBody(request, requester, held),
+        readBody: () => this.#readBody({ ...request, source }, requester, held),
         random: systemRandom,
         memory: this.#memory.forRequester(requester),
         endpoint: endpointOf(request, name),

@@ -1,10 +1,12 @@
 /** Uploads and removals that meet policies, quotas, forged documents and each other. */
+import { once } from 'node:events';
+import { request } from 'node:http';
 import { expect, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { MiB } from '../../src/base/units.ts';
 import { setQuota } from '../../src/catalog/quotas.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';
-import { revisionPrefix } from '../../src/hub-format/layout.ts';
+import { repositoryKey, revisionPrefix } from '../../src/hub-format/layout.ts';
 import { allow, model } from './read-requests.ts';
 import { cleanUp, visibleCommits } from './stored-state.ts';
 import { lines, startWithModel, Uploader } from './uploader.ts';
@@ -94,4 +96,23 @@ test('an upload that cannot fit into the quota is refused before its data is sen
   for (const { body } of [await announce(6001), await hub.commit([lines.file('b', '')])])
     expect(body.error).toMatch(/needs at least .* quota .*copyset hub prune/);
   expect((await visibleCommits(hub.store)).commits.size).toBe(2);
+});
+
+test('a body that is sent in chunks of one byte is not held in that many pieces', async () => {
+  await using hub = await startWithModel();
+  const content = 'x'.repeat(5000);
+  const href = (await hub.actionsFor(content))?.upload.href ?? '';
+  let pieces = 0;
+  const count: typeof hub.store.put = async (bucket, _key, { body }) => {
+    for await (const buffer of body.buffers) {
+      pieces += 1;
+      buffer.release();
+    }
+    return await hub.store.head(bucket, repositoryKey(model));
+  };
+  Object.assign(hub.store, { put: count });
+  const sending = request(href, { method: 'PUT' });
+  for (const byte of content) sending.write(byte);
+  const [response] = await once(sending.end(), 'response');
+  expect([response.resume().statusCode, pieces < 100]).toEqual([200, true]);
 });
