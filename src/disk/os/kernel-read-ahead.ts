@@ -1,8 +1,7 @@
 /**
- * Keeps the kernel from reading far beyond a range. The next block in a segment is usually read from another copy, or
- * not at all, so the kernel's read-ahead wasted up to half of a disk's time. It stops at pages that are already in the
- * page cache, so the end of a range is requested first. Explicit requests need four times the CPU time of read-ahead,
- * and so they cover no more than necessary.
+ * Decides whether the kernel's read-ahead may load a range. That needs the least CPU time, but it continues beyond the
+ * range. The next block in a segment is usually read from another copy, or not at all, so a large read-ahead wastes
+ * much of a disk's time. The range is then requested explicitly, which reads nothing else.
  */
 import { readFile } from 'node:fs/promises';
 import { pageBytes } from '../../base/libc.ts';
@@ -19,23 +18,22 @@ type Range = { readonly position: number; readonly bytes: number };
 /** With smaller requests, a hard disk that has several readers spends most of its time seeking. */
 const minHardDiskBytes = 512 * KiB;
 
-/** Returns the parts of a range to request explicitly, before all of it is read. */
+/** The largest share of a range that the kernel may read in addition. */
+const maxWaste = 1 / 8;
+
+/** Returns the explicit requests for a range, or none if the kernel's read-ahead is good enough. */
 export function explicitRequests(queue: DeviceQueue, { position, bytes }: Range): Range[] {
   const { isRotational, readAheadBytes } = queue;
+  const isTooSmall = readAheadBytes < (isRotational ? minHardDiskBytes : 1);
   // The kernel reads up to two windows ahead.
-  const tailBytes = 2 * readAheadBytes;
-  const isWhole = readAheadBytes < (isRotational ? minHardDiskBytes : 1) || 2 * tailBytes >= bytes;
+  if (!isTooSmall && 2 * readAheadBytes <= maxWaste * bytes) return [];
   // The kernel shortens a larger request.
   const stepBytes = Math.max(readAheadBytes, queue.maxRequestBytes);
   const end = position + bytes;
   const requests: Range[] = [];
-  for (let at = alignDown(isWhole ? position : end - tailBytes); at < end; at += stepBytes)
+  for (let at = position - (position % pageBytes); at < end; at += stepBytes)
     requests.push({ position: at, bytes: Math.min(stepBytes, end - at) });
   return requests;
-}
-
-function alignDown(position: number): number {
-  return position - (position % pageBytes);
 }
 
 /** `device` is `st_dev` of a file on Linux. Returns undefined for a file system without a block device. */
