@@ -42,6 +42,7 @@ export function adminOf({ files }: Machine): AdminClient {
 export async function untilSafe({ nodes }: Cluster): Promise<void> {
   for (const node of nodes) {
     const isSafe = async () => {
+      if (node.log !== '' && node.programs().length === 0) throw new Error(`${node.name} has ended`);
       const status = await adminOf(node)
         .status({})
         .catch(() => undefined); // The node may still be starting.

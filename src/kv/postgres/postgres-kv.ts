@@ -200,21 +200,18 @@ export class PostgresKv implements Kv {
     return keys.map((key) => found.get(mapKey(key)));
   }
 
+  /** The statement has a constant limit, so that PostgreSQL never plans to read and sort a whole range. */
   async #readRanges(ranges: readonly ShortRange[]): Promise<readonly RangeResult[]> {
     const { entries, head } = this.#names;
     const rows = await this.#read<HeadRow & EntryRow & { readonly number: number }>({
       name: 'ranges',
       text: `SELECT (SELECT revision FROM ${head}) AS head, asked.number::int, found.*
-             FROM unnest($1::bytea[], $2::bytea[], $3::int[]) WITH ORDINALITY AS asked (low, high, most, number)
+             FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS asked (low, high, number)
              LEFT JOIN LATERAL (
                SELECT key, value, revision FROM ${entries}
-               WHERE key >= asked.low AND key < asked.high ORDER BY key LIMIT asked.most
+               WHERE key >= asked.low AND key < asked.high ORDER BY key LIMIT ${maxShortRange + 1}
              ) AS found ON true ORDER BY asked.number, found.key`,
-      values: [
-        ranges.map(({ from }) => asBuffer(from)),
-        ranges.map(({ to }) => asBuffer(to)),
-        ranges.map(({ limit }) => limit + 1),
-      ],
+      values: [ranges.map(({ from }) => asBuffer(from)), ranges.map(({ to }) => asBuffer(to))],
     });
     const byRange = Map.groupBy(rows, ({ number }) => number - 1);
     return ranges.map(({ limit }, at) => rangeOf(byRange.get(at) ?? [], limit));
@@ -260,7 +257,7 @@ export class PostgresKv implements Kv {
   }
 }
 
-/** `rows` were read with a limit that is greater by one. An empty range has one row without a key. */
+/** `rows` were read with a greater limit. An empty range has one row without a key. */
 function rangeOf(rows: readonly (HeadRow & EntryRow)[], limit: number): RangeResult {
   const found = rows.filter(({ key }) => key !== null).map(entryOf);
   return { entries: found.slice(0, limit), revision: Number(rows[0]?.head), more: found.length > limit };
