@@ -50,7 +50,7 @@ export async function untilWritable({ title, nodes }: Cluster): Promise<void> {
       return failure === undefined;
     };
     await until(`${title} to start`, accepts, { withinMs: 60_000 }).catch(() => {
-      throw new Error(`${node.name} of ${title} accepts no object: ${failure}\n${node.log.slice(-3_000)}`);
+      throw new Error(`${node.name} of ${title} accepts no object: ${String(failure)}\n${node.log.slice(-3_000)}`);
     });
   }
 }

@@ -119,7 +119,7 @@ async function saveResults(results: object): Promise<void> {
 const options = optionsOrExit(readOptions);
 process.env.TMPDIR = options.dir; // The machines keep their files in the temporary folder.
 const others = await installOthers(options);
-process.once('SIGINT', interrupt).once('SIGTERM', interrupt);
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void interrupt());
 const loadBefore = loadText();
 const { scaling, idle } = await measureScaling(options);
 const { summary, rows, costs } = await compareClusters(options, others);

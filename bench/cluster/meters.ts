@@ -70,7 +70,7 @@ export async function scrape(machines: readonly Machine[], port: number): Promis
 }
 
 export async function catalogWorkOf(members: readonly Machine[]): Promise<CatalogWork> {
-  const total = await scrape(members, 2379).catch(() => (_: string) => undefined); // PostgreSQL has no such metrics.
+  const total = await scrape(members, 2379).catch(() => () => undefined); // PostgreSQL has no such metrics.
   const puts = total('etcd_mvcc_put_total');
   const counts = { calls: total('grpc_server_started_total'), reads: total('etcd_mvcc_range_total') };
   return { cpuSeconds: cpuSecondsOf(members), ...counts, writes: puts && puts / members.length };

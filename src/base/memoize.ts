@@ -24,7 +24,7 @@ export function memoize<K extends object, V extends object | string>(make: (key:
       return #value in key ? key.#value : new Memo(key, make(key)).#value;
     }
   }
-  return Memo.of;
+  return (key) => Memo.of(key);
 }
 
 /** Returns the map's value for the key. If the key is missing, creates a value and adds it to the map. */
