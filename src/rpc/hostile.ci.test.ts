@@ -317,6 +317,23 @@ describe('limits', () => {
     expect(receivedBytes).toBeLessThan(64 * MiB);
   });
 
+  test('a cancelled block is not sent, unless its transfer has begun', async () => {
+    const rpc = await start({ block: async () => [new Uint8Array(24 * MiB)] });
+    const { socket, attach } = await openSession(rpc);
+    const plain = dial(rpc);
+    plain.write(attach);
+    await once(plain, 'data');
+    plain.pause();
+    const ids = [2, 4];
+    socket.write(Buffer.concat(ids.map((id) => bytesOf(callFrame(id, 'block', new Uint8Array(0))))));
+    await expect.poll(() => plain.readableLength).toBeGreaterThan(KiB);
+    expect(rpc.listener.load.calls).toBe(2);
+    socket.write(Buffer.concat(ids.map((id) => bytesOf({ kind: frameKinds.cancel, id }))));
+    await expect.poll(() => rpc.listener.load.calls).toBe(1);
+    plain.resume();
+    await expect.poll(() => rpc.listener.load.calls).toBe(0);
+  });
+
   test('aborted calls to a paused callee are limited', async () => {
     const rpc = await start();
     const proxy = await TcpProxy.start(rpc.address.port);

@@ -33,7 +33,13 @@ const maxBatchBytes = MiB;
 const sharedBuffer = Buffer.allocUnsafeSlow(64 * KiB);
 
 /** A frame that waits to be sent. `pieces` has the part that the socket does not have yet, in reverse order. */
-type Outgoing = { readonly pieces: Uint8Array[]; readonly bytes: number; readonly onDone: (() => void) | undefined };
+type Outgoing = {
+  readonly frame: Frame;
+  readonly pieces: Uint8Array[];
+  readonly bytes: number;
+  readonly onDone: (() => void) | undefined;
+  hasBegun: boolean;
+};
 
 export class Link {
   /** The owner of the link replaces these two when the link moves from the handshake to a session. */
@@ -92,12 +98,18 @@ export class Link {
     }
     const pieces = encodeFrame(frame).reverse();
     const bytes = totalBytes(pieces);
-    this.#unsent.push({ pieces, bytes, onDone });
+    this.#unsent.push({ frame, pieces, bytes, onDone, hasBegun: false });
     this.#unsentBytes += bytes;
     this.#hasSent = true;
     if (this.#isWriting) return;
     this.#isWriting = true;
     afterTurn(() => this.#writeBatch());
+  }
+
+  /** Removes a frame from the queue and calls its `onDone`, unless the socket already has a part of it. */
+  withdraw(frame: Frame): void {
+    const at = this.#unsent.findIndex((outgoing) => outgoing.frame === frame);
+    if (this.#unsent[at]?.hasBegun === false) this.#release(1, at);
   }
 
   /** Processes bytes that were read from the socket by other means. */
@@ -164,8 +176,10 @@ export class Link {
   #takeBatch(): { readonly batch: Uint8Array[]; readonly completeFrames: number } {
     const batch: Uint8Array[] = [];
     let [roomBytes, completeFrames] = [maxBatchBytes, 0];
-    for (const { pieces } of this.#unsent) {
+    for (const outgoing of this.#unsent) {
+      const { pieces } = outgoing;
       while (roomBytes > 0 && pieces.length > 0) {
+        outgoing.hasBegun = true;
         const piece = pieces.pop() as Uint8Array;
         if (piece.byteLength > roomBytes) pieces.push(piece.subarray(roomBytes));
         batch.push(piece.byteLength > roomBytes ? piece.subarray(0, roomBytes) : piece);
@@ -177,8 +191,8 @@ export class Link {
     return { batch, completeFrames };
   }
 
-  #release(frames: number): void {
-    for (const { bytes, onDone } of this.#unsent.splice(0, frames)) {
+  #release(frames: number, from = 0): void {
+    for (const { bytes, onDone } of this.#unsent.splice(from, frames)) {
       this.#unsentBytes -= bytes;
       onDone?.();
     }

@@ -216,7 +216,10 @@ export class ServerSession {
     }
     const isLargeBlock = call.isBlockTransfer && bytes > maxInlineBytes;
     const link = (isLargeBlock ? leastBusy(this.#blockLinks) : undefined) ?? this.#control;
-    link.send({ kind: frameKinds.response, id: call.id, body }, () => this.#finish(call));
+    const frame = { kind: frameKinds.response, id: call.id, body };
+    // On a busy link, a block can wait for seconds. Its caller may get it elsewhere or lose its client meanwhile.
+    if (isLargeBlock) call.abort.signal.addEventListener('abort', () => link.withdraw(frame), { once: true });
+    link.send(frame, () => this.#finish(call));
   }
 
   #fail(call: Call, thrown: unknown): void {
