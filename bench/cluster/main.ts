@@ -41,7 +41,7 @@ function readOptions(args: readonly string[]) {
   const texts = values.workloads?.split(',') ?? [''];
   const workloads = clusterWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
-  const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 36)));
+  const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 48)));
   const common = readCommon(values, { repeats: 3, seconds: 2, quickSeconds: 0.5 });
   const missing = whyNoNetwork() ?? catalog.whyMissing();
   if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
@@ -72,7 +72,7 @@ async function measureScaling({ only, catalog, scalingMs }: Options) {
     console.error(`Measuring ${count} nodes with limited links`);
     await using network = await createNetwork();
     const site = await startCopyset(network, count, catalog);
-    idle.push(await measureIdle(site, scalingMs / 3));
+    idle.push(await measureIdle(site, scalingMs / 4));
     await prepareScaling(site);
     scaling.push(await measureReads(site, scalingMs));
     for (const clients of writers) scaling.push(await measureWrites(site, clients, scalingMs));
@@ -112,7 +112,8 @@ async function compareClusters(options: Options, others: Awaited<ReturnType<type
 /** Keeps the results of the parts that did not run. */
 async function saveResults(results: object): Promise<void> {
   const before = JSON.parse(await readFile(resultsFile, 'utf8').catch(() => '{}')) as object;
-  const rounded = (_: string, value: unknown) => (typeof value === 'number' ? Number(value.toPrecision(4)) : value);
+  const rounded = (_: string, value: unknown) =>
+    typeof value === 'number' && !Number.isInteger(value) ? Number(value.toPrecision(4)) : value;
   await writeFile(resultsFile, `${JSON.stringify({ ...before, ...results }, rounded, 2)}\n`);
 }
 

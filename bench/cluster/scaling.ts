@@ -53,18 +53,16 @@ function readWorkload({ nodes }: Cluster) {
   return named({ what: 'read', kind: 'get', bytes, connections, objects: 3 * nodes.length + 1 });
 }
 
-/** The first third of the time is a warm-up, in which the nodes fill their windows. */
+/** There is no warm-up, because blocks that were fetched ahead during it would count without having used a link. */
 export async function measureReads(site: Cluster, milliseconds: number): Promise<ScalingRow> {
   const workload = readWorkload(site);
   const { requests } = requestsOf(endpointOf(site), workload);
   const marginMs = 1_000;
   const how = { connections: workload.connections, milliseconds: milliseconds + marginMs, cuts: true };
   const measure = async () => {
-    await wait(milliseconds / 3);
-    const before = await receivedByClients();
     const finish = startMeters(site, 'read');
-    await wait((milliseconds * 2) / 3);
-    return finish((await receivedByClients()) - before);
+    await wait(milliseconds);
+    return finish(await receivedByClients());
   };
   const [outcome, row] = await Promise.all([send(site, requests, how), measure()]);
   return { ...readers, ...row, ...seenByClients(outcome) };
@@ -84,6 +82,7 @@ export async function measureWrites(site: Cluster, clients: Clients, millisecond
   const folder = `write-${Date.now()}`;
   const keys = Array.from({ length: most }, (_, at) => `${folder}/${at}`);
   const requests = keys.map((key) => putOf(endpointOf(site), key, objectBytes));
+  await untilLinksAreQuiet(site);
   const finish = startMeters(site, 'write');
   const outcome = await send(site, requests, { connections, milliseconds, limit: most });
   const seen = seenByClients(outcome);
@@ -92,6 +91,17 @@ export async function measureWrites(site: Cluster, clients: Clients, millisecond
   const ifComplete = (await hasQueuedRepairs(site)) ? undefined : finish(bytes);
   await untilCopied(site, acknowledged);
   return { ...clients, ...(ifComplete ?? finish(bytes)), ...seen };
+}
+
+/** The previous measurement may have left blocks on their way. */
+async function untilLinksAreQuiet({ nodes }: Cluster): Promise<void> {
+  const periodMs = 500;
+  const areQuiet = async () => {
+    const before = linkBytesOf(nodes).sent;
+    await wait(periodMs);
+    return linkBytesOf(nodes).sent - before < (0.1 * linkBytesPerSecond * periodMs) / 1000;
+  };
+  await until('the links to become quiet', areQuiet, { pollMs: 0 });
 }
 
 /** A write that is acknowledged before it has all its copies is in the repair queue. */
