@@ -33,19 +33,23 @@ export type ResultSection =
   | 'baseline'
   | 'overview';
 
+/** Writes the result below the day and the command of this run. */
 export async function writeResult(section: ResultSection, result: string): Promise<void> {
-  const text = await readFile(resultsFile, 'utf8');
-  const place = new RegExp(`(<!-- result: ${section} -->\n)[^]*?(<!-- end -->)`);
-  if (!place.test(text)) throw new Error(`docs/benchmarks.md has no section "${section}"`);
   const args = process.argv
     .slice(2)
     .join(' ')
     .replace(/--baseline[ =]\S+/, '--baseline DIR');
   const command = `\`npm run ${process.env.npm_lifecycle_event ?? 'bench'} -- ${args}\``;
   const day = new Date().toISOString().slice(0, 10);
-  const block = `${day}, ${command}\n\n${result}\n`;
+  await replaceSection(section, `${day}, ${command}\n\n${result}`);
+}
+
+export async function replaceSection(section: ResultSection, content: string): Promise<void> {
+  const text = await readFile(resultsFile, 'utf8');
+  const place = new RegExp(`(<!-- result: ${section} -->\n)[^]*?(<!-- end -->)`);
+  if (!place.test(text)) throw new Error(`docs/benchmarks.md has no section "${section}"`);
   await writeFile(
     resultsFile,
-    text.replace(place, (_, start: string, end: string) => `${start}${block}${end}`),
+    text.replace(place, (_, start: string, end: string) => `${start}${content}\n${end}`),
   );
 }

@@ -26,6 +26,7 @@ const programs = {
   'bench:shards': ['bench/shards/main.ts'],
   'bench:hub': ['bench/hub/main.ts'],
   'bench:locks': ['bench/locks/main.ts'],
+  'bench:overview': ['bench/overview/main.ts'],
   'bench:limits': ['bench/limits/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],
