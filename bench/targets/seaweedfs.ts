@@ -7,8 +7,8 @@ import { makeBucket } from './bucket.ts';
 import { loopback, startServer } from './server-process.ts';
 import type { Target } from './target.ts';
 
-/** Its parts reconnect to the master soon after the start. An upload during that time stalls for 15 seconds. */
-const settleMs = 5_000;
+/** A new master creates no volumes for 15 seconds, and parallel uploads fail while they wait for one. */
+const settleMs = 20_000;
 
 export function seaweedfs(program: string, version: string): Target {
   return {
