@@ -6,6 +6,7 @@ import type { ByteRange } from '../base/byte-range.ts';
 import { deadline } from '../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
+import type { VolumeId } from '../base/ids.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
 import type { DeleteToken } from '../volume/delete-fence.ts';
@@ -159,7 +160,9 @@ export class ReplicatedBlocks implements BlockStore {
     const { registry, clock } = this.#write;
     const layout = await this.#layouts.current(classId, { signal });
     const copyset = copysetOf(layout, ref.name);
-    if (copyset.length < layout.copies || !copyset.every((id) => registry.isAvailable(id))) return undefined;
+    // A volume that hangs would cost every block of the object the whole timeout.
+    const answersSoon = (id: VolumeId) => registry.isAvailable(id) && registry.get(id)?.isUnreliable === false;
+    if (copyset.length < layout.copies || !copyset.every(answersSoon)) return undefined;
     using limit = deadline(clock, keepTimeoutMs, 'asking the volumes for a block', { signal });
     const [address, call] = [addressOf({ name: ref.name, classId }), { signal: limit.signal, keep: true }];
     const copies = await Promise.all(

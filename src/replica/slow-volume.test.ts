@@ -136,6 +136,18 @@ test('a repair reads each existing copy only once', () =>
     expect([written, readsOf(site.disks)]).toEqual([[site.disks[0]?.id], 2]);
   }));
 
+test('a copy of an object does not wait for a volume that is known to hang', () =>
+  withTimedSite({ disks: [1, 1, 1] }, async (site) => {
+    const { block } = await site.write();
+    const keep = () => site.storage.context.blocks.keep(block, block);
+    expect(await keep()).toBeDefined();
+    slowDown(site.disks.slice(2), 3_600_000);
+    await site.write();
+    site.disks[2]?.schedule.force('stat', 'hang');
+    const startedMs = site.clock.monotonicMs();
+    expect([await keep(), site.clock.monotonicMs() - startedMs]).toEqual([undefined, 0]);
+  }));
+
 describe('when the links between nodes are the limit', () => {
   /** Each disk handles one call at a time, as if it were behind a link that needs this long for a block. */
   function queueCalls({ clock }: TimedSite, disk: TimedDisk | undefined, ms: number): void {
