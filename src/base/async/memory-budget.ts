@@ -40,6 +40,13 @@ export type BodyMemory = {
   forRequester(requester: Requester): BodyMemory;
 };
 
+/** Whether all these reservations together would be granted now. Reserves nothing. */
+export function fitsNow(memory: BodyMemory, sizes: readonly number[]): boolean {
+  const reservations = sizes.map((bytes) => memory.tryAcquire(bytes));
+  for (const reservation of reservations) reservation?.release();
+  return !reservations.includes(undefined);
+}
+
 export type MemoryBudgetOptions = ShareOptions & {
   readonly clock: Clock;
   /** The maximum time that a new request waits for memory. */

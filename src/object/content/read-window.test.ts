@@ -9,6 +9,7 @@ import {
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
+import { KiB, MiB } from '../../base/units.ts';
 import { MemoryVolume } from '../../volume/memory/memory-volume.ts';
 
 const blockBytes = 16 * 1024;
@@ -96,6 +97,26 @@ test('a window leaves half of the memory to others', async () => {
   await start({ memoryBytes: 16 * blockBytes });
   await download();
   expect(reads.maxRunning).toBe(8);
+});
+
+test('a window leaves memory for a block that is only partly in the page cache', async () => {
+  const bucketDefaults = { copies: 1, writeQuorum: 1, blockBytes: 2 * MiB };
+  await start({ memoryBytes: 24 * MiB, smallBytes: MiB, reservedForSmallBytes: 3 * MiB, bucketDefaults });
+  const large = Buffer.alloc(32 * MiB);
+  await storage.store.put('models', 'large', { body: bodyOf(large), headers: { metadata: {} } });
+  // The page cache has the last byte and the first 512 KiB of the eighth block.
+  let probes = 0;
+  storage.context.blocks.readNow = (_, { from, to }) => {
+    if (to - from === 1) probes += 1;
+    return probes === 8 && from !== 512 * KiB ? new Uint8Array(to - from) : undefined;
+  };
+  let received = 0;
+  const requester = { key: 'key', address: 'address' };
+  for await (const piece of (await storage.store.get('models', 'large', { requester })).pieces) {
+    if ('bytes' in piece) received += piece.bytes.byteLength;
+    piece.release();
+  }
+  expect(received).toBe(large.byteLength);
 });
 
 test('the turns of reads grow with the number of volumes', async () => {

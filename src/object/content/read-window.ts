@@ -6,6 +6,7 @@
  * shrinks while the volumes are faster than the client or overloaded. So only downloads that gain from memory get it.
  */
 import { assert } from '../../base/assert.ts';
+import { fitsNow } from '../../base/async/memory-budget.ts';
 import { MiB } from '../../base/units.ts';
 import type { ObjectContext } from '../context.ts';
 
@@ -75,8 +76,11 @@ class ReadWindow<T extends Releasable> {
   hasRoomFor(bytes: number): boolean {
     if (this.#parts.length < this.#minParts) return true;
     if (this.#parts.length >= maxParts || this.#heldBytes + bytes > this.#limitBytes) return false;
-    const { inUse, capacity, waiting } = this.#context.memory;
-    return waiting === 0 && inUse + bytes <= capacity * memoryFraction;
+    const { memory } = this.#context;
+    if (memory.waiting > 0 || memory.inUse + bytes > memory.capacity * memoryFraction) return false;
+    // The client's share must have room for one more part. An earlier part needs memory after all if it is not entirely
+    // in the page cache, and would otherwise wait forever for the parts behind it.
+    return fitsNow(memory, [bytes, bytes]);
   }
 
   add({ bytes, fetch }: WindowPart<T>): void {

@@ -121,6 +121,19 @@ describe.runIf(readsAtOnce())('if every read is verified, data in the page cache
     expect(await slabsOf((await get()).pieces)).toHaveLength(buffers);
   });
 
+  test('is followed by small reads from disk if there is no memory for the rest of its block', async () => {
+    await start(1);
+    const { memory } = storage.context;
+    const pieces = (await get(0, blockBytes - 1)).pieces[Symbol.asyncIterator]();
+    ((await pieces.next()).value as PooledBuffer).release();
+    for (const { entry } of storage.registry.all()) (await segmentPaths(entry.id)).forEach(forgetPages);
+    using _ = memory.tryAcquire(memory.capacity - residentBufferBytes);
+    const second = (await pieces.next()).value as PooledBuffer;
+    expect(Buffer.compare(second.bytes, content.subarray(residentBufferBytes, 2 * residentBufferBytes))).toBe(0);
+    second.release();
+    await pieces.return?.();
+  });
+
   test('is read as a whole if its end is not in the page cache', async ({ skip }) => {
     await start(1);
     const { path, position } = await placeOf(storage.registry.all()[0]?.entry.id as VolumeId, blockBytes - 1000);

@@ -1,4 +1,5 @@
 /** Copies data from the page cache into small buffers, without a thread, and verifies it. */
+import { fitsNow } from '../../base/async/memory-budget.ts';
 import type { Permit } from '../../base/async/semaphore.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import type { ObjectContext } from '../context.ts';
@@ -43,10 +44,19 @@ export async function* residentBuffers(
   let { from } = range;
   while (from < range.to) {
     const rest = { block, range: { ...range, from } };
-    const buffer = residentBuffer(context, rest) ?? (await fetchRest(rest));
+    const buffer = residentBuffer(context, rest) ?? (await fetchRest(withinMemory(context, rest)));
     from += buffer.bytes.byteLength;
     yield buffer;
   }
+}
+
+/**
+ * Shortens a part to one small buffer if there is no memory for all of it. The download's later blocks may hold the
+ * memory for large buffers, and they release it only after this part was sent.
+ */
+function withinMemory({ memory }: ObjectContext, part: BlockPart): BlockPart {
+  const { from, to } = part.range;
+  return fitsNow(memory, [to - from]) ? part : { ...part, range: { ...part.range, to: Math.min(to, slabEnd(from)) } };
 }
 
 /** Returns the whole part if it fits into one buffer. */
