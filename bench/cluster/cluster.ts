@@ -21,6 +21,8 @@ export type Cluster = {
   readonly nodes: readonly Machine[];
   /** The machines of a separate database. */
   readonly catalog: readonly Machine[];
+  /** Its reads are not measured, because they equal those of another contender. */
+  readonly onlyWrites?: boolean;
 };
 
 export const s3Port = 9000;

@@ -38,10 +38,10 @@ export async function compare(
   { repeats, cellMs }: Effort,
 ): Promise<ClusterSample[]> {
   const samples: ClusterSample[] = [];
-  const all = [...clusters];
   for (const workload of workloads) {
     console.error(`Measuring ${workload.name}`);
-    for (const cluster of clusters.values()) await warmUp(cluster, workload, cellMs);
+    const all = [...clusters].filter(([, { onlyWrites }]) => onlyWrites !== true || workload.kind === 'put');
+    for (const [, cluster] of all) await warmUp(cluster, workload, cellMs);
     for (let repeat = 0; repeat < repeats; repeat++) {
       const first = repeat % all.length;
       for (const [contender, cluster] of [...all.slice(first), ...all.slice(0, first)]) {
@@ -59,7 +59,7 @@ async function warmUp(cluster: Cluster, workload: Workload, cellMs: number): Pro
   await untilQuiet(cluster);
   const { requests } = requestsOf(endpointOf(cluster), workload);
   // Small requests need a few seconds until the JIT compiler has finished.
-  const warmUpMs = workload.bytes < MiB ? 3 * cellMs : cellMs;
+  const warmUpMs = workload.bytes < MiB ? 3 * cellMs : cellMs / 2;
   await send(cluster, requests, { connections: workload.connections, milliseconds: warmUpMs });
   await untilQuiet(cluster);
 }

@@ -9,6 +9,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
+import { MiB } from '../../src/base/units.ts';
 import { type DatabaseKind, etcdMembers, patroniPair } from '../../test/nodes/machines/databases.ts';
 import { Network, whyNoNetwork } from '../../test/nodes/machines/network.ts';
 import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
@@ -17,7 +18,7 @@ import { installPeer } from '../peers/packages.ts';
 import { peerRows, peerTable, summaryRows, summaryTable } from '../peers/report.ts';
 import { writeResult } from '../results-file.ts';
 import { addNodes, type Cluster, untilWritable } from './cluster.ts';
-import { clusterWorkloads, compare } from './compare.ts';
+import { type ClusterSample, clusterWorkloads, compare } from './compare.ts';
 import { startCopyset } from './copyset-site.ts';
 import { type IdleRow, measureIdle } from './idle.ts';
 import { otherStores } from './other-stores.ts';
@@ -42,7 +43,7 @@ function readOptions(args: readonly string[]) {
   const workloads = clusterWorkloads(values.quick).filter(({ name }) => texts.some((each) => name.includes(each)));
   if (workloads.length === 0) throw new Error('--workloads matches no workload; try "GET", "4 KiB" or "LIST"');
   const scalingSeconds = wholeNumber('--scaling-seconds', Number(values['scaling-seconds'] ?? (values.quick ? 6 : 48)));
-  const common = readCommon(values, { repeats: 3, seconds: 2, quickSeconds: 0.5 });
+  const common = readCommon(values, { repeats: 3, seconds: 1.5, quickSeconds: 0.5 });
   const missing = whyNoNetwork() ?? catalog.whyMissing();
   if (missing !== undefined) throw new Error(`this benchmark cannot run here: ${missing}`);
   return { ...common, only, catalog, workloads, scalingMs: scalingSeconds * 1000 };
@@ -91,22 +92,33 @@ async function installOthers({ only }: Options) {
   return installed;
 }
 
-async function compareClusters(options: Options, others: Awaited<ReturnType<typeof installOthers>>) {
-  await using networks = new AsyncDisposableStack();
+type Others = Awaited<ReturnType<typeof installOthers>>;
+
+/** Each size of large objects gets new clusters. No store frees overwritten data soon enough to spare the disk. */
+async function compareClusters(options: Options, others: Others) {
+  const samples: ClusterSample[] = [];
+  for (const workloads of Map.groupBy(options.workloads, ({ bytes }) => (bytes < MiB ? 0 : bytes)).values()) {
+    await using networks = new AsyncDisposableStack();
+    const clusters = await startClusters(networks, options, others);
+    if (clusters.size > 0) samples.push(...(await compare(clusters, workloads, options)));
+  }
+  const rows = peerRows(samples, [...new Set(samples.map(({ server }) => server))]);
+  return { summary: summaryRows(samples, rows), rows, costs: requestCosts(samples) };
+}
+
+async function startClusters(networks: AsyncDisposableStack, { only, catalog }: Options, others: Others) {
   const clusters = new Map<string, Cluster>();
-  if (options.only.includes('copyset'))
-    clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), 3, options.catalog));
+  if (only.includes('copyset'))
+    clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), 3, catalog));
   for (const { name, store, program, version } of others) {
     const network = networks.use(await createNetwork());
-    const cluster = { title: store.title(version), network, nodes: await addNodes(network, 3), catalog: [] };
-    await store.launch(program, cluster.nodes);
+    const nodes = await addNodes(network, 3);
+    const cluster = { title: store.title(version), network, nodes, catalog: [], onlyWrites: store.onlyWrites ?? false };
+    await store.launch(program, nodes);
     await untilWritable(cluster);
     clusters.set(name, cluster);
   }
-  const samples = clusters.size === 0 ? [] : await compare(clusters, options.workloads, options);
-  const titles = Array.from(clusters.values(), ({ title }) => title);
-  const rows = peerRows(samples, titles);
-  return { summary: summaryRows(samples, rows), rows, costs: requestCosts(samples) };
+  return clusters;
 }
 
 /** Keeps the results of the parts that did not run. */

@@ -10,6 +10,7 @@ import { s3Port } from './cluster.ts';
 export type OtherStore = {
   readonly package: 'minio' | 'garage' | 'seaweedfs';
   readonly title: (version: string) => string;
+  readonly onlyWrites?: boolean;
   /** May return before the store answers. */
   launch(program: string, nodes: readonly Machine[]): Promise<void>;
 };
@@ -39,6 +40,7 @@ function garage({ syncs }: { readonly syncs: boolean }): OtherStore {
   ];
   return {
     package: 'garage',
+    onlyWrites: syncs,
     title: (version) => `Garage ${version}${syncs ? ' with fsync' : ''}`,
     launch: async (program, nodes) => {
       for (const node of nodes) {
