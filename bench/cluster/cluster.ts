@@ -51,7 +51,7 @@ export async function untilWritable({ title, nodes }: Cluster): Promise<void> {
       );
       return failure === undefined;
     };
-    await until(`${title} to start`, accepts, { withinMs: 60_000 }).catch(() => {
+    await until(`${title} to start`, accepts, { withinMs: 30_000 }).catch(() => {
       throw new Error(`${node.name} of ${title} accepts no object: ${String(failure)}\n${node.log.slice(-3_000)}`);
     });
   }

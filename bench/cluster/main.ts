@@ -52,6 +52,7 @@ function readOptions(args: readonly string[]) {
 type Options = ReturnType<typeof readOptions>;
 
 const created: Network[] = [];
+let isInterrupted = false;
 
 async function createNetwork(): Promise<Network> {
   const network = await Network.create();
@@ -61,6 +62,7 @@ async function createNetwork(): Promise<Network> {
 
 /** Deletes the files of all machines, which can be many gigabytes. The running measurement then fails. */
 async function interrupt(): Promise<void> {
+  isInterrupted = true;
   process.on('uncaughtException', () => undefined);
   await Promise.allSettled(created.map((network) => network[Symbol.asyncDispose]()));
   process.exit(130);
@@ -110,15 +112,30 @@ async function startClusters(networks: AsyncDisposableStack, { only, catalog }: 
   const clusters = new Map<string, Cluster>();
   if (only.includes('copyset'))
     clusters.set('copyset', await startCopyset(networks.use(await createNetwork()), 3, catalog));
-  for (const { name, store, program, version } of others) {
-    const network = networks.use(await createNetwork());
+  for (const other of others) {
+    const cluster = await startOther(other);
+    networks.use(cluster.network);
+    clusters.set(other.name, cluster);
+  }
+  return clusters;
+}
+
+/** Tries again, because the nodes of SeaweedFS sometimes do not all find their master. */
+async function startOther(other: Others[number], attempts = 4): Promise<Cluster> {
+  const { store, program, version } = other;
+  const network = await createNetwork();
+  try {
     const nodes = await addNodes(network, 3);
     const cluster = { title: store.title(version), network, nodes, catalog: [], onlyWrites: store.onlyWrites ?? false };
     await store.launch(program, nodes);
     await untilWritable(cluster);
-    clusters.set(name, cluster);
+    return cluster;
+  } catch (error) {
+    await network[Symbol.asyncDispose]();
+    if (attempts === 1 || isInterrupted) throw error;
+    console.error(`${store.title(version)} did not start; trying again`);
+    return await startOther(other, attempts - 1);
   }
-  return clusters;
 }
 
 /** Keeps the results of the parts that did not run. */
