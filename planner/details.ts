@@ -42,7 +42,7 @@ export function detailsOf(plan: Plan, question: Question, delays: Partial<Delays
     ),
     section(
       'Performance',
-      `peak load ${printShare(peakLoad)} of disks and network; small PUT ${printTime(latency.putSec)}, ` +
+      `peak load ${printShare(peakLoad)} of the busiest resource; small PUT ${printTime(latency.putSec)}, ` +
         `small GET ${printTime(latency.getSec)}\n`,
     ),
     section('Inputs (change one with --set NAME=VALUE)', printTable(inputColumns, inputRows(question))),

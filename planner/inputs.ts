@@ -39,6 +39,8 @@ export const inputs = {
   write: { unit: 'rate', usual: '10 x growth', text: 'what clients write at peak' },
   diskSpeed: { unit: 'rate', usual: '200MB/s', text: 'what a disk reads or writes', positive: true },
   network: { unit: 'rate', usual: '25Gbit/s', text: 'network of a server, each way', positive: true },
+  serverRead: { unit: 'rate', usual: '4GB/s', text: "what a server's main thread can read from disks", positive: true },
+  serverWrite: { unit: 'rate', usual: '1GB/s', text: "what a server's main thread can write", positive: true },
   repairShare: {
     unit: 'share',
     usual: '50%',

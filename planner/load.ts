@@ -1,20 +1,21 @@
-/** How busy disks and networks are, and how long small requests take. */
+/** How busy disks, networks and servers are, and how long small requests take. */
 import { disksOf, type Site, serversOf } from './capacity.ts';
 import { writeQuorum } from './failures.ts';
 import type { Values } from './inputs.ts';
 import type { Dist } from './model/distribution.ts';
 import { quorumLatencyQuantile } from './model/latency.ts';
 
-/** Peak load as a share of what disks and networks can do; above 1 the site is overloaded. */
+/** Peak load as a share of what disks, networks and main threads can do; above 1 the site is overloaded. */
 export function loadOf(site: Site, copies: number): number {
-  const { read, write, diskSpeed, network, engineCopies } = site.values;
+  const { read, write, diskSpeed, network, engineCopies, serverRead, serverWrite } = site.values;
   const onDisks = (read + copies * engineCopies * write) / (disksOf(site) * diskSpeed);
   const servers = serversOf(site);
   /** In a cluster the server that a client talks to fetches most blocks from others, and sends copies to them. */
   const isCluster = servers > 1;
   const sent = isCluster ? 2 * read + copies * write : read;
   const received = isCluster ? read + (copies + 1) * write : write;
-  return Math.max(onDisks, Math.max(sent, received) / (servers * network));
+  const onThreads = (read / serverRead + write / serverWrite) / servers;
+  return Math.max(onDisks, onThreads, Math.max(sent, received) / (servers * network));
 }
 
 /** How long volumes and the catalog take for a small request. */

@@ -21,6 +21,12 @@ test('many small writes overload the catalog, although disks and networks are id
   expect(shortcomingsOf({ ...load, 'object-size': '64KB' })).toContain('of the lock for commits');
 });
 
+test('fast disks and networks do not let one server write more than its main thread can', () => {
+  const fast = { data: '10TB', servers: 1, 'disks-per-server': 12, 'disk-speed': '5GB/s', network: '400Gbit/s' };
+  expect(shortcomingsOf({ ...fast, write: '500MB/s' })).toBe('');
+  expect(shortcomingsOf({ ...fast, write: '3GB/s' })).toContain('overloaded: 3.0 times');
+});
+
 test('the decision record has the numbers that the planner calculates', async () => {
   const text = await readFile(new URL('../docs/decisions/large-sites.md', import.meta.url), 'utf8');
   const limitsAt = (nodes: number) => {
