@@ -260,7 +260,7 @@ type Rewrite = {
   readonly blockBytes: number;
 };
 
-/** Calls `write` with a body that reads the range, and with a context that has the memory for both. */
+/** Calls `write` with a body that reads the range, and with a context that has the memory for the write. */
 async function withBody<T>(
   context: ObjectContext,
   { readable, range, blockBytes }: Rewrite,
@@ -270,16 +270,17 @@ async function withBody<T>(
   const declaredBytes = range.to - range.from;
   const reading = 2 * Math.max(1, await largestBlockBytes(context, { readable, range }, options));
   const writing = Math.max(1, Math.min(encryptedBytes(declaredBytes), 2 * encryptedBytes(blockBytes)));
-  const bytes = writing + reading;
-  using _memory = await context.memory.acquire(Math.min(bytes, context.memory.maxBytes), options);
-  const own = { ...context, memory: memoryOf(context, bytes), turns: unlimitedTurns };
-  const buffers = copied(readPlain(own, readable, range, options));
-  return await write(own, { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) });
+  using _memory = await context.memory.acquire(Math.min(writing + reading, context.memory.maxBytes), options);
+  const withMemory = (bytes: number) => ({ ...context, memory: memoryOf(context, bytes), turns: unlimitedTurns });
+  const buffers = copied(readPlain(withMemory(reading), readable, range, options));
+  const seal = async () => ({ checksum: undefined });
+  return await write(withMemory(writing), { buffers, declaredBytes, md5: undefined, seal });
 }
 
 /**
  * Creates a private budget from the memory that one copy has reserved in advance. If copies reserved their memory for
- * reading and for writing separately, they could deadlock.
+ * reading and for writing separately, they could deadlock. Each of the two then gets its own budget, because the reads
+ * could otherwise run ahead and leave nothing for the next write.
  */
 function memoryOf({ clock }: ObjectContext, capacityBytes: number): MemoryBudget {
   const shares = { smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
