@@ -46,7 +46,11 @@ export async function liveThroughCollections(seed: number): Promise<CollectionCo
   const schedule = new FaultSchedule({ seed, rates, maxDelayMs: 800 });
   const kv = withKvFaults(new MemoryKv({ random: seededRandom(seed) }), { schedule, clock });
   const history = async () => {
-    const deletes = new FaultSchedule({ seed, rates: { 'delete:delay': 0.3 }, maxDelayMs: 4_000 });
+    const deletes = new FaultSchedule({
+      seed,
+      rates: { 'delete:delay': 0.3, 'deleteToken:delay': 1 },
+      maxDelayMs: 4_000,
+    });
     const storage = await startMemoryStorage({
       volumes: 3,
       seed,
