@@ -40,9 +40,9 @@ ${coordinates('test:clients:1')}
 /** Hadoop's S3A file system, without the 600 MB bundle of all AWS clients. */
 export function hadoop(): Promise<JavaLibraries | Missing> {
   const artifacts = [
-    'org.apache.hadoop:hadoop-aws:3.4.2',
-    'org.apache.hadoop:hadoop-client-api:3.4.2',
-    'org.apache.hadoop:hadoop-client-runtime:3.4.2',
+    'org.apache.hadoop:hadoop-aws:3.4.1',
+    'org.apache.hadoop:hadoop-client-api:3.4.1',
+    'org.apache.hadoop:hadoop-client-runtime:3.4.1',
     'org.apache.commons:commons-lang3:3.17.0',
     'org.slf4j:slf4j-nop:1.7.36',
     'software.amazon.awssdk:s3-transfer-manager:2.29.52',
