@@ -51,7 +51,8 @@ describe.skipIf(whyNoInjection !== undefined)(`failing system calls (${whyNoInje
     {
       await using fault = await inject('fdatasync', 'error=EIO:when=1', await filesIn(volume(0), 'journal', ''));
       await objects.put(5, 1000);
-      expect(fault.injected).toBeGreaterThan(0);
+      // The other journals may have been the majority.
+      await expect.poll(() => fault.injected).toBeGreaterThan(0);
     }
     await objects.put(5, 1000);
     await objects.waitForStatus(({ catalog }) => catalog.journals.every(({ state }) => state === 'ok'));
