@@ -85,7 +85,7 @@ class ModelLife {
   static async begin(folder: string, plan: ModelPlan): Promise<ModelLife> {
     const source = join(folder, 'model');
     const files = await writeModel(source, plan.size, 1);
-    const blocks = await blocksOf(source, files, plan.blockBytes);
+    const blocks = await blocksOf(source, files, { ...plan, isCut: true });
     const dev = await startDev(
       join(folder, 'store'),
       '--block-bytes',
@@ -144,6 +144,8 @@ class ModelLife {
 
   /** Checks the result with Copyset's own commands and with the independent code of this test. */
   async inspect(): Promise<void> {
+    // A cut that has failed because of the lost volume would be repeated only after a minute.
+    expect(await copyset('bucket', 'cut-tensors', bucket, '--dir', this.#store)).toMatchObject({ code: 0 });
     const manifests = await this.#verifyObjects(this.#files.filter((file) => !file.includes('/')));
     expect(manifests.size).toBe(this.#plan.size.shards);
     const blocks = [...this.#blocks.keys(), ...manifests];
@@ -199,7 +201,9 @@ class ModelLife {
   }
 
   async #harm(present: ReadonlySet<string>): Promise<void> {
-    const blocks = new Map([...this.#blocks].filter(([, file]) => present.has(file)));
+    // A file may still have the blocks of its parts.
+    const uploaded = await blocksOf(this.#source, [...present], { ...this.#plan, isCut: false });
+    const blocks = new Map([...this.#blocks, ...uploaded].filter(([, file]) => present.has(file)));
     const volume = await findWithManifest(this.#kept);
     const others = this.#kept.filter((path) => path !== volume);
     const [damaged] = await Promise.all([
