@@ -34,7 +34,18 @@ async function usageOfOne(pid: number): Promise<Usage> {
   const status = await readFile(`/proc/${pid}/status`, 'utf8');
   const peakKiB = Number(/VmHWM:\s+(\d+)/.exec(status)?.[1]);
   const threads = await Promise.all((await readdir(`/proc/${pid}/task`)).map((id) => threadCpuNs(pid, id)));
-  return { cpuSeconds: threads.reduce((sum, ns) => sum + ns, 0) / 1e9, peakRssMiB: peakKiB / 1024 };
+  const ofLivingThreads = threads.reduce((sum, ns) => sum + ns, 0) / 1e9;
+  return { cpuSeconds: Math.max(ofLivingThreads, await coarseCpuSeconds(pid)), peakRssMiB: peakKiB / 1024 };
+}
+
+/** The sum of utime and stime in proc_pid_stat(5). Unlike the scheduler's counters, it includes threads that have ended. */
+async function coarseCpuSeconds(pid: number): Promise<number> {
+  const stat = await readFile(`/proc/${pid}/stat`, 'utf8');
+  const [utime, stime] = stat
+    .slice(stat.lastIndexOf(')') + 2)
+    .split(' ')
+    .slice(11, 13);
+  return (Number(utime) + Number(stime)) / 100;
 }
 
 /** The scheduler counts nanoseconds; /proc/PID/stat has only hundredths of a second. */
