@@ -18,7 +18,7 @@ test('a site that needs more nodes than Copyset allows is reported', () => {
 test('many small writes overload the catalog, although disks and networks are idle', () => {
   const load = { data: '50TB', write: '1GB/s' };
   expect(shortcomingsOf(load)).toBe('');
-  expect(shortcomingsOf({ ...load, 'object-size': '64KB' })).toContain('of the lock for commits');
+  expect(shortcomingsOf({ ...load, 'object-size': '32KB' })).toContain('of the lock for commits');
 });
 
 test('fast disks and networks do not let one server write more than its main thread can', () => {

@@ -13,19 +13,19 @@ export const maxServersInSite = 256;
 const costsUs = {
   /** In the database: finding an object, storing one, and reading the lease and heartbeat of one node. */
   database: {
-    PostgreSQL: { read: 26, write: 420, heartbeat: 2.2 },
-    etcd: { read: 190, write: 790, heartbeat: 3.1 },
+    PostgreSQL: { read: 33, write: 250, heartbeat: 2.3 },
+    etcd: { read: 145, write: 570, heartbeat: 3.1 },
   },
   /** On a node: reading the lease and heartbeat of one node. */
-  heartbeat: 17,
+  heartbeat: 12,
   /** On a node: one check of a volume that it sends, and one that it answers. */
-  check: 28,
+  check: 27,
   /** On the coordinator and in the database, for each block. */
-  collection: 8.5,
+  collection: 9.2,
 } as const;
 
 /** `npm run bench:catalog -- --databases` measured this time for each commit of a large batch in PostgreSQL. */
-const batchedCommitUs = 70;
+const batchedCommitUs = 40;
 const heartbeatsPerSec = 1.25;
 const membershipReadsPerSec = 2.5;
 /** Stock clients transfer large objects in parts and ranges of this size, which is also the size of a block. */
