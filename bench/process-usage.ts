@@ -38,7 +38,7 @@ async function usageOfOne(pid: number): Promise<Usage> {
   return { cpuSeconds: Math.max(ofLivingThreads, await coarseCpuSeconds(pid)), peakRssMiB: peakKiB / 1024 };
 }
 
-/** The sum of utime and stime in proc_pid_stat(5). Unlike the scheduler's counters, it includes threads that have ended. */
+/** The sum of utime and stime in proc_pid_stat(5), which includes threads that have ended. */
 async function coarseCpuSeconds(pid: number): Promise<number> {
   const stat = await readFile(`/proc/${pid}/stat`, 'utf8');
   const [utime, stime] = stat
