@@ -1,8 +1,9 @@
 /** What all engines need that tests start as child processes. */
 import type { ChildProcess } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer, type Server } from 'node:net';
 
 export function hasEnded({ exitCode, signalCode }: ChildProcess): boolean {
   return exitCode !== null || signalCode !== null;
@@ -23,23 +24,41 @@ export async function freePort(preferred = 0): Promise<number> {
   return port;
 }
 
-/** Free ports of the loopback address. All are open at the same time, so that no port comes twice. */
+/** These ports are below the range from which the kernel assigns ports to connections and to `listen(0)`. */
+const firstPort = 20_000;
+const portCount = 6_000;
+
+/**
+ * Returns free ports of the loopback address. They stay free until the caller uses them, even much later: the kernel
+ * does not assign them, and no other call returns them while this process lives.
+ */
 export async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, '127.0.0.1'));
-  await Promise.all(servers.map((server) => once(server, 'listening')));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  for (const server of servers) server.close();
-  await Promise.all(servers.map((server) => once(server, 'close')));
+  const ports: number[] = [];
+  const start = randomInt(portCount);
+  for (let tried = 0; ports.length < count; tried++) {
+    if (tried === portCount) throw new Error(`All ${portCount} ports from ${firstPort} on are in use or reserved`);
+    const port = firstPort + ((start + tried) % portCount);
+    if ((await reserve(port)) && (await isFree(port))) ports.push(port);
+  }
   return ports;
 }
 
+/** A process reserves a port by listening on its partner in the next range, which only one process can do. */
+async function reserve(port: number): Promise<boolean> {
+  return (await tryListening(port + portCount))?.unref() !== undefined;
+}
+
+async function tryListening(port: number): Promise<Server | undefined> {
+  const server = createServer((socket) => socket.destroy()).listen(port, '127.0.0.1');
+  return await once(server, 'listening').then(
+    () => server,
+    () => undefined,
+  );
+}
+
 export async function isFree(port: number): Promise<boolean> {
-  const server = createServer().listen(port, '127.0.0.1');
-  try {
-    await once(server, 'listening');
-  } catch {
-    return false;
-  }
+  const server = await tryListening(port);
+  if (server === undefined) return false;
   server.close();
   await once(server, 'close');
   return true;
