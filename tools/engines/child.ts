@@ -24,13 +24,13 @@ export async function freePort(preferred = 0): Promise<number> {
   return port;
 }
 
-/** These ports are below the range from which the kernel assigns ports to connections and to `listen(0)`. */
+/** Tests use ports below the ephemeral range, which by default begins at 32768 on Linux. */
 const firstPort = 20_000;
 const portCount = 6_000;
 
 /**
- * Returns free ports of the loopback address. They stay free until the caller uses them, even much later: the kernel
- * does not assign them, and no other call returns them while this process lives.
+ * Returns free ports of the loopback address, which the caller may open much later. The kernel does not assign them to
+ * other sockets, and no other call returns them while this process lives, not even in another process.
  */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
@@ -43,7 +43,7 @@ export async function freePorts(count: number): Promise<number[]> {
   return ports;
 }
 
-/** A process reserves a port by listening on its partner in the next range, which only one process can do. */
+/** Listens on `port + portCount` as a lock for `port`. The kernel releases that lock when the process ends. */
 async function reserve(port: number): Promise<boolean> {
   return (await tryListening(port + portCount))?.unref() !== undefined;
 }
