@@ -92,3 +92,11 @@ test('ends when it is aborted', async () => {
   expect(await read({ signal: AbortSignal.timeout(20) })).toBeUndefined();
   expect(await read({ signal: AbortSignal.abort() })).toBeUndefined();
 });
+
+test('does not send a request that contains a line break', async () => {
+  respond = () => ['HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n'];
+  expect(await read({ target: '/a\r\n' })).toBeUndefined();
+  expect(await read({ headers: [['a\r\nb', 'c']] })).toBeUndefined();
+  expect(await read({ headers: [['a', 'b\r\nc: d']] })).toBeUndefined();
+  expect(connections).toBe(0);
+});

@@ -5,8 +5,10 @@
  * This reader handles only successful responses that have a Content-Length. For everything else `read` returns
  * undefined, and the caller repeats the request with `node:http`, which reports errors.
  */
+
 import { connect, type Socket } from 'node:net';
 import type { CallOptions } from './async/abort.ts';
+import { isHeaderName, isHeaderValue } from './header-syntax.ts';
 import { libc } from './libc.ts';
 
 export type BodyRequest = CallOptions & {
@@ -33,7 +35,7 @@ export class BodyReader {
 
   async read(request: BodyRequest): Promise<Uint8Array | undefined> {
     const { host, port, signal } = request;
-    if (signal?.aborted) return undefined;
+    if (signal?.aborted || !isWellFormed(request)) return undefined;
     const connection = this.#takeIdle(host, port) ?? new Connection(host, port, this.#stallTimeoutMs);
     const end = () => connection.end();
     signal?.addEventListener('abort', end);
@@ -55,6 +57,11 @@ export class BodyReader {
     }
     return undefined;
   }
+}
+
+/** A line break in a request would make it two requests. */
+function isWellFormed({ target, headers }: BodyRequest): boolean {
+  return /^[!-~]+$/.test(target) && headers.every(([name, value]) => isHeaderName(name) && isHeaderValue(value));
 }
 
 /** An HTTP connection that carries one request at a time. */

@@ -1,6 +1,7 @@
 /** Converts catalog records into the objects that the API returns. */
 
 import { CopysetError } from '../base/errors.ts';
+import { isHeaderName, isHeaderText } from '../base/header-syntax.ts';
 import { memoize } from '../base/memoize.ts';
 import { removesOnlyAtHome } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
@@ -91,18 +92,32 @@ export function haveSameTags(left: Tags | undefined, right: Tags): boolean {
   return entries.length === Object.keys(right).length && entries.every(([name, value]) => right[name] === value);
 }
 
-/** The headers that a record stores. */
+/**
+ * Returns the headers that a record stores, without those that HTTP cannot carry. Versions up to 0.2.0 stored any name,
+ * and such records still arrive from other sites and from backups. Their objects stay readable without those headers.
+ */
 export function headersOf(source: ObjectHeaders): ObjectHeaders {
   return {
-    contentType: source.contentType,
-    contentEncoding: source.contentEncoding,
-    cacheControl: source.cacheControl,
-    contentDisposition: source.contentDisposition,
-    contentLanguage: source.contentLanguage,
-    expires: source.expires,
-    websiteRedirect: source.websiteRedirect,
-    metadata: source.metadata,
+    contentType: ifValid(source.contentType),
+    contentEncoding: ifValid(source.contentEncoding),
+    cacheControl: ifValid(source.cacheControl),
+    contentDisposition: ifValid(source.contentDisposition),
+    contentLanguage: ifValid(source.contentLanguage),
+    expires: ifValid(source.expires),
+    websiteRedirect: ifValid(source.websiteRedirect),
+    metadata: withValidNames(source.metadata),
   };
+}
+
+function ifValid(text: string | undefined): string | undefined {
+  return text !== undefined && isHeaderText(text) ? text : undefined;
+}
+
+/** The values of user metadata need no check, because they are encoded before they are sent. */
+function withValidNames(metadata: ObjectHeaders['metadata']): ObjectHeaders['metadata'] {
+  const isValid = (name: string) => name === '' || isHeaderName(name);
+  if (Object.keys(metadata).every(isValid)) return metadata;
+  return Object.fromEntries(Object.entries(metadata).filter(([name]) => isValid(name)));
 }
 
 /** Converts a requested range into [from, to) of an object, or rejects it (RFC 9110, section 14.1.2). */

@@ -100,9 +100,13 @@ describe('objects', () => {
     expect((await client.head(at('copied'))).headers).toEqual(headers);
     await client.copy(at('headers'), at('copied'), { headers: { metadata: { a: 'b' } } });
     expect((await client.head(at('copied'))).headers.metadata).toEqual({ a: 'b' });
-    await expect(client.put(at('x'), utf8('x'), { headers: { metadata: { a: 'b\r\nc: d' } } })).rejects.toMatchObject({
-      code: 'request.invalid',
-    });
+    for (const invalid of [{ metadata: { 'a\r\nc': 'd' } }, { contentType: 'b\r\nc: d' }])
+      await expect(client.put(at('x'), utf8('x'), { headers: invalid })).rejects.toMatchObject({
+        code: 'request.invalid',
+      });
+    // The server accepts any text as an encoded word, so targets and exports must be able to copy it.
+    await client.put(at('encoded'), utf8('x'), { headers: { metadata: { a: 'b\r\nc: d' } } });
+    expect((await client.head(at('encoded'))).headers.metadata).toEqual({ a: 'b\r\nc: d' });
   });
 
   test('can be read by ranges', async () => {

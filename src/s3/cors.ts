@@ -5,6 +5,7 @@
  */
 
 import type { CallOptions } from '../base/async/abort.ts';
+import { isHeaderName } from '../base/header-syntax.ts';
 import { checkBucketName } from '../object/names.ts';
 import { s3Error } from './errors.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
@@ -28,7 +29,6 @@ export type CorsRule = {
 
 const maxRules = 100;
 const maxIdLength = 255;
-const tokenPattern = /^[!#$%&'*+\-.^_`|~0-9A-Za-z]+$/;
 
 /** Parses a `<CORSConfiguration>` document. */
 export function parseCors(pieces: readonly Uint8Array[]): readonly CorsRule[] {
@@ -78,7 +78,7 @@ function withOneStar(text: string, name: string): string {
 
 /** Parses a header name. The name is later copied into responses, so it may contain only HTTP token characters. */
 function parseName(name: string, element: string): string {
-  if (!tokenPattern.test(name)) throw malformed(`${element} "${name}" is no header name`);
+  if (!isHeaderName(name)) throw malformed(`${element} "${name}" is no header name`);
   return element === 'ExposeHeader' ? name : name.toLowerCase();
 }
 
@@ -125,7 +125,7 @@ export function corsHeaders(rules: readonly CorsRule[] | undefined, method: stri
 function parseRequestedHeaders(value: string | undefined): readonly string[] {
   const names = (value ?? '').split(',').map((name) => name.trim().toLowerCase());
   const requested = names.filter((name) => name !== '');
-  if (!requested.every((name) => tokenPattern.test(name))) throw invalid('Invalid Access-Control-Request-Headers');
+  if (!requested.every((name) => isHeaderName(name))) throw invalid('Invalid Access-Control-Request-Headers');
   return requested;
 }
 

@@ -9,7 +9,9 @@
  *
  * A wrong choice is harmless, because the catalog rejects with `site.not_home` whatever this site may not commit.
  */
+
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { isHeaderName, isHeaderValue } from '../base/header-syntax.ts';
 import { KiB } from '../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
@@ -177,7 +179,9 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
     const options = { changes, key, signal, body: whenToSend(head.headers) };
     const { status, headers, body } = await store.forward(request, source, options);
-    return { status, headers, body: { kind: 'stream', buffers: body } };
+    // A site that runs version 0.2.0 or older may send metadata whose name is not valid.
+    const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
+    return { status, headers: Object.fromEntries(valid), body: { kind: 'stream', buffers: body } };
   } catch (cause) {
     if (!isCopysetError(cause, 'site.unreachable', 'site.refused', 'not_serving')) throw cause;
     const problem = cause.code === 'site.refused' ? 'refuses this site' : 'cannot be reached';

@@ -5,6 +5,7 @@
  */
 
 import { fromUtf8 } from '../base/bytes.ts';
+import { isHeaderName, isHeaderText } from '../base/header-syntax.ts';
 import type { ForwardingEdge } from '../object/forwarded-request.ts';
 import { checkBucketName, checkKey, maxKeyBytes } from '../object/names.ts';
 import { percentDecode, queryPairs, splitTarget } from '../sigv4/canonical.ts';
@@ -103,6 +104,19 @@ export function headerText(value: string): string | undefined {
 /** Encodes text as a header value: one character for each UTF-8 byte. */
 export function headerValue(text: string): string {
   return Buffer.from(text, 'utf8').toString('latin1');
+}
+
+/**
+ * Converts a query parameter or a field of a form to a header. No HTTP parser has seen its name and value, so this
+ * function throws InvalidArgument if a header cannot have them.
+ */
+export function toHeader(
+  origin: 'query parameter' | 'field',
+  [name, text]: readonly [name: string, text: string],
+): [name: string, value: string] {
+  if (!isHeaderName(name) || !isHeaderText(text))
+    throw s3Error('InvalidArgument', `The ${origin} ${name} contains characters that a header cannot have`);
+  return [name, headerValue(text.trim())];
 }
 
 export type ServiceTarget = { readonly level: 'service' };

@@ -1,6 +1,7 @@
 /** The headers that describe an object, in requests and responses. */
 import { decodeWords, encodeWords } from '../../base/encoded-words.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
 import { uriEncode } from '../../sigv4/canonical.ts';
 import type { HeaderPair } from '../../sigv4/sign.ts';
 import type { S3Condition, S3NewObject, S3ObjectHeaders, S3ObjectInfo } from '../client.ts';
@@ -42,10 +43,11 @@ export function conditionPairs({ ifMatch, ifNoneMatch, unquotedEtags = false }: 
 }
 
 function headerValue(name: string, text: string): string {
-  if (/\p{Cc}/u.test(text) || !/^[!#$%&'*+\-.^_`|~0-9a-z]+$/.test(name)) {
+  const value = name.startsWith(metadataPrefix) ? encodeWords(text) : Buffer.from(text, 'utf8').toString('latin1');
+  if (!isHeaderName(name) || name !== name.toLowerCase() || !isHeaderValue(value)) {
     throw new CopysetError('request.invalid', `the header ${name} contains characters that are not allowed in headers`);
   }
-  return name.startsWith(metadataPrefix) ? encodeWords(text) : Buffer.from(text, 'utf8').toString('latin1');
+  return value;
 }
 
 /** Describes the whole object, even if the response has only a range of it. */

@@ -3,7 +3,7 @@ import { s3Error } from '../errors.ts';
 import { checksumKindOf } from '../fields/checksums.ts';
 import { putObject } from '../operations/objects.ts';
 import { taggingHeader } from '../operations/tagging.ts';
-import { HeaderFields, headerValue, type RequestHead } from '../request.ts';
+import { HeaderFields, type RequestHead, toHeader } from '../request.ts';
 import { covers } from '../routes.ts';
 import { formFields, hasMeaning, plainHeaders, renamedFields } from './field-names.ts';
 import type { Form } from './form.ts';
@@ -13,13 +13,13 @@ export function putHead(head: RequestHead, { fields }: Form): RequestHead {
   const ofSender = ['host', 'referer', 'user-agent'].flatMap((name) =>
     head.headers.all(name).map((each) => [name, each]),
   );
-  const ofObject = [...fields].flatMap(([name, value]) => toHeader(name, value, fields.has('policy')));
+  const ofObject = [...fields].flatMap(([name, value]) => headerOfField(name, value, fields.has('policy')));
   // The size of the file is not known before its end.
   const headers = new HeaderFields([...ofSender.flat(), ...ofObject, 'transfer-encoding', 'chunked']);
   return { ...head, method: 'PUT', headers };
 }
 
-function toHeader(field: string, value: string, hasPolicy: boolean): string[] {
+function headerOfField(field: string, value: string, hasPolicy: boolean): string[] {
   // A form sends its empty inputs, too. Browsers know no Content-Type for many files.
   if (formFields.has(field) || (value === '' && plainHeaders.has(field))) return [];
   if (!hasMeaning(field)) {
@@ -32,8 +32,5 @@ function toHeader(field: string, value: string, hasPolicy: boolean): string[] {
   if (!(isDeclared || renamedFields.has(field) || plainHeaders.has(name) || checksumKindOf(name) !== undefined))
     throw s3Error('NotImplemented', `PostObject with the field ${field} is not supported`);
   const text = field === 'tagging' ? taggingHeader(value) : value;
-  // Names and values are later sent as headers, so they must not contain a line break.
-  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /(?!\t)\p{Cc}/u.test(text))
-    throw s3Error('InvalidArgument', `The field ${field} contains characters that a header cannot have`);
-  return [name, headerValue(text.trim())];
+  return toHeader('field', [name, text]);
 }

@@ -27,7 +27,7 @@ import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
 import type { LoadLimiter } from './load-limiter.ts';
 import type { Outcome } from './request-record.ts';
-import { checkFraming, originForm } from './request-syntax.ts';
+import { checkForwardedHead, checkFraming, originForm } from './request-syntax.ts';
 import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
 import type { Transport } from './transport.ts';
 
@@ -274,6 +274,7 @@ export class Exchange {
     if (this.#head.headers.count > this.#context.limits.maxHeaders) {
       throw s3Error('RequestHeaderSectionTooLarge');
     }
+    if (this.#head.forwarded !== undefined) checkForwardedHead(this.#head);
     checkFraming(this.#head.headers);
   }
 

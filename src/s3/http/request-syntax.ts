@@ -1,6 +1,7 @@
 /** Checks how a request is framed, and reads its target. */
+import { isHeaderName, isHeaderValue } from '../../base/header-syntax.ts';
 import { s3Error } from '../errors.ts';
-import type { HeaderFields } from '../request.ts';
+import type { HeaderFields, RequestHead } from '../request.ts';
 
 /** Rejects unknown transfer encodings, because the encoded bytes would be stored as data. */
 export function checkFraming(headers: HeaderFields): void {
@@ -13,6 +14,13 @@ export function checkFraming(headers: HeaderFields): void {
   if (expected !== undefined && expected.toLowerCase() !== '100-continue') {
     throw s3Error('InvalidRequest', `Expect: ${expected} is not supported; only 100-continue is`);
   }
+}
+
+/** Checks a head that another site or an edge has forwarded, because no HTTP parser of this server has seen it. */
+export function checkForwardedHead({ method, target, headers }: RequestHead): void {
+  const isValid = (name: string) => isHeaderName(name) && headers.all(name).every(isHeaderValue);
+  if (!isHeaderName(method) || !/^[!-~\x80-\xff]+$/.test(target) || !headers.names.every(isValid))
+    throw s3Error('InvalidRequest', 'The forwarded request contains characters that HTTP does not allow');
 }
 
 /**

@@ -10,7 +10,7 @@ import { s3Error } from '../errors.ts';
 import { checksumKindOf, isChecksumOfNothing } from '../fields/checksums.ts';
 import { isoTime } from '../fields/values.ts';
 import type { Query, SignedRequest } from '../request.ts';
-import { type HeaderFields, headerValue, type RequestHead } from '../request.ts';
+import { type HeaderFields, headerValue, type RequestHead, toHeader } from '../request.ts';
 import { type Claim, checkScopeDate, parseCredential, parseSignature, parseSignedHeaders } from './claims.ts';
 
 const signatureName = 'X-Amz-Signature';
@@ -105,21 +105,13 @@ export function withLiftedHeaders(head: RequestHead, query: Query): { head: Requ
   const pairs = [...query].filter(([name]) => !(parameters as readonly string[]).includes(name));
   const lifted = pairs.filter(([name, value]) => isLifted(name) && !isIgnoredChecksum(head, name, value));
   const rest = new Map(pairs.filter(([name]) => !isLifted(name)));
-  const headers = head.headers.plus(lifted.map(([name, value]) => [name, toHeaderValue(name, value)] as const));
+  const headers = head.headers.plus(lifted.map((pair) => toHeader('query parameter', pair)));
   return { head: { ...head, headers }, query: rest };
 }
 
 function isLifted(name: string): boolean {
   const lower = name.toLowerCase();
   return lower.startsWith('x-amz-') && !lowerNames.has(lower);
-}
-
-/** Converts a query value to a header value; refuses line breaks and other control characters. */
-function toHeaderValue(name: string, value: string): string {
-  if (/[^\t\x20-\x7e\x80-\u{10ffff}]/u.test(value)) {
-    throw s3Error('InvalidArgument', `The query parameter ${name} contains a control character`);
-  }
-  return headerValue(value.trim());
 }
 
 function malformed(why: string) {
@@ -161,9 +153,9 @@ export function claimByQueryV2(query: Query, nowMs: number): ClaimV2 {
 /** Moves the query parameters that stand for headers into the headers, and removes the signature parameters. */
 export function withoutSignatureV2({ head, query }: SignedRequest): SignedRequest {
   const pairs = [...query].filter(([name]) => !(parametersV2 as readonly string[]).includes(name));
-  const isHeader = (name: string) => /^(x-amz-.*|content-md5|content-type)$/i.test(name);
+  const isHeader = (name: string) => /^(x-amz-.*|content-md5|content-type)$/is.test(name);
   const added = pairs.filter(([name]) => isHeader(name) && !head.headers.has(name.toLowerCase()));
-  const headers = head.headers.plus(added.map(([name, value]) => [name, toHeaderValue(name, value)] as const));
+  const headers = head.headers.plus(added.map((pair) => toHeader('query parameter', pair)));
   return { head: { ...head, headers }, query: new Map(pairs.filter(([name]) => !isHeader(name))) };
 }
 

@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Awaitable } from '../../../base/async/promises.ts';
 import { CopysetError } from '../../../base/errors.ts';
+import { isHeaderName, isHeaderValue } from '../../../base/header-syntax.ts';
 import { type FileSpan, type Libc, linuxErrors } from '../../../base/libc.ts';
 import { http } from '../../../base/node-http.ts';
 import type { SocketHandle } from '../../../base/socket-handle.ts';
@@ -17,15 +18,13 @@ type Framing = {
   readonly keepAliveTimeoutMs: number;
 };
 
-/** Characters that RFC 9110, section 5.5, does not allow in a header value. */
-const unsafe = /[^\t\x20-\x7e\x80-\xff]/;
-
 /** Formats the status line and headers. Rejects characters that could split a response into two. */
 export function formatReplyHead({ status, headers }: ReplyHead, framing: Framing): string {
   let text = `HTTP/1.1 ${status} ${http.STATUS_CODES[status] ?? ''}\r\n`;
   for (const name in headers) {
     const value = headers[name] as string;
-    if (unsafe.test(value)) throw new CopysetError('bug', `the header ${name} contains an invalid character`);
+    if (!isHeaderName(name) || !isHeaderValue(value))
+      throw new CopysetError('bug', `the header ${JSON.stringify(name)} contains an invalid character`);
     if (name !== 'connection') text += `${name}: ${value}\r\n`;
   }
   if (framing.isChunked) text += 'transfer-encoding: chunked\r\n';
