@@ -1,7 +1,7 @@
 import { ActionIcon } from '@mantine/core';
 import { useClipboard } from '@mantine/hooks';
 import { Check, Copy } from 'lucide-react';
-import { shellWord } from '../../src/command/print.ts';
+import { shellWord } from '../../src/base/shell-word.ts';
 
 /** A command, a link or a secret, with a button that copies it. */
 export function Command({ children, label = 'command' }: { readonly children: string; readonly label?: string }) {

@@ -1,9 +1,10 @@
 /** Implements the admin API (src/admin/contract.ts). */
 
+import { describeTierTrouble } from '../admin/cache-tiers.ts';
 import type { AdminService, CacheTierStatus, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
+import { type Issue, issue, withIssues } from '../admin/issues.ts';
 import type { MirrorStatus } from '../admin/mirror-status.ts';
 import type { SiteStatus } from '../admin/site-status.ts';
-import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -101,80 +102,109 @@ export function createAdminService(parts: ServiceParts): AdminService {
 
 async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
-  const signal = options.signal ?? new AbortController().signal;
   await parts.site?.refresh(options);
   const [byNode, volumes] = await Promise.all([
     gatherReports(parts, options),
     Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
-  const known = (await countUnderReplicated(storage, signal)) + (await missedBlocks(storage, volumes, options));
-  const underReplicatedBlocks = reports.reduce((sum, { missing }) => sum + missing, known);
+  const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
   const catalogStatus = await catalog.status();
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
   const site = await siteStatus(parts, { volumes, reports: byNode }, options);
-  const problems = storeProblems({
+  const storeIssues = storeProblems({
     storage,
     lost,
     volumes,
     buckets,
     restored: reports.flatMap(({ restored }) => restored),
     catalog: catalogStatus,
-    readOnly: catalog.readOnlyReason(),
+    readOnly: catalog.readOnlyIssue(),
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     nodes: site?.nodes,
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
   const sites = await groupHealth(parts, buckets, options);
-  const early = await earlyWarnings(storage, { volumes, own: parts, reports: byNode }, options);
-  const { backups, problems: backupProblems } = await parts.backups.report(options);
+  const { issues: earlyIssues, ...early } = await earlyWarnings(
+    storage,
+    { volumes, own: parts, reports: byNode },
+    options,
+  );
+  const { backups, issues: backupIssues } = await parts.backups.report(options);
   const lifecycle = await lifecycleHealth(storage.context, buckets, options);
   const encryption = await encryptionStatus(parts, options);
   const events = await parts.notifier.report(options);
   const mirror = parts.mirror?.status();
-  const state = catalog.readOnlyReason() === undefined ? parts.serving() : 'read-only';
-  const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
-  const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
+  const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
   const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
-  return {
+  const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
+  const status = {
     ...judgeSafety({
       ...facts,
       linkDegradation: sites.degradation,
       copies: (buckets.length > 0 ? buckets : [parts.identity]).map(({ copies }) => copies),
-      sharesOneDisk: hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock)),
+      sharesOneDisk: await sharesOneDisk(storage, volumes, site),
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
     ...sites.fields,
     ...facts,
     ...early,
-    warnings: [...early.warnings, ...sites.warnings, ...lifecycle.warnings, ...mirrorWarnings(mirror, buckets)],
-    problems: [
-      ...problems.map((problem) => withVolumeNames(problem, volumes)),
-      ...sites.problems,
-      ...backupProblems,
-      ...encryptionProblems(encryption, byNode),
-      ...events.problems,
-    ],
     ...{ backups, mirror, encryption, webhooks: events.webhooks, lifecycle: lifecycle.statuses },
     endpoint: parts.endpoint(),
     front: parts.front(),
     openUploads: await openUploads(storage.repair.kv, options),
     heldLocks: await countLocks(storage.context.kv, options),
     objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
-    cacheTiers: await Promise.all(parts.tiers.map(tierStatus)),
+    cacheTiers,
     jobs: siteJobs(parts, reports),
   };
+  const ofServices = [
+    ...backupIssues,
+    ...encryptionProblems(encryption, byNode),
+    ...events.issues,
+    ...lifecycle.issues,
+  ];
+  const ofCaches = [...mirrorWarnings(mirror, buckets), ...cacheTiers.flatMap(tierWarnings)];
+  return withIssues(status, [...storeIssues, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches]);
 }
 
-function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { readonly name: string }[]): string[] {
+async function countShortBlocks(
+  storage: Storage,
+  { volumes, reports }: { readonly volumes: readonly VolumeStatus[]; readonly reports: readonly NodeReport[] },
+  options: CallOptions,
+): Promise<number> {
+  const signal = options.signal ?? new AbortController().signal;
+  const known = (await countUnderReplicated(storage, signal)) + (await missedBlocks(storage, volumes, options));
+  return reports.reduce((sum, { missing }) => sum + missing, known);
+}
+
+async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[], site: SiteStatus | undefined) {
+  const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
+  const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
+  return hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock));
+}
+
+function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { readonly name: string }[]): Issue[] {
   if (mirror === undefined) return [];
   const { bucket, lastRequest } = mirror;
-  if (!buckets.some(({ name }) => name === bucket))
-    return [`The bucket for the mirror does not exist. Create it with \`copyset mb s3://${bucket}\`.`];
+  const about = { buckets: [bucket] };
+  if (!buckets.some(({ name }) => name === bucket)) {
+    const missing = 'The bucket for the mirror does not exist.';
+    return [
+      issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(`copyset mb s3://${bucket}`)}.`),
+    ];
+  }
   if (lastRequest?.error === undefined) return [];
-  return [`The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`];
+  const message = `The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`;
+  return [issue('mirror.upstream_failed', about, message)];
+}
+
+/** Reads continue without a cache tier, so its failure is only a warning. */
+function tierWarnings(tier: CacheTierStatus): Issue[] {
+  const trouble = describeTierTrouble(tier);
+  return trouble === undefined ? [] : [issue('cache.failed', {}, `Cache tier ${tier.tier}: ${trouble}`)];
 }
 
 async function siteStatus(

@@ -2,6 +2,7 @@
 
 import type { ConflictCount, ConflictingVersion, ConflictService } from '../admin/conflict-service.ts';
 import type { StoreStatus } from '../admin/contract.ts';
+import { addIssues, issue } from '../admin/issues.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, settlesWithin } from '../base/clock.ts';
 import { counted } from '../base/counted.ts';
@@ -65,9 +66,10 @@ export async function withConflicts(
     if (count === 0) return [];
     const conflicts = `${isAll ? '' : 'at least '}${counted(count, 'conflict')}`;
     const advice = `\`copyset conflicts s3://${bucket}\` shows the versions that are hidden`;
-    return `Bucket ${bucket} has ${conflicts} between writes in different sites. ${advice}.`;
+    const message = `Bucket ${bucket} has ${conflicts} between writes in different sites. ${advice}.`;
+    return issue('replication.conflicts', { buckets: [bucket] }, message);
   });
-  return { ...status, conflicts: counts, warnings: [...(status.warnings ?? []), ...warnings] };
+  return addIssues({ ...status, conflicts: counts }, warnings);
 }
 
 /** `status` waits this long for a step, which is enough for small buckets. */

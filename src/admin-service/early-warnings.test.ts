@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type TimedSite, withTimedSite } from '../../test/support/timed-site.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import { withIssues } from '../admin/issues.ts';
 import { dayMs } from '../base/units.ts';
 import { allDuties } from '../maintenance/duties.ts';
 import { GrowthRecorder } from '../maintenance/growth.ts';
@@ -10,11 +11,12 @@ import { earlyWarnings, type WarningSources } from './early-warnings.ts';
 const nothing: Observations = { slow: [], diskErrors: [] };
 
 /** The warnings of node1, if each volume has this much free space. */
-function warningsOf({ storage, disks }: TimedSite, volume: object, others: Record<string, Observations> = {}) {
+async function warningsOf({ storage, disks }: TimedSite, volume: object, others: Record<string, Observations> = {}) {
   const volumes = disks.map(({ id }, at) => ({ id, name: `v${at}`, state: 'active', freeBytes: 1e12, ...volume }));
   const reports = new Map(Object.entries(others).map(([node, observed]) => [node, { observed }]));
   const own = { site: { name: 'node1' }, observations: () => nothing };
-  return earlyWarnings(storage, { volumes: volumes as WarningSources['volumes'], own, reports });
+  const early = await earlyWarnings(storage, { volumes: volumes as WarningSources['volumes'], own, reports });
+  return withIssues({ ...early, volumes }, early.issues);
 }
 
 /** Each day, writes an object of 100 kB under the key that `keyOn` returns, and collects garbage. */

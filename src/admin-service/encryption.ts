@@ -1,5 +1,7 @@
 /** Reports missing keys, and rewraps the keys of objects. */
+
 import type { EncryptionService, EncryptionStatus } from '../admin/encryption-service.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
@@ -48,21 +50,24 @@ export async function encryptionStatus(parts: ServiceParts, options: CallOptions
 }
 
 /** Describes the problems of this node and of those that have reported. */
-export function encryptionProblems(own: EncryptionStatus, reports: ReadonlyMap<string, NodeReport>): string[] {
+export function encryptionProblems(own: EncryptionStatus, reports: ReadonlyMap<string, NodeReport>): Issue[] {
   const others = [...reports].flatMap(([node, { keys }]) => {
     if (keys === undefined) return [];
     const missingKeys = own.neededKeys.filter((id) => !keys.ids.includes(id));
-    return problemsOf(`Node ${node}`, missingKeys, keys.failures);
+    return problemsOf(node, missingKeys, keys.failures);
   });
-  return [...problemsOf('This server', own.missingKeys, own.failures), ...others];
+  return [...problemsOf(undefined, own.missingKeys, own.failures), ...others];
 }
 
-function problemsOf(server: string, missingKeys: readonly string[], failures: readonly string[]): string[] {
+function problemsOf(node: string | undefined, missingKeys: readonly string[], failures: readonly string[]): Issue[] {
+  const server = node === undefined ? 'This server' : `Node ${node}`;
   const missing =
     `${server} lacks master key ${missingKeys.join(', ')}, so it cannot read some encrypted objects. Give it the ` +
     'master key file of the server that wrote them; see `master-key-file`.';
   return [
-    ...failures.map((failure) => `${server} cannot get encryption keys: ${failure}`),
-    ...(missingKeys.length === 0 ? [] : [missing]),
+    ...failures.map((failure) =>
+      issue('encryption.keys_failed', { node }, `${server} cannot get encryption keys: ${failure}`),
+    ),
+    ...(missingKeys.length === 0 ? [] : [issue('encryption.key_missing', { node }, missing)]),
   ];
 }

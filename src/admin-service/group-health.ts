@@ -3,6 +3,7 @@
 import type { StoreStatus } from '../admin/contract.ts';
 import type { EdgeStatus } from '../admin/edge-service.ts';
 import type { GroupStatus } from '../admin/group-service.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import type { BucketReplicationStatus, LinkStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
@@ -20,8 +21,7 @@ type GroupHealth = {
     StoreStatus,
     'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes' | 'kept'
   >;
-  readonly problems: readonly string[];
-  readonly warnings: readonly string[];
+  readonly issues: readonly Issue[];
   /** The worst problem, as the end of the status summary. */
   readonly degradation: string | undefined;
 };
@@ -49,17 +49,14 @@ export async function groupHealth(
   const verified = judgeVerifications(replication);
   return {
     fields: { group, edges, replication, arbiter, unreplicated, receivedBytes, kept },
-    problems: [
-      ...roles.problems,
-      ...(group?.problems ?? []),
-      ...links.problems,
-      ...verified.problems,
+    issues: [
+      ...roles.issues,
+      ...(group?.issues ?? []),
+      ...links.issues,
+      ...verified.issues,
       ...kept.flatMap(describeMassDeletion),
-    ],
-    warnings: [
       ...unreplicated.map(describeUnreplicated),
       ...kept.flatMap(describeGivenUp),
-      ...verified.warnings,
       ...edges.flatMap(warnAboutEdge),
     ],
     degradation: roles.degradation ?? links.degradation ?? verified.degradation,
@@ -67,10 +64,17 @@ export async function groupHealth(
 }
 
 /** An edge has no data of its own, so its outage is only a warning for this site. */
-function warnAboutEdge({ name, state }: EdgeStatus): string[] {
+function warnAboutEdge({ name, state }: EdgeStatus): Issue[] {
   if (state !== 'disconnected') return [];
-  const advice = `Check its machine and its link. If it is gone or was stolen, run \`copyset edge remove ${name}\`.`;
-  return [`Edge ${name} does not call, so it may serve outdated objects. ${advice}`];
+  return [
+    issue(
+      'edge.disconnected',
+      { edge: name },
+      (offer) =>
+        `Edge ${name} does not call, so it may serve outdated objects. Check its machine and its link. If it is gone ` +
+        `or was stolen, run ${offer(`copyset edge remove ${name}`)}.`,
+    ),
+  ];
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Explains lifecycle rules, and reports the state of their passes. */
 
+import { issue } from '../admin/issues.ts';
 import type { LifecycleEffect, LifecycleService, LifecycleStatus } from '../admin/lifecycle-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { utf8 } from '../base/bytes.ts';
@@ -88,8 +89,14 @@ export async function lifecycleHealth(
     const state = endedAtMs === undefined ? 'running' : 'done';
     return { bucket, state, upToDateAtMs, ...counts, protectedVersions, problem: pass.problem ?? overdue };
   });
-  const warnings = statuses.flatMap(({ bucket, problem }) =>
-    problem === undefined ? [] : `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
+  const issues = statuses.flatMap(({ bucket, problem }) =>
+    problem === undefined
+      ? []
+      : issue(
+          'data.lifecycle_behind',
+          { buckets: [bucket] },
+          `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
+        ),
   );
-  return { statuses, warnings };
+  return { statuses, issues };
 }

@@ -1,13 +1,17 @@
 /** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
+
 import type { GroupStatus } from '../admin/group-service.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
+  bucketsOf,
   lagMsOf,
   linksOf,
   nameBuckets,
 } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
+import { remediesIn } from '../site/link/problems.ts';
 
 /** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
 const maxLagMs = 15 * 60_000;
@@ -15,7 +19,7 @@ const maxLagMs = 15 * 60_000;
 const maxListed = 5;
 
 export type LinkHealth = {
-  readonly problems: readonly string[];
+  readonly issues: readonly Issue[];
   /** The worst problem, as the end of the status summary. */
   readonly degradation: string | undefined;
 };
@@ -45,7 +49,7 @@ export function judgeLinks(
   ];
   return {
     degradation: degradations[0],
-    problems: [
+    issues: [
       ...listSome(
         stopped.map(describeStopped),
         (more) => `${counted(more, 'more link has', 'more links have')} stopped.`,
@@ -56,27 +60,35 @@ export function judgeLinks(
   };
 }
 
-/** Returns the first problems, and a line that counts the others. */
-export function listSome(problems: readonly string[], describeMore: (count: number) => string): readonly string[] {
-  const more = problems.length - maxListed;
-  if (more <= 0) return problems;
-  return [...problems.slice(0, maxListed), `${describeMore(more)} \`copyset status --details\` lists them.`];
+/** Returns the first issues, and for each code of the others one issue that counts them. */
+export function listSome(issues: readonly Issue[], describeMore: (count: number) => string): readonly Issue[] {
+  const others = [...Map.groupBy(issues.slice(maxListed), ({ code }) => code)].map(([code, same]) => {
+    const buckets = [...new Set(same.flatMap(({ about }) => about.buckets ?? []))];
+    return issue(code, { buckets }, `${describeMore(same.length)} \`copyset status --details\` lists them.`);
+  });
+  return [...issues.slice(0, maxListed), ...others];
 }
 
-function describeStopped({ bucket, from, to, problem = '' }: BucketLink): string {
-  return `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
+function describeStopped({ bucket, from, to, problem = '' }: BucketLink): Issue {
+  const message = `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
+  const commands = remediesIn(problem, { bucket, home: from, replica: to });
+  return { ...issue('replication.stopped', { site: to, buckets: [bucket] }, message), commands };
 }
 
-function describeSilent(site: string, links: readonly BucketLink[]): string {
-  return (
+function describeSilent(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'site.unreachable',
+    { site, buckets: bucketsOf(links) },
     `There is no contact with site ${site} about ${nameBuckets(links)}. ` +
-    'If that lasts, run `copyset status` there, and check that it can reach the addresses of this site.'
+      'If that lasts, run `copyset status` there, and check that it can reach the addresses of this site.',
   );
 }
 
-function describeBehind(site: string, links: readonly BucketLink[]): string {
-  return (
+function describeBehind(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'replication.behind',
+    { site, buckets: bucketsOf(links) },
     `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
-    'If it does not catch up, check the network and the bandwidth limit, which `copyset site ls` shows.'
+      'If it does not catch up, check the network and the bandwidth limit, which `copyset site ls` shows.',
   );
 }

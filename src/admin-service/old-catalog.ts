@@ -1,8 +1,8 @@
 /** Reports and accepts a catalog that was restored from an old copy. See maintenance/catalog-history.ts. */
 
 import type { StoreStatus } from '../admin/contract.ts';
+import { addIssues, issue, withIssues } from '../admin/issues.ts';
 import type { OldCatalogService } from '../admin/old-catalog.ts';
-import { withVolumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
@@ -42,16 +42,19 @@ export async function withOldCatalog(
   const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
   const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
   const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
-  const problem =
-    `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
-    'until you decide. Either start the store on the current catalog, which lacks what clients write now, or give up ' +
-    'the later changes with `copyset catalog accept-old`.';
+  const problem = issue(
+    'catalog.old',
+    {},
+    (offer) =>
+      `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
+      'until you decide. Either start the store on the current catalog, which lacks what clients write now, or ' +
+      `give up the later changes with ${offer('copyset catalog accept-old')}.`,
+  );
   return {
-    ...status,
+    ...withIssues(status, [problem, ...(status.issues ?? [])]),
     oldCatalog: { reachesMs, missingMs },
     safety: status.safety === 'safe' ? 'degraded' : status.safety,
     summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
-    problems: [problem, ...status.problems],
   };
 }
 
@@ -60,7 +63,12 @@ async function withCatalogCopies(parts: ServiceParts, status: StoreStatus, optio
   const catalogCopies = await parts.catalogCopies.status(options);
   const problems = catalogCopies
     .filter(({ isOverdue }) => isOverdue)
-    .map(({ volume, failure }) => `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`)
-    .map((problem) => withVolumeNames(problem, status.volumes));
-  return { ...status, catalogCopies, problems: [...status.problems, ...problems] };
+    .map(({ volume, failure }) =>
+      issue(
+        'catalog.copy_failed',
+        { volume },
+        `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`,
+      ),
+    );
+  return addIssues({ ...status, catalogCopies }, problems);
 }

@@ -30,7 +30,7 @@ test('missing and damaged journals are reported', async () => {
       catalog,
       readOnly: undefined,
       garbageObstacle: 'Reason.',
-    }),
+    }).map(({ message }) => message),
   ).toEqual([
     'Deleted data still occupies space. Reason.',
     'The journal on volume b is missing.',
@@ -56,5 +56,11 @@ test('a bucket with more copies than there are failure domains is reported', asy
     readOnly: undefined,
     garbageObstacle: undefined,
   });
-  expect(problems).toEqual([expect.stringContaining('Bucket wide: 4 copies need 4 failure domains, but there are 3')]);
+  expect(problems).toMatchObject([
+    {
+      code: 'volume.too_few',
+      about: { buckets: ['wide'] },
+      message: expect.stringContaining('Bucket wide: 4 copies need 4 failure domains, but there are 3'),
+    },
+  ]);
 });

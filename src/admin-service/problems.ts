@@ -1,5 +1,7 @@
-/** Describes everything that is wrong with the store, one sentence per problem. */
+/** Describes everything that is wrong with the store, one issue per problem. */
+
 import type { CatalogStatus, VolumeStatus } from '../admin/contract.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import type { LostData } from '../admin/object-data.ts';
 import type { NodeStatus } from '../admin/site-status.ts';
 import { counted } from '../base/counted.ts';
@@ -20,7 +22,7 @@ export type ProblemSources = {
   /** Volumes that were restored from an old copy and whose missing blocks are not known yet. */
   readonly restored: readonly string[];
   readonly catalog: CatalogStatus;
-  readonly readOnly: string | undefined;
+  readonly readOnly: Issue | undefined;
   readonly garbageObstacle: string | undefined;
   /** Undefined for a store on one machine. */
   readonly nodes?: readonly NodeStatus[] | undefined;
@@ -39,31 +41,34 @@ export function storeProblems({
   garbageObstacle,
   nodes = [],
   topology,
-}: ProblemSources): string[] {
+}: ProblemSources): Issue[] {
   const explained = offlineWithNode(volumes, nodes);
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
-    ...(readOnly === undefined ? [] : [`Writes are rejected: ${readOnly}`]),
+    ...(readOnly === undefined ? [] : [readOnly]),
     ...lostData(lost),
     ...nodeProblems(nodes, volumes),
-    ...(topology === undefined ? [] : [topology]),
+    ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
     ...buckets.flatMap((bucket) => unmetRule(storage, bucket)),
     ...volumes
       .filter((volume) => !explained.includes(volume))
       .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
-      .map(({ id, path, state, reason }) => `Volume ${id} at ${path} is ${state}: ${reason ?? ''}`),
+      .map(unusableVolume),
     ...volumes.filter(({ isLost, node = '' }) => isLost && !lostNodes.includes(node)).map(lostVolume),
-    ...(garbageObstacle === undefined ? [] : [`Deleted data still occupies space. ${garbageObstacle}`]),
-    ...restored.map((id) => `Volume ${id} was restored from an old copy. Searching for its missing blocks.`),
+    ...(garbageObstacle === undefined
+      ? []
+      : [issue('data.not_collected', {}, `Deleted data still occupies space. ${garbageObstacle}`)]),
+    ...restored.map((id) =>
+      issue(
+        'data.searching',
+        { volume: id },
+        `Volume ${id} was restored from an old copy. Searching for its missing blocks.`,
+      ),
+    ),
     ...[spaceProblem(catalog.space)].filter((problem) => problem !== undefined),
     ...singleJournal(volumes, catalog),
-    ...catalog.journals
-      .filter(({ state }) => state !== 'ok')
-      .map(({ volume, state, reason }) => `The journal on volume ${volume} is ${state}${reason ? `: ${reason}` : '.'}`),
-    ...catalog.journals.flatMap(({ volume, damage }) =>
-      damage === undefined ? [] : `The journal on volume ${volume} is damaged: ${damage}`,
-    ),
+    ...failedJournals(catalog),
   ];
 }
 
@@ -72,34 +77,64 @@ export function describeLoss({ objects, blocks }: LostData): string {
   return `${counted(blocks, 'block has', 'blocks have')} no intact copy, which affects ${counted(objects, 'object')}`;
 }
 
-function lostData(lost: LostData | undefined): string[] {
-  if (lost === undefined) return ['Some data may have no copy on the available volumes. The search for it is running.'];
+function lostData(lost: LostData | undefined): Issue[] {
+  const searching = 'Some data may have no copy on the available volumes. The search for it is running.';
+  if (lost === undefined) return [issue('data.searching', {}, searching)];
   if (lost.objects === 0) return [];
   return [
-    `${describeLoss(lost)}. \`copyset object lost\` lists them. Bring back a volume or node that has a copy, or ` +
-      'run `copyset backup restore URL s3://BUCKET`, or upload these objects again with ' +
-      '`copyset sync --force DIRECTORY s3://BUCKET/PREFIX`, or delete them. ' +
-      'A cache may still have some: `copyset export` saves what can be read.',
+    issue(
+      'data.lost',
+      {},
+      (offer) =>
+        `${describeLoss(lost)}. \`copyset object lost\` lists them. Bring back a volume or node that has a copy, or ` +
+        `run ${offer('copyset backup restore URL s3://BUCKET')}, or upload these objects again with ` +
+        `${offer('copyset sync --force DIRECTORY s3://BUCKET/PREFIX')}, or delete them. ` +
+        'A cache may still have some: `copyset export` saves what can be read.',
+    ),
   ];
 }
 
-function lostVolume({ id, path, reason }: VolumeStatus): string {
-  const remedy = isUrl(path)
-    ? 'It is used again when its storage engine works.'
-    : `Put in a new disk and run \`copyset volume replace ${id}\`.`;
-  const otherwise = `To do without it, run \`copyset volume forget ${id}\`.`;
-  return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
+function unusableVolume({ id, node, path, state, reason = '' }: VolumeStatus): Issue {
+  const code = state === 'full' ? 'volume.full' : 'volume.offline';
+  return issue(code, { volume: id, node }, `Volume ${id} at ${path} is ${state}: ${reason}`);
+}
+
+function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
+  return issue('volume.lost', { volume: id, node }, (offer) => {
+    const remedy = isUrl(path)
+      ? 'It is used again when its storage engine works.'
+      : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}.`;
+    const otherwise = `To do without it, run ${offer(`copyset volume forget ${id}`)}.`;
+    return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
+  });
+}
+
+function failedJournals({ journals }: CatalogStatus): Issue[] {
+  const failed = (volume: string, text: string) =>
+    issue('catalog.journal_failed', { volume }, `The journal on volume ${volume} is ${text}`);
+  return [
+    ...journals
+      .filter(({ state }) => state !== 'ok')
+      .map(({ volume, state, reason }) => failed(volume, `${state}${reason ? `: ${reason}` : '.'}`)),
+    ...journals.flatMap(({ volume, damage }) => (damage === undefined ? [] : failed(volume, `damaged: ${damage}`))),
+  ];
 }
 
 /**
  * Warns if the catalog has only one journal while data is in storage engines. The copies in those engines make the
  * store look safer than it is.
  */
-function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogStatus): string[] {
+function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogStatus): Issue[] {
   if (journals.length !== 1 || !volumes.some(({ path }) => isUrl(path))) return [];
   return [
-    'The catalog has only one journal, because storage engines cannot hold one. Without the catalog, the data in ' +
-      'them cannot be read. Add two disks with `copyset volume add PATH`, or run `copyset catalog migrate`.',
+    issue(
+      'catalog.one_journal',
+      {},
+      (offer) =>
+        'The catalog has only one journal, because storage engines cannot hold one. Without the catalog, the data in ' +
+        `them cannot be read. Add two disks with ${offer('copyset volume add PATH')}, ` +
+        `or run \`copyset catalog migrate\`.`,
+    ),
   ];
 }
 
@@ -107,7 +142,7 @@ function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogSt
  * Warns if there are fewer failure domains than copies, for the store's default and for buckets with other settings.
  * Then some copies are either missing or in the same domain.
  */
-function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): string[] {
+function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): Issue[] {
   const { copies: usual } = storage.context.bucketDefaults;
   const byClass = Map.groupBy(buckets, classOf);
   return [...new Set([usual, ...byClass.keys()])].flatMap((classId) => {
@@ -118,9 +153,14 @@ function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): strin
     if (domains >= copies) return [];
     const [first, ...others] = classId === usual ? [] : (byClass.get(classId) ?? []);
     const more = others.length === 0 ? '' : ` and ${counted(others.length, 'other')}`;
-    return (
-      `${first === undefined ? '' : `Bucket ${first.name}${more}: `}${copies} copies need ${copies} failure domains, ` +
-      `but there are ${domains}. Add ${copies - domains} more with \`copyset volume add PATH\`.`
+    const about = { buckets: (byClass.get(classId) ?? []).map(({ name }) => name) };
+    return issue(
+      'volume.too_few',
+      about,
+      (offer) =>
+        `${first === undefined ? '' : `Bucket ${first.name}${more}: `}${copies} copies need ${copies} failure ` +
+        `domains, ` +
+        `but there are ${domains}. Add ${copies - domains} more with ${offer('copyset volume add PATH')}.`,
     );
   });
 }
@@ -128,13 +168,19 @@ function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): strin
 /**
  * Warns if there are too few volumes for a bucket's placement rule. Other volumes store those copies in the meantime.
  */
-function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): string[] {
+function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[] {
   const { rule = [] } = layouts.known(classOf(bucket)) ?? {};
   const kinds = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? kindOf(entry) : []));
   const unmet = rule.find(({ kind, copies }) => kinds.filter((each) => each === kind).length < copies);
   if (unmet === undefined) return [];
   return [
-    `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. ` +
-      'Other volumes store these copies until you add one or change `copyset bucket placement`.',
+    issue(
+      'volume.kind_missing',
+      { buckets: [bucket.name] },
+      (offer) =>
+        `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. Other volumes store ` +
+        `these copies until you add one with ${offer(`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
+        '`copyset bucket placement`.',
+    ),
   ];
 }

@@ -1,10 +1,12 @@
 /** Says what is wrong with the homes and standbys of replicated buckets, and which writes wait for an operator. */
+import { type Issue, issue } from '../admin/issues.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
-import { nameBuckets } from '../admin/replication-status.ts';
+import { bucketsOf, nameBuckets } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 import { type LinkHealth, listSome } from './link-problems.ts';
 
 type Buckets = readonly BucketReplicationStatus[];
+type BucketIssue = { readonly bucket: string; readonly found: Issue };
 
 export function judgeRoles(
   replication: Buckets,
@@ -12,8 +14,10 @@ export function judgeRoles(
 ): LinkHealth {
   const restored = replication.filter(({ hold }) => hold === 'restored');
   const unprotected = replication.filter(({ standby }) => standby !== undefined && standby.state !== 'ready');
-  const isAboutArbiter = (problem: string) => arbiter?.failure !== undefined && problem.includes(arbiter.failure);
-  const withProblem = replication.filter(({ problem }) => problem !== undefined && !isAboutArbiter(problem));
+  // An arbiter that is down is one problem, and not one for each bucket.
+  const ofBuckets = replication
+    .flatMap(({ bucket, issues = [] }) => issues.map((found) => ({ bucket, found })))
+    .filter(({ found }) => found.code !== 'arbiter.failed' || arbiter?.failure === undefined);
   const blocked = replication.filter((status) => status.home === self && isWaitingForStandby(status));
   const byStandby = (buckets: Buckets) => [...Map.groupBy(buckets, ({ standby }) => standby?.site ?? '')];
   const degradations = [
@@ -22,9 +26,9 @@ export function judgeRoles(
   ];
   return {
     degradation: degradations.find((each) => each !== false),
-    problems: [
+    issues: [
       ...listSome(
-        [...Map.groupBy(withProblem, causeOf).values()].map(describeShared),
+        [...Map.groupBy(ofBuckets, causeOf).values()].flatMap(describeShared),
         (more) => `${counted(more, 'more problem affects', 'more problems affect')} buckets.`,
       ),
       ...byStandby(blocked).map(([site, buckets]) => describeBlocked(site, buckets)),
@@ -35,14 +39,19 @@ export function judgeRoles(
 }
 
 /** Returns the problem without the bucket's name, so that a site that is down is one problem for all its buckets. */
-function causeOf({ bucket, problem = '' }: BucketReplicationStatus): string {
-  return problem.replace(/(bucket|failover|rejoin) ([a-z0-9.-]*[a-z0-9])/gi, (all, word, name) =>
+function causeOf({ bucket, found }: BucketIssue): string {
+  return found.message.replace(/(bucket|failover|rejoin) ([a-z0-9.-]*[a-z0-9])/gi, (all, word, name) =>
     name === bucket ? word : all,
   );
 }
 
-function describeShared([first, ...others]: Buckets): string {
-  return `${first?.problem}${others.length === 0 ? '' : ` The same holds for ${nameBuckets(others)}.`}`;
+function describeShared(same: readonly BucketIssue[]): Issue[] {
+  const others = same.length === 1 ? '' : ` The same holds for ${nameBuckets(same.slice(1))}.`;
+  return same.slice(0, 1).map(({ found }) => ({
+    ...found,
+    message: found.message + others,
+    about: { ...found.about, buckets: bucketsOf(same) },
+  }));
 }
 
 function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boolean {
@@ -50,34 +59,52 @@ function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boole
   return links.some(({ to, state }) => to === standby.site && (state === 'unreachable' || state === 'stopped'));
 }
 
-function describeBlocked(site: string, buckets: Buckets): string {
-  return (
-    `Writes to ${nameBuckets(buckets)} fail, because the standby, site ${site}, does not confirm them. To accept ` +
-    'writes that can be lost with this site, run `copyset bucket replicate BUCKET --standby none --failover manual`.'
+function describeBlocked(site: string, buckets: Buckets): Issue {
+  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby none --failover manual`;
+  return issue(
+    'replication.standby_unreachable',
+    { site, buckets: bucketsOf(buckets) },
+    (offer) =>
+      `Writes to ${nameBuckets(buckets)} fail, because the standby, site ${site}, does not confirm them. To accept ` +
+      `writes that can be lost with this site, run ${offer(command)}${andOthers(buckets)}.`,
   );
 }
 
-function describeUnprotected(site: string, buckets: Buckets): string {
-  return (
-    `${nameBuckets(buckets)} ${buckets.length === 1 ? 'is' : 'are'} unprotected: the standby, site ${site}, is not ` +
-    'ready, so acknowledged writes can be lost with the home, and there is no automatic failover. The standby gets ' +
-    'ready by itself when it is reachable and has caught up. If it stays down, choose another one at the home with ' +
-    '`copyset bucket replicate BUCKET --standby SITE`.'
+function describeUnprotected(site: string, buckets: Buckets): Issue {
+  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby SITE`;
+  return issue(
+    'replication.standby_not_ready',
+    { site, buckets: bucketsOf(buckets) },
+    (offer) =>
+      `${nameBuckets(buckets)} ${buckets.length === 1 ? 'is' : 'are'} unprotected: the standby, site ${site}, is not ` +
+      'ready, so acknowledged writes can be lost with the home, and there is no automatic failover. The standby gets ' +
+      'ready by itself when it is reachable and has caught up. If it stays down, choose another one at the home with ' +
+      `${offer(command, { site: buckets[0]?.home })}${andOthers(buckets)}.`,
   );
 }
 
-function describeArbiter(url: string, failure: string): string {
-  return (
+function andOthers(buckets: Buckets): string {
+  return buckets.length === 1 ? '' : ', and do the same for the other buckets';
+}
+
+function describeArbiter(url: string, failure: string): Issue {
+  return issue(
+    'arbiter.failed',
+    {},
     `The arbiter ${url} cannot be used: ${failure.replace(/\.$/, '')}. Reads and writes continue, but no bucket ` +
-    'fails over by itself. Check that the database runs, the address and the password in `arbiter`, and firewalls.'
+      'fails over by itself. Check that the database runs, the address and the password in `arbiter`, and firewalls.',
   );
 }
 
 /** Such writes are a warning and no problem, because the replication works and nothing more can be lost. */
-export function describeUnreplicated({ bucket, versions, isAll }: UnreplicatedWrites): string {
-  return (
-    `s3://${bucket} has ${isAll ? '' : 'more than '}${counted(versions, 'write')} that a rejoin has set aside, ` +
-    `because the home did not know them. List them with \`copyset ls -r --versions s3://${bucket}\`, copy back what ` +
-    `you need, and then run \`copyset rm -r --versions s3://${bucket}\`.`
+export function describeUnreplicated({ bucket, versions, isAll }: UnreplicatedWrites): Issue {
+  return issue(
+    'replication.set_aside',
+    { buckets: [bucket] },
+    (offer) =>
+      `s3://${bucket} has ${isAll ? '' : 'more than '}${counted(versions, 'write')} that a rejoin has set aside, ` +
+      `because the home did not know them. List them with \`copyset ls -r --versions s3://${bucket}\`, ` +
+      `copy back what ` +
+      `you need, and then run ${offer(`copyset rm -r --versions s3://${bucket}`)}.`,
   );
 }

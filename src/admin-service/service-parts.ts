@@ -5,6 +5,7 @@ import type { CatalogService } from '../admin/catalog-service.ts';
 import type { ConsoleService } from '../admin/console-service.ts';
 import type { CatalogStatus, ServingState, StoreStatus } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
+import type { Issue } from '../admin/issues.ts';
 import type { MirrorStatus } from '../admin/mirror-status.ts';
 import type { CatalogCopies } from '../backup/catalog-copy/copies.ts';
 import type { Backups } from '../backup/service/backups.ts';
@@ -35,7 +36,7 @@ export type ServiceParts = {
   readonly catalogCopies: Pick<CatalogCopies, 'status'>;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
-  readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyReason(): string | undefined };
+  readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyIssue(): Issue | undefined };
   /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
   readonly garbageObstacle: () => string | undefined;
   readonly observations: () => Observations;

@@ -1,5 +1,7 @@
 /** The part of `status` that describes the nodes of a site. */
+
 import type { VolumeStatus } from '../admin/contract.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import type { BalancedNode } from '../admin/node-service.ts';
 import type { Absence, Backend, NodeStatus } from '../admin/site-status.ts';
 import { counted } from '../base/counted.ts';
@@ -82,27 +84,37 @@ export function offlineWithNode(volumes: readonly VolumeStatus[], nodes: readonl
 }
 
 /** A node without disks that is down is not a problem, because nothing depends on it. */
-export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly VolumeStatus[]): string[] {
+export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly VolumeStatus[]): Issue[] {
   const offline = offlineWithNode(volumes, nodes);
   return nodes.flatMap(({ name, state, address, disks, absence }) => {
     const count = offline.filter(({ node }) => node === name).length;
     const missedBy = nodes.flatMap((other) => (other.cannotReach.includes(name) ? other.name : []));
     if (missedBy.length > 0)
-      return (
+      return issue(
+        'node.unreachable',
+        { node: name },
         `Node ${name} does not answer ${missedBy.join(', ')} at ${address}. If it is running, check the network and ` +
-        'firewalls; the option node-listen sets that address.'
+          'firewalls; the option node-listen sets that address.',
       );
     if (disks === 'lost' && state === 'down') {
-      const forget = `If it is gone for good, run \`copyset node forget ${name}\`.`;
       const takesBack = volumes.some(({ node, isLost }) => node === name && isLost);
       const ifBack = takesBack ? 'It is used again if it returns. ' : '';
-      return `Node ${name} was given up, and its copies go to the other nodes. ${ifBack}${forget}`;
+      return issue(
+        'node.lost',
+        { node: name },
+        (offer) =>
+          `Node ${name} was given up, and its copies go to the other nodes. ${ifBack}` +
+          `If it is gone for good, run ${offer(`copyset node forget ${name}`)}.`,
+      );
     }
     if (count === 0) return [];
-    if (state === 'starting') return `Node ${name} is starting and has not opened its volumes yet.`;
-    return (
+    if (state === 'starting')
+      return issue('node.down', { node: name }, `Node ${name} is starting and has not opened its volumes yet.`);
+    return issue(
+      'node.down',
+      { node: name },
       `Node ${name} is down, so ${counted(count, 'volume is', 'volumes are')} offline. Start it again; it then gets ` +
-      `the copies that it has missed.${describeAbsence(absence)}`
+        `the copies that it has missed.${describeAbsence(absence)}`,
     );
   });
 }

@@ -1,5 +1,6 @@
 /** Says what the last verifications between sites have found. */
-import { type BucketReplicationStatus, nameBuckets } from '../admin/replication-status.ts';
+import { issue } from '../admin/issues.ts';
+import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 
 export function judgeVerifications(replication: readonly BucketReplicationStatus[]) {
@@ -8,18 +9,26 @@ export function judgeVerifications(replication: readonly BucketReplicationStatus
   );
   const bySites = (chosen: typeof results) => [...Map.groupBy(chosen, ({ sites }) => sites)];
   const different = bySites(results.filter(({ differences }) => differences > 0));
-  return {
-    problems: different.map(([sites, affected]) => {
-      const count = affected.reduce((sum, { differences }) => sum + differences, 0);
-      return (
+  const problems = different.map(([sites, affected]) => {
+    const count = affected.reduce((sum, { differences }) => sum + differences, 0);
+    return issue(
+      'replication.differs',
+      { site: affected[0]?.replica, buckets: bucketsOf(affected) },
+      (offer) =>
         `The last verification found ${counted(count, 'difference')} between sites ${sites} in ` +
-        `${nameBuckets(affected)}. \`copyset site verify\` lists them, and --repair fixes them.`
-      );
-    }),
-    warnings: bySites(results.filter(({ isOverdue }) => isOverdue)).map(([sites, affected]) => {
-      const reason = affected.find(({ error }) => error !== undefined)?.error ?? 'Run `copyset site verify`.';
-      return `The verification of ${nameBuckets(affected)} between sites ${sites} is overdue. ${reason}`;
-    }),
-    degradation: different.map(([sites]) => `sites ${sites} differ`)[0],
-  };
+        `${nameBuckets(affected)}. ` +
+        `\`copyset site verify\` lists them, and ${offer('copyset site verify --repair')} fixes them.`,
+    );
+  });
+  const warnings = bySites(results.filter(({ isOverdue }) => isOverdue)).map(([sites, affected]) => {
+    const reason = affected.find(({ error }) => error !== undefined)?.error?.replace(/\.?$/, '. ') ?? '';
+    return issue(
+      'replication.unverified',
+      { site: affected[0]?.replica, buckets: bucketsOf(affected) },
+      (offer) =>
+        `The verification of ${nameBuckets(affected)} between sites ${sites} is overdue. ${reason}` +
+        `Run ${offer('copyset site verify')}.`,
+    );
+  });
+  return { issues: [...problems, ...warnings], degradation: different.map(([sites]) => `sites ${sites} differ`)[0] };
 }

@@ -13,6 +13,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import type { ObjectLockSetting } from '../base/object-lock.ts';
 import type { BackupService, BackupStatus } from './backup-service.ts';
+import type { CacheTierStatus } from './cache-tiers.ts';
 import type { CatalogService } from './catalog-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { ConsoleService } from './console-service.ts';
@@ -20,6 +21,7 @@ import type { EarlyWarnings } from './early-warnings.ts';
 import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
+import type { Issue } from './issues.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
 import type { LocalityService } from './locality-service.ts';
@@ -101,6 +103,7 @@ export type CatalogStatus = {
   readonly space?: { readonly usedBytes: number; readonly fileBytes: number; readonly quotaBytes: number };
 };
 
+export type { CacheTierStatus } from './cache-tiers.ts';
 export type { Finding, JobKind, JobProgress } from './job-progress.ts';
 
 export type ServingState = 'starting' | 'serving' | 'read-only' | 'draining';
@@ -112,19 +115,6 @@ export type OpenUploads = {
   /** False if there are too many parts to count them all. */
   readonly isAll: boolean;
 };
-
-export type CacheTierStatus = {
-  /** The tier's URL, without the password. */
-  readonly tier: string;
-  readonly hits: number;
-  readonly misses: number;
-  /** Servers that do not answer. Reads continue without them. */
-  readonly offline: readonly ServerProblem[];
-  /** Servers that serve reads but do not accept new data. Undefined from an older server. */
-  readonly readOnly?: readonly ServerProblem[];
-};
-
-type ServerProblem = { readonly server: string; readonly reason: string };
 
 /**
  * `safe`: all configured copies exist, even if that is only one. `degraded`: everything can be read, but copies are
@@ -142,8 +132,12 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly accountId: string;
   readonly version: string;
   readonly state: ServingState;
-  /** One sentence for each problem; empty if the store is healthy. */
+  /** The problems and warnings, each with a stable code. Older Copyset servers omit this field. */
+  readonly issues?: readonly Issue[];
+  /** The messages of the issues that are problems; empty if the store is healthy. */
   readonly problems: readonly string[];
+  /** The messages of the issues that are warnings. */
+  readonly warnings?: readonly string[];
   readonly endpoint: string;
   /** URL of the admin API's port. Older Copyset servers omit this field. */
   readonly admin?: string | undefined;

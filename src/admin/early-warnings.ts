@@ -41,8 +41,6 @@ export type SpaceForecast = {
 };
 
 export type EarlyWarnings = {
-  /** Each warning says what needs attention soon and what to do about it. Unlike a problem, it is not a failure. */
-  readonly warnings: readonly string[];
   readonly slow: readonly SlowPart[];
   /** Only the disks that have errors. */
   readonly diskErrors: readonly DiskErrorStatus[];

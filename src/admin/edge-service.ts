@@ -1,5 +1,7 @@
 /** The part of the admin API about edges. The guarantees of contract.ts apply. */
+
 import type { CallOptions } from '../base/async/abort.ts';
+import type { Issue } from './issues.ts';
 import type { JobProgress } from './job-progress.ts';
 
 export type EdgeUsage = {
@@ -42,6 +44,8 @@ export type StatusAtEdge = EdgeUsage & {
   readonly pins: readonly EdgePin[];
   /** The bytes of blocks that this process has received since it started. */
   readonly receivedBytes: number;
+  /** Older edges omit this field. */
+  readonly issues?: readonly Issue[];
   readonly problems: readonly string[];
 };
 

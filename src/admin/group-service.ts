@@ -1,5 +1,7 @@
 /** The part of the admin API that connects sites to a group. The guarantees of contract.ts apply. */
+
 import type { CallOptions } from '../base/async/abort.ts';
+import type { Issue } from './issues.ts';
 
 /** A site of the group, as the node that was asked sees it. */
 export type GroupSiteStatus = {
@@ -29,7 +31,9 @@ export type GroupStatus = {
   readonly sites: readonly GroupSiteStatus[];
   /** The invitations that can still be used. Only the home has any. */
   readonly invitations: readonly { readonly name: string; readonly expiresAtMs: number }[];
-  /** Full sentences that say what is wrong and what to do. */
+  /** Older Copyset servers omit this field. */
+  readonly issues?: readonly Issue[];
+  /** The messages of the issues. */
   readonly problems: readonly string[];
 };
 

@@ -1,6 +1,7 @@
 /** The state of replication between sites, as the admin API reports it. */
 
 import { counted } from '../base/counted.ts';
+import type { Issue } from './issues.ts';
 import type { LastVerification } from './verification.ts';
 
 /**
@@ -53,6 +54,8 @@ export type BucketReplicationStatus = {
   readonly hold?: 'moving' | 'taking-over' | 'restored' | undefined;
   /** Full sentences that say what is wrong with the home or the arbiter, and what to do. */
   readonly problem?: string | undefined;
+  /** The parts of `problem`, with their codes. Older Copyset servers omit this field. */
+  readonly issues?: readonly Issue[];
 };
 
 /** A change of a bucket's home, as it happened or as it would happen. */
@@ -118,6 +121,11 @@ export function lagMsOf({ watermarkMs }: LinkStatus, nowMs: number): number | un
 
 /** Names up to three buckets, such as `s3://a, s3://b`, or else counts them. Each bucket counts once. */
 export function nameBuckets(items: readonly { readonly bucket: string }[]): string {
-  const names = [...new Set(items.map(({ bucket }) => `s3://${bucket}`))];
+  const names = bucketsOf(items).map((bucket) => `s3://${bucket}`);
   return names.length <= 3 ? names.join(', ') : counted(names.length, 'bucket');
+}
+
+/** Returns each bucket's name once. */
+export function bucketsOf(items: readonly { readonly bucket: string }[]): string[] {
+  return [...new Set(items.map(({ bucket }) => bucket))];
 }

@@ -2,6 +2,7 @@
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
+import { type Issue, issue } from './issues.ts';
 
 /** A `paused` target waits for something in this store, such as the scan of a replica. */
 export type TargetState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'full' | 'read-only' | 'paused';
@@ -72,8 +73,7 @@ export function targetLagMs({ handledMs }: TargetStatus, nowMs: number): number 
 /** A target that is further behind is a problem. Links and the alert CopysetTargetLag have the same limit. */
 const maxLagMs = 15 * 60_000;
 
-/** Returns one sentence for each problem of the target. */
-export function targetProblems(target: TargetStatus, nowMs: number): string[] {
+export function targetIssues(target: TargetStatus, nowMs: number): Issue[] {
   const { name, problem, uncopiedObjects } = target;
   const behind =
     `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
@@ -82,8 +82,10 @@ export function targetProblems(target: TargetStatus, nowMs: number): string[] {
     `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}. ` +
     `\`copyset target ls ${name}\` lists the reasons.`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
+  const about = { target: name, buckets: [target.bucket] };
   return [
-    ...(problem !== undefined ? [problem] : isBehind ? [behind] : []),
-    ...(uncopiedObjects > 0 ? [uncopied] : []),
+    ...(problem === undefined ? [] : [issue('target.stopped', about, problem)]),
+    ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
+    ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
   ];
 }

@@ -6,6 +6,7 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
+import { shellWord } from '../base/shell-word.ts';
 import { addBucket, changeBucket, findBucket } from '../catalog/buckets.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
 import { withRulesDisabled } from '../catalog/lifecycle/rules.ts';
@@ -37,7 +38,8 @@ export type OpenedBucket = {
 
 /** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
 export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRestore): string {
-  return `URL s3://${bucket}/${prefix} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
+  const source = shellWord(`s3://${bucket}/${prefix}`);
+  return `URL ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
 }
 
 /** Rejects with `precondition_failed` if another restore has created the bucket and has not ended. */

@@ -1,10 +1,11 @@
 /** Connects a command to the admin API: over the network with --admin-url, and otherwise through the data directory. */
+
 import { readFileSync } from 'node:fs';
 import { isAbsolute } from 'node:path';
 import { connectAdmin } from '../admin/client.ts';
 import { CopysetError } from '../base/errors.ts';
+import { shellWord } from '../base/shell-word.ts';
 import type { Command, CommandContext } from '../command/command.ts';
-import { shellWord } from '../command/print.ts';
 import type { Terminal } from '../command/terminal.ts';
 import type { OptionName } from '../config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../config/resolve.ts';

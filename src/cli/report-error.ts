@@ -2,10 +2,11 @@
  * Prints an error with a hint on how to solve it, and selects the exit code. The hint is omitted if the message already
  * says what to do.
  */
+
 import { getSystemErrorMap } from 'node:util';
 import { CopysetError, type ErrorCode, type ErrorKind, toCopysetError } from '../base/errors.ts';
+import { shellWord } from '../base/shell-word.ts';
 import { type ExitCode, exitCodes } from '../command/command.ts';
-import { shellWord } from '../command/print.ts';
 import type { Terminal } from '../command/terminal.ts';
 
 const exitCodeOf: Readonly<Record<ErrorKind, ExitCode>> = {

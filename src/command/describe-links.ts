@@ -1,8 +1,10 @@
 /** Describes the links and conflicts between sites, for the command line and the console. */
+
 import type { Conflict } from '../admin/conflict-service.ts';
 import type { LinkStatus } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
-import { printBytes, printDuration, shellWord } from './print.ts';
+import { shellWord } from '../base/shell-word.ts';
+import { printBytes, printDuration } from './print.ts';
 
 /** These states are in the order from the worst to the best. */
 const stateTexts = {

@@ -1,5 +1,7 @@
 /** Connects the parts of an edge. docs/decisions/edges.md explains the design. */
+
 import type { EdgeService, StatusAtEdge } from '../admin/edge-service.ts';
+import { type Issue, issue, messagesOf } from '../admin/issues.ts';
 import { present } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { settlesWithin } from '../base/clock.ts';
@@ -125,21 +127,34 @@ function statusOf(parts: Parts): ReturnType<Edge['status']> {
     removed: `Edge ${token.name} was removed at its upstream, and has deleted its data.`,
   }[state];
   const facts = { edge: token.name, summary, state, upstream: addresses, buckets, pins: list, receivedBytes } as const;
-  return { ...facts, ...usageOf(parts, list), problems: problemsOf(parts) };
+  const issues = problemsOf(parts);
+  return { ...facts, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
 }
 
-function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): string[] {
-  if (view.isRemoved) return ['To use this machine again, start it with a new token from `copyset edge add`.'];
+function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): Issue[] {
+  if (view.isRemoved)
+    return [issue('edge.removed', {}, 'To use this machine again, start it with a new token from `copyset edge add`.')];
   const old = view.buckets().filter(({ viewAgeMs = 0 }) => viewAgeMs > oldViewMs && upstream.failure === undefined);
   const refused =
     'The upstream does not accept the token. If it has forgotten this edge, run `copyset edge add` there.';
+  const { failure } = upstream;
   return [
-    upstream.failure && `${upstream.failure.message}.${upstream.failure.code === 'site.refused' ? ` ${refused}` : ''}`,
-    view.failure && `The list of objects cannot be stored: ${view.failure.message}.`,
-    cache.failure && `Blocks cannot be stored: ${cache.failure.message}. Check the disk, or lower --budget.`,
-    pins.space.neededBytes > pins.maxBytes &&
-      'The pinned objects no longer fit. Unpin some with `copyset warmup --evict`, or raise --budget.',
+    failure &&
+      issue('edge.upstream_failed', {}, `${failure.message}.${failure.code === 'site.refused' ? ` ${refused}` : ''}`),
+    view.failure && issue('edge.disk_failed', {}, `The list of objects cannot be stored: ${view.failure.message}.`),
+    cache.failure &&
+      issue(
+        'edge.disk_failed',
+        {},
+        `Blocks cannot be stored: ${cache.failure.message}. Check the disk, or lower --budget.`,
+      ),
     ...pins.problems(),
-    ...old.map(({ name }) => `The view of bucket ${name} is old. The edge is scanning, or its upstream is behind.`),
-  ].filter((problem) => typeof problem === 'string');
+    ...old.map(({ name }) =>
+      issue(
+        'edge.upstream_failed',
+        { buckets: [name] },
+        `The view of bucket ${name} is old. The edge is scanning, or its upstream is behind.`,
+      ),
+    ),
+  ].filter((problem) => problem !== undefined);
 }

@@ -3,7 +3,9 @@
  * works out the blocks again and loads the new ones. Pins can take nine tenths of the budget, because other reads need
  * room, too. If their objects grow beyond that, the older pins go first, and `status` reports the rest.
  */
+
 import type { EdgePin, Warmup } from '../admin/edge-service.ts';
+import { type Issue, issue } from '../admin/issues.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
@@ -12,6 +14,7 @@ import { compareBytes, fromUtf8, utf8 } from '../base/bytes.ts';
 import type { Clock } from '../base/clock.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { shellWord } from '../base/shell-word.ts';
 import { MiB } from '../base/units.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
@@ -101,9 +104,24 @@ export class Pins {
     return this.#planned.plans.map((plan) => this.#describe(plan));
   }
 
-  /** Returns a sentence for each pin that has encrypted objects. */
-  problems(): string[] {
-    return this.#planned.plans.filter(({ encrypted }) => encrypted > 0).map((plan) => `${describeEncrypted(plan)}.`);
+  /** Returns an issue for each pin that has encrypted objects, and one if the pins do not fit. */
+  problems(): Issue[] {
+    const { plans, neededBytes } = this.#planned;
+    const unmet = (plan: Plan, cause: string) =>
+      issue(
+        'edge.pin_unmet',
+        { buckets: [plan.bucket] },
+        (offer) => `${cause} ${offer(`copyset warmup ${shellWord(describe(plan))} --evict`)}.`,
+      );
+    const tooLarge = neededBytes > this.maxBytes ? plans.slice(-1) : [];
+    return [
+      ...tooLarge.map((plan) =>
+        unmet(plan, 'The pinned objects no longer fit. Raise --budget, or unpin some, such as with'),
+      ),
+      ...plans
+        .filter(({ encrypted }) => encrypted > 0)
+        .map((plan) => unmet(plan, `${describeEncrypted(plan)}. Unpin it with`)),
+    ];
   }
 
   /** Says that the versions with these catalog keys have changed. Without keys, any may have. */

@@ -1,4 +1,5 @@
 /** Runs the jobs that deliver events and limit their queues. In a site of several nodes, the coordinator runs them. */
+import { type Issue, issue } from '../admin/issues.ts';
 import type { WebhookStatus } from '../admin/webhook-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
@@ -56,7 +57,7 @@ export class Notifier {
   }
 
   /** The report comes from the catalog, so all nodes give the same one. */
-  async report(options: CallOptions): Promise<{ webhooks: WebhookStatus[]; problems: string[] }> {
+  async report(options: CallOptions): Promise<{ webhooks: WebhookStatus[]; issues: Issue[] }> {
     const { kv, clock } = this.#parts;
     const webhooks: WebhookStatus[] = [];
     for (const name of await this.#names(options)) {
@@ -72,7 +73,7 @@ export class Notifier {
         gap: hasDroppedLately(queue, clock.wallMs()) ? { fromMs, toMs } : undefined,
       });
     }
-    return { webhooks, problems: webhooks.flatMap(problemsOf) };
+    return { webhooks, issues: webhooks.flatMap(problemsOf) };
   }
 
   #start(name: string, pauseMs: number, work: (options: CallOptions) => Promise<void>): void {
@@ -104,18 +105,19 @@ export class Notifier {
   }
 }
 
-function problemsOf({ name, waiting, delayMs, error, gap }: WebhookStatus): string[] {
+function problemsOf({ name, waiting, delayMs, error, gap }: WebhookStatus): Issue[] {
   const problems = [];
   if (delayMs >= lateMs) {
     const reason = error ?? 'it accepts them more slowly than they are created';
-    problems.push(`${counted(waiting, 'event waits', 'events wait')} for webhook ${name}: ${reason}.`);
+    const message = `${counted(waiting, 'event waits', 'events wait')} for webhook ${name}: ${reason}.`;
+    problems.push(issue('webhook.behind', { webhook: name }, message));
   }
   if (gap !== undefined) {
     const [from, to] = [gap.fromMs, gap.toMs].map((ms) => new Date(ms).toISOString());
-    problems.push(
+    const message =
       `Webhook ${name} has missed events from ${from} to ${to}, because too many were waiting or they waited too ` +
-        'long. Its receiver must list the buckets to catch up. This warning ends a day after the last loss.',
-    );
+      'long. Its receiver must list the buckets to catch up. This problem ends a day after the last loss.';
+    problems.push(issue('webhook.missed_events', { webhook: name }, message));
   }
   return problems;
 }

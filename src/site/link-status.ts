@@ -1,5 +1,6 @@
 /** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
 
+import { type Issue, issue } from '../admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketId } from '../base/ids.ts';
@@ -25,7 +26,7 @@ import { readResults } from './verify/results.ts';
 
 export async function readStatus(
   parts: SiteParts,
-  arbiterProblems: ReadonlyMap<BucketId, string | undefined>,
+  arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
   options: CallOptions,
 ): Promise<BucketReplicationStatus[]> {
   const statuses: BucketReplicationStatus[] = [];
@@ -35,26 +36,37 @@ export async function readStatus(
     const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
     const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
     const verifications = await readResults(parts, bucket, options);
+    const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
+      (each) => each !== undefined,
+    );
     statuses.push({
       ...{ bucket: bucket.name, home, sites: sitesOf(sites), links, epoch, writers, hold },
       standby: standby && { site: standby.site, state: standby.state },
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
-      problem: [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(Boolean).join(' ') || undefined,
+      issues,
+      problem: issues.map(({ message }) => message).join(' ') || undefined,
     });
   }
   return statuses;
 }
 
-function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): string | undefined {
+function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
   const { home, self, hold } = bucket.sites;
-  if (hold === 'restored') return `${homeWasRestored(bucket.name, home).message}.`;
+  const about = { site: home, buckets: [bucket.name] };
+  if (hold === 'restored') {
+    const restored = issue('replication.home_restored', about, `${homeWasRestored(bucket.name, home).message}.`);
+    return { ...restored, commands: [{ line: `copyset failover ${bucket.name} --force` }] };
+  }
   const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
   if (!isHomeSilent) return undefined;
-  return (
-    `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
-    `If site ${home} is down, run \`copyset failover --from ${home} --dry-run\` here.`
+  return issue(
+    'replication.home_unreachable',
+    about,
+    (offer) =>
+      `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
+      `If site ${home} is down, run ${offer(`copyset failover --from ${home} --dry-run`)} here.`,
   );
 }
 

@@ -2,6 +2,7 @@
  * Keeps the jobs of replicated buckets running: a keeper of the roles for each bucket, and on the coordinator a link
  * from each of its sources. All jobs of a bucket are restarted when this site's part in it changes.
  */
+import type { Issue } from '../admin/issues.ts';
 import { hex } from '../base/bytes.ts';
 import type { BucketId } from '../base/ids.ts';
 import { getOrCreate } from '../base/memoize.ts';
@@ -45,7 +46,7 @@ export class Links {
   }
 
   /** Returns the problems with the arbiter, by bucket. */
-  problems(): ReadonlyMap<BucketId, string | undefined> {
+  problems(): ReadonlyMap<BucketId, Issue | undefined> {
     const jobs = [...this.#running.values()];
     return new Map(jobs.flatMap(({ bucket, job }) => (job instanceof RoleKeeper ? [[bucket, job.problem]] : [])));
   }

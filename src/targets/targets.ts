@@ -2,9 +2,11 @@
  * Implements the admin calls about foreign targets, and runs one job for each target. In a site of several nodes, the
  * coordinator runs them. The code that copies is loaded only if the store has a target.
  */
+
 import type { StoreStatus } from '../admin/contract.ts';
+import { addIssues } from '../admin/issues.ts';
 import type { TargetService, TargetStatus } from '../admin/target-service.ts';
-import { targetProblems } from '../admin/target-service.ts';
+import { targetIssues } from '../admin/target-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import {
@@ -78,8 +80,8 @@ export class Targets {
   /** Adds the targets and their problems to the status of the store. */
   async addTo(status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
     const targets = await this.#list(options);
-    const problems = targets.flatMap((target) => targetProblems(target, this.#parts.clock.wallMs()));
-    return { ...status, targets, problems: [...status.problems, ...problems] };
+    const issues = targets.flatMap((target) => targetIssues(target, this.#parts.clock.wallMs()));
+    return addIssues({ ...status, targets }, issues);
   }
 
   async stop(): Promise<void> {

@@ -1,7 +1,9 @@
 /** More disks are lost at the same time than a block has copies to spare. */
+
 import { rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { followAdvice } from '../support/advice.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 import { loseVolumes } from './lose-volumes.ts';
 import { StoredObjects } from './stored-objects.ts';
@@ -47,9 +49,7 @@ test('a new disk at the path of a lost one: the store starts again, and the old 
 
     await using again = await startDev(folder);
     expect((await again.status()).volumes.filter((volume) => volume.path === path)).toHaveLength(2);
-    const { problems } = await again.status();
-    const [, command = ''] = /`copyset (volume replace [\w@]+)`/.exec(problems.join()) ?? [];
-    expect(await copyset(...command.split(' '), '--dir', folder), problems.join()).toMatchObject({ code: 0 });
+    await followAdvice('volume.lost', folder);
     const { volumes, problems: left } = await again.status();
     expect([volumes.filter((volume) => volume.path === path).length, left]).toEqual([1, []]);
     await objects.verify(again);

@@ -2,11 +2,12 @@
  * Runs the examples of docs/ml-teams.md in one shell, against two sites. A third store stands in for huggingface.co.
  * The Python examples need PyTorch and other large libraries, so only a full run includes them.
  */
+
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { shellWord } from '../../src/command/print.ts';
+import { shellWord } from '../../src/base/shell-word.ts';
 import { isFullRun } from '../../tools/long-share.ts';
 import { awsEnvironment, type PythonTool } from '../clients/python-tool.ts';
 import { describeClient, type Missing, output } from '../clients/support/presence.ts';

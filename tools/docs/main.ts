@@ -2,8 +2,10 @@
  * Generates the parts of documents that are derived from code (`npm run docs`); a test checks that they are current. A
  * part is between the markers `<!-- printed: name -->` and `<!-- end -->`.
  */
+
 import { readFile, writeFile } from 'node:fs/promises';
 import { planCommands } from '../../planner/commands.ts';
+import { issueCodes } from '../../src/admin/issue-codes.ts';
 import { operationNames, operationOf } from '../../src/admin/operations.ts';
 import { errorCodes } from '../../src/base/errors.ts';
 import { commands } from '../../src/cli/program.ts';
@@ -29,6 +31,7 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'ARCHITECTURE.md', name: 'modules', print: printModules },
   { path: 'docs/reference/admin-api.md', name: 'operations', print: printAdminOperations },
   { path: 'docs/reference/errors.md', name: 'errors', print: printErrors },
+  { path: 'docs/reference/status-codes.md', name: 'codes', print: printIssueCodes },
   { path: 'docs/reference/hub.md', name: 'routes', print: printHubRoutes },
   { path: 'docs/reference/commands.md', name: 'commands', print: printCommands },
   { path: 'docs/reference/options.md', name: 'options', print: printOptions },
@@ -74,6 +77,16 @@ function printAdminOperations(): string {
 function printErrors(): string {
   const rows = Object.entries(errorCodes).map(([code, { kind, hint }]) => [`\`${code}\``, kind, hint]);
   return markdownTable(['code', 'kind', 'what to do'], rows);
+}
+
+function printIssueCodes(): string {
+  const rows = Object.entries(issueCodes).map(([code, each]) => [
+    `\`${code}\``,
+    each.severity,
+    each.meaning,
+    each.remedy,
+  ]);
+  return markdownTable(['code', 'severity', 'meaning', 'remedy'], rows);
 }
 
 function printHubRoutes(): string {

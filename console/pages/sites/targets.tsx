@@ -1,6 +1,6 @@
 /** The foreign targets of this site. The section appears only if there is one. */
 import { Stack } from '@mantine/core';
-import { type TargetState, type TargetStatus, targetProblems } from '../../../src/admin/target-service.ts';
+import { type TargetState, type TargetStatus, targetIssues } from '../../../src/admin/target-service.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { printTime } from '../../../src/command/describe-links.ts';
 import { printBytes } from '../../../src/command/print.ts';
@@ -54,7 +54,7 @@ const columns: readonly Column<TargetStatus>[] = [
 
 export function Targets({ targets }: { readonly targets: readonly TargetStatus[] }) {
   if (targets.length === 0) return null;
-  const problems = targets.flatMap((target) => targetProblems(target, Date.now()));
+  const problems = targets.flatMap((target) => targetIssues(target, Date.now())).map(({ message }) => message);
   return (
     <Section title="Targets" description="Plain copies in other S3 services, HDFS and directories." isFlush>
       <DataTable label="Targets" columns={columns} rows={targets} keyOf={({ name }) => name} />

@@ -1,5 +1,7 @@
 /** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
+
 import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
+import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -34,7 +36,7 @@ export async function changeRun(parts: Parts, { kind, url, change }: RunChange, 
   await transact(kv, attempt, options);
 }
 
-export type BackupReport = { readonly backups: BackupStatus | undefined; readonly problems: readonly string[] };
+export type BackupReport = { readonly backups: BackupStatus | undefined; readonly issues: readonly Issue[] };
 
 /** A store without `backup-url` shows the age of the last backup that was made by hand, but reports no problems. */
 export async function reportBackups(parts: Parts, options: CallOptions): Promise<BackupReport> {
@@ -44,10 +46,10 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     readRun(parts, 'prune', options),
     readUnfinishedRestore(parts.context.kv, options),
   ]);
-  const problems = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
+  const issues = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
   const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
   const url = backupUrl ?? backup?.url;
-  if (url === undefined) return { backups: undefined, problems };
+  if (url === undefined) return { backups: undefined, issues };
   const nowMs = parts.clock.wallMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
   const [lastBackup, lastDrill] = [backup ?? empty, drill?.url === url ? drill : empty];
@@ -60,38 +62,60 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };
-  if (backupUrl !== undefined) problems.push(...problemsOf(backups, lastBackup.examples ?? ''));
+  if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup.examples ?? ''));
   if (backupUrl !== undefined && pruning?.error !== undefined)
-    problems.push(`Old backups could not be removed: ${pruning.error}. \`copyset backup prune\` tries again.`);
-  return { backups, problems };
+    issues.push(
+      issue(
+        'backup.prune_failed',
+        {},
+        (offer) => `Old backups could not be removed: ${pruning.error}. ${offer('copyset backup prune')} tries again.`,
+      ),
+    );
+  return { backups, issues };
 }
 
-function unfinishedRestore(url: string): string {
-  return `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
+function unfinishedRestore(url: string): Issue {
+  const message = `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
+  return issue('backup.restore_unfinished', {}, message);
 }
 
-async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<string[]> {
+async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<Issue[]> {
   return (await listBuckets(context.kv, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
     const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
     const command = `copyset backup restore ${argumentsOf(name, restore)}`;
-    return `The restore of bucket ${name} ${state}. If it is not running, run \`${command}\`.`;
+    return issue(
+      'backup.restore_unfinished',
+      { buckets: [name] },
+      (offer) => `The restore of bucket ${name} ${state}. If it is not running, run ${offer(command)}.`,
+    );
   });
 }
 
-function problemsOf({ backup, drill }: BackupStatus, examples: string): string[] {
-  const trouble = (name: RunKind, { error, isOverdue }: RunStatus, command: string) => {
-    if (error !== undefined) return [`The last ${name} failed: ${error.replace(/\.$/, '')}.`];
-    return isOverdue
-      ? [`The ${name} is overdue. \`copyset backup ${command}\` starts one, or shows its progress.`]
-      : [];
-  };
-  const lacking =
-    `The last backup lacks ${counted(backup.unreadable, 'object')} that the store could not read: ${examples}. ` +
-    '`copyset object lost` lists such objects. An earlier backup may have them.';
+function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] {
+  const lacking = issue(
+    'backup.incomplete',
+    {},
+    (offer) =>
+      `The last backup lacks ${counted(backup.unreadable, 'object')} that the store could not read: ${examples}. ` +
+      '`copyset object lost` lists such objects. An earlier backup may have them. When you have restored or deleted ' +
+      `them, run ${offer('copyset backup create')}.`,
+  );
   return [
-    ...trouble('backup', backup, 'create'),
+    ...troubleOf('backup', backup),
     ...(backup.unreadable > 0 ? [lacking] : []),
-    ...(backup.lastGoodMs === undefined ? [] : trouble('drill', drill, 'verify')),
+    ...(backup.lastGoodMs === undefined ? [] : troubleOf('drill', drill)),
+  ];
+}
+
+function troubleOf(kind: 'backup' | 'drill', { error, isOverdue }: RunStatus): Issue[] {
+  if (error === undefined && !isOverdue) return [];
+  const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
+  return [
+    issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, (offer) =>
+      error === undefined
+        ? `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`
+        : `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${offer(command)} tries again.`,
+    ),
   ];
 }

@@ -1,7 +1,8 @@
 import { countDevNodes, countDevSites } from '../../admin/dev-site.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
-import { printDuration, shellWord } from '../../command/print.ts';
+import { printDuration } from '../../command/print.ts';
 import type { Terminal } from '../../command/terminal.ts';
 import { serverOptionNames } from '../../config/server-values.ts';
 import type { ServerOptions } from '../../server/running-server.ts';

@@ -1,7 +1,8 @@
 /** The commands for a bucket that is used as a Hugging Face Hub. They need the same access key as the S3 commands. */
+
 import { counted } from '../../base/counted.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { type Call, type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { shellWord } from '../../command/print.ts';
 import { presenceOf, printName } from '../../hub-format/browse.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';

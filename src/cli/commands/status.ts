@@ -1,3 +1,4 @@
+import { describeTierTrouble } from '../../admin/cache-tiers.ts';
 import type { CacheTierStatus, JournalStatus, OpenUploads, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -60,16 +61,8 @@ const tierColumns: readonly Column<CacheTierStatus>[] = [
   { head: 'CACHE TIER', cell: ({ tier }) => tier },
   { head: 'HITS', cell: ({ hits }) => printCount(hits), right: true },
   { head: 'MISSES', cell: ({ misses }) => printCount(misses), right: true },
-  { head: 'STATE', cell: describeServers },
+  { head: 'STATE', cell: (tier) => describeTierTrouble(tier) ?? 'ok' },
 ];
-
-function describeServers({ offline, readOnly = [] }: CacheTierStatus): string {
-  const problems = [
-    ...offline.map(({ reason }) => `unreachable: ${reason}`),
-    ...readOnly.map(({ server, reason }) => `${server} does not accept new data. ${reason}`),
-  ];
-  return problems.join('; ') || 'ok';
-}
 
 function printThreads({ serving, wanted }: StoreStatus['front']['threads']): string {
   if (wanted === 0) return '';
@@ -77,11 +70,8 @@ function printThreads({ serving, wanted }: StoreStatus['front']['threads']): str
 }
 
 function printStatus(store: StoreStatus, showsDetails: boolean): string {
-  const { summary, state, endpoint, version, volumes, problems, lost, cacheTiers = [], jobs } = store;
+  const { summary, state, endpoint, version, volumes, problems, lost, jobs } = store;
   const { names, engine } = store.nameHash;
-  const tierProblems = cacheTiers
-    .filter((tier) => describeServers(tier) !== 'ok')
-    .map((tier) => `Cache tier ${tier.tier}: ${describeServers(tier)}`);
   const examples = (lost?.examples ?? []).map(describeLostObject);
   const more = (lost?.objects ?? 0) - examples.length;
   return [
@@ -106,7 +96,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     ...section('Replication', [...describeReplication(store, showsDetails), ...describeKept(store.kept)]),
     ...section('Targets', describeTargets(store.targets)),
     ...section('Lifecycle rules', describeLifecycle(store.lifecycle ?? [], showsDetails, systemClock.wallMs())),
-    ...section('Problems', [...problems, ...tierProblems].map(wrapProblem)),
+    ...section('Problems', problems.map(wrapProblem)),
     ...section('Warnings', (store.warnings ?? []).map(wrapProblem)),
     ...section('Lost objects', [...examples, ...(more > 0 ? [`and ${printCount(more)} more`] : [])]),
     ...section(

@@ -1,7 +1,9 @@
 /** The texts with which `copyset dev` says that it is running, and what to try. */
+
 import { fileURLToPath } from 'node:url';
 import { counted } from '../../base/counted.ts';
-import { printTable, shellWord } from '../../command/print.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { printTable } from '../../command/print.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';
 import type { ReadyNode } from '../dev-site/messages.ts';

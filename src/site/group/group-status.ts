@@ -1,5 +1,7 @@
 /** Describes the group and its problems for `status`. */
+
 import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
+import { type Issue, issue, messagesOf, type Offer } from '../../admin/issues.ts';
 import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
@@ -27,9 +29,9 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     const limitBytesPerSecond = group.limits.find((limit) => limit.site === name)?.bytesPerSecond;
     return { name, number, addresses, state, lastContactMs, clockSkewMs, limitBytesPerSecond };
   };
-  const problems = [
-    ...(isRemoved ? [removedError(group).message] : []),
-    ...(ownFailure === undefined ? [] : [ownFailure]),
+  const issues = [
+    ...(isRemoved ? [describeRemoval(group)] : []),
+    ...(ownFailure === undefined ? [] : [issue('site.failed', {}, sentence(ownFailure))]),
     ...peersOf(group)
       .filter(isFailing)
       .flatMap((site) => describeFailure(group, site, contactWith(site))),
@@ -43,31 +45,62 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     invitations: group.invitations
       .filter(({ usedBy, expiresAtMs }) => usedBy === undefined && expiresAtMs > nowMs)
       .map(({ name, expiresAtMs }) => ({ name, expiresAtMs })),
-    problems: problems.map(sentence),
+    issues,
+    problems: messagesOf(issues, 'problem'),
   };
 }
 
-function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFailure }: Contact): string[] {
-  const { name } = site;
-  if (failure !== undefined) {
-    const where = group.self === group.home ? '' : ` at site ${homeOf(group).name}`;
-    const advice =
-      site.id === group.home
-        ? "It is the group's home, so this site does not learn about changes of access keys. `copyset key disable` " +
-          'still works here. If the home stays down, run `copyset site take-over --force` at one site'
-        : 'Replication continues by itself when the site is back. ' +
-          `If it was rebuilt, run \`copyset site invite ${name} --replace\`${where}. If it is gone for good, run ` +
-          `\`copyset site remove ${name}\`${where}`;
-    const subject = failure.message.includes(`site ${name}`) ? '' : `No contact with site ${name}: `;
-    return [`${subject}${sentence(failure.message)} ${advice}`];
-  }
-  return copyFailure ? [`The access keys cannot be copied from site ${name}: ${copyFailure.message}`] : [];
+function describeRemoval(group: GroupRecord): Issue {
+  const removed = issue('site.removed', {}, sentence(removedError(group).message));
+  return { ...removed, commands: [{ line: 'copyset site leave' }] };
 }
 
-function describeSkew({ name }: SiteEntry, { clockSkewMs = 0 }: Contact): string[] {
+function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFailure }: Contact): Issue[] {
+  const { name } = site;
+  const about = { site: name };
+  if (failure === undefined) {
+    if (copyFailure === undefined) return [];
+    return [
+      issue(
+        'site.failed',
+        about,
+        sentence(`The access keys cannot be copied from site ${name}: ${copyFailure.message}`),
+      ),
+    ];
+  }
+  const subject = failure.message.includes(`site ${name}`) ? '' : `No contact with site ${name}: `;
+  const cause = subject + sentence(failure.message);
+  if (site.id === group.home)
+    return [
+      issue(
+        'site.home_unreachable',
+        about,
+        (offer) =>
+          `${cause} It is the group's home, so this site does not learn about changes of access keys. ` +
+          '`copyset key disable` still works here. If the home stays down, run ' +
+          `${offer('copyset site take-over --force')} at one site.`,
+      ),
+    ];
+  const home = homeOf(group).name;
+  const atHome = (offer: Offer, line: string) =>
+    group.self === group.home ? offer(line) : `${offer(line, { site: home })} at site ${home}`;
+  return [
+    issue(
+      'site.unreachable',
+      about,
+      (offer) =>
+        `${cause} Replication continues by itself when the site is back. If it was rebuilt, run ` +
+        `${atHome(offer, `copyset site invite ${name} --replace`)}. If it is gone for good, run ` +
+        `${atHome(offer, `copyset site remove ${name}`)}.`,
+    ),
+  ];
+}
+
+function describeSkew({ name }: SiteEntry, { clockSkewMs = 0 }: Contact): Issue[] {
   if (Math.abs(clockSkewMs) <= maxSkewMs) return [];
   const skew = `${Math.round(Math.abs(clockSkewMs) / 1000)} s ${clockSkewMs > 0 ? 'ahead of' : 'behind'}`;
-  return [`The clock of site ${name} is ${skew} the clock of this site. Synchronize both with NTP`];
+  const message = `The clock of site ${name} is ${skew} the clock of this site. Synchronize both with NTP.`;
+  return [issue('site.clock', { site: name }, message)];
 }
 
 function sentence(text: string): string {

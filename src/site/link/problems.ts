@@ -1,4 +1,5 @@
 /** The reasons for which a link stops. Operators read these messages in both sites, so each names its sites. */
+import type { Remedy } from '../../admin/issues.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 
@@ -87,6 +88,19 @@ export function unreadableInSource(bucket: string, source: string, key: string):
     `volumes in site ${source}; \`copyset status\` there names them. If the data is lost, delete that version of the`,
     'object',
   );
+}
+
+/**
+ * Returns the commands that the reason for a stopped link recommends. Sites of all versions exchange and store such a
+ * reason as text, so this function looks for the few commands that the messages above can contain.
+ */
+export function remediesIn(reason: string, { bucket, replica }: LinkEnds): Remedy[] {
+  const known = [
+    { line: `copyset bucket rejoin ${bucket}`, site: replica },
+    { line: `copyset failover ${bucket} --force`, site: replica },
+    { line: `copyset bucket replicate ${bucket} --stop`, site: replica },
+  ];
+  return known.filter(({ line }) => reason.includes(`\`${line}\``));
 }
 
 function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {

@@ -10,6 +10,7 @@
  * confirms nothing after step 3. So the home needs no lease, and keeps working while the arbiter is down. It needs the
  * arbiter only to stop waiting for a standby: it must first erase that site from the record.
  */
+import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
@@ -103,7 +104,7 @@ type RaiseEpoch = (minSequence: number, options: CallOptions) => Promise<unknown
 /** Plays this site's part for one bucket, as long as its roles stay the same. */
 export class ArbiterWatch {
   /** Why automatic failover does not work at the moment, as full sentences. */
-  problem: string | undefined;
+  problem: Issue | undefined;
   readonly #parts: SiteParts;
   readonly #bucket: ReplicatedBucket;
   readonly #raiseEpoch: RaiseEpoch;
@@ -130,7 +131,8 @@ export class ArbiterWatch {
     } catch (error) {
       throwIfBug(error);
       this.#seen = undefined;
-      this.problem = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
+      const message = `Bucket ${name} cannot fail over automatically at the moment: ${toCopysetError(error).message}.`;
+      this.problem = issue('arbiter.failed', { buckets: [name] }, message);
     }
   }
 
@@ -205,16 +207,21 @@ export async function isStandbyReleased(parts: SiteParts, bucket: ReplicatedBuck
   return claim.changeCount > sites.changeCount && claim.standby !== sites.standby?.site;
 }
 
-function claimedByOther(bucket: string, site: string): string {
-  return (
-    `The arbiter says that site ${site} has taken over bucket ${bucket}. Send clients there. If that site is down ` +
-    `for good, run \`copyset bucket replicate ${bucket} --standby none --force\` here.`
+function claimedByOther(bucket: string, site: string): Issue {
+  return issue(
+    'arbiter.disagrees',
+    { site, buckets: [bucket] },
+    (offer) =>
+      `The arbiter says that site ${site} has taken over bucket ${bucket}. Send clients there. If that site is down ` +
+      `for good, run ${offer(`copyset bucket replicate ${bucket} --standby none --force`)} here.`,
   );
 }
 
-function unknownToArbiter(bucket: string, { home, self }: BucketSites): string {
-  return (
+function unknownToArbiter(bucket: string, { home, self }: BucketSites): Issue {
+  return issue(
+    'arbiter.disagrees',
+    { site: home, buckets: [bucket] },
     `Site ${self} will not take over bucket ${bucket} by itself, because the arbiter does not name it as a standby ` +
-    `that has every write. Check that sites ${home} and ${self} use the same arbiter.`
+      `that has every write. Check that sites ${home} and ${self} use the same arbiter.`,
   );
 }

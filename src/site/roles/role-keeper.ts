@@ -2,6 +2,7 @@
  * Runs the steps that a bucket's roles still need from this site. Each step starts from the catalog alone, so it
  * continues after a crash. A keeper lives as long as this site plays the same part in the bucket.
  */
+import type { Issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline } from '../../base/clock.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
@@ -48,7 +49,7 @@ export class RoleKeeper {
     start('arbiter', heartbeatMs, (options) => watch.round(options));
   }
 
-  get problem(): string | undefined {
+  get problem(): Issue | undefined {
     return this.#watch?.problem;
   }
 

@@ -3,8 +3,10 @@
  * A lost or damaged database is rebuilt from the journals before requests are served. If too few journals are
  * available, the start reports the missing ones and waits for them.
  */
+
 import type { CatalogService } from '../../admin/catalog-service.ts';
 import type { CatalogStatus, Finding } from '../../admin/contract.ts';
+import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../base/async/gather.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -54,6 +56,8 @@ export type OpenCatalog = CatalogService & {
   status(): Promise<CatalogStatus>;
   /** Why writes are rejected; undefined if they are not. */
   readOnlyReason(): string | undefined;
+  /** The same for `status`. */
+  readOnlyIssue(): Issue | undefined;
   /** Whether the catalog is out of space. If so, it accepts only commits that free space. */
   isFull(): boolean;
   /** Call this regularly, so that a database whose disk was full notices when there is space again. */
@@ -99,7 +103,8 @@ export async function openCatalog(options: OpenCatalogOptions): Promise<OpenCata
     kv,
     hasJournals: true,
     status: () => catalogStatus(kv),
-    readOnlyReason: () => readOnlyReason(kv),
+    readOnlyReason: () => readOnlyIssue(kv, '')?.message,
+    readOnlyIssue: () => readOnlyIssue(kv, 'Writes are rejected: '),
     isFull: () => kv.journalStatus().isFull,
     checkSpace: (call) => database.maintain(call),
     journalVolumes: () => kv.journalStatus().members,
@@ -208,13 +213,16 @@ async function createFirstFolders(volumes: readonly KnownVolume[], clock: Clock)
   }
 }
 
-function readOnlyReason(kv: JournaledKv): string | undefined {
+/** The message is the reason, after the text `start`. */
+function readOnlyIssue(kv: JournaledKv, start: string): Issue | undefined {
   const { readOnly, isFull, places } = kv.journalStatus();
-  const isAnyMissing = places.some(({ state }) => state === 'missing');
-  if (readOnly !== undefined && isAnyMissing)
-    return `${readOnly}. If these disks are lost for good, run \`copyset catalog accept-loss\`.`;
-  return (
-    readOnly ?? (isFull ? 'the disk of the catalog or of its journals is full; only deletes are accepted' : undefined)
+  const full = `${start}the disk of the catalog or of its journals is full; only deletes are accepted`;
+  if (readOnly === undefined) return isFull ? issue('catalog.disk_full', {}, full) : undefined;
+  if (!places.some(({ state }) => state === 'missing')) return issue('catalog.read_only', {}, start + readOnly);
+  return issue(
+    'catalog.read_only',
+    {},
+    (offer) => `${start}${readOnly}. If these disks are lost for good, run ${offer('copyset catalog accept-loss')}.`,
   );
 }
 

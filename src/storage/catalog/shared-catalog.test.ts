@@ -6,8 +6,12 @@ test('warns from 80% of the quota on, and says what helps', () => {
   const quotaBytes = 1000;
   expect(spaceProblem(undefined)).toBeUndefined();
   expect(spaceProblem({ usedBytes: 790, fileBytes: 790, quotaBytes })).toBeUndefined();
-  expect(spaceProblem({ usedBytes: 300, fileBytes: 850, quotaBytes })).toContain('Only 30% are in use: run `etcdctl');
-  expect(spaceProblem({ usedBytes: 840, fileBytes: 850, quotaBytes })).toContain('Raise `--quota-backend-bytes`');
+  expect(spaceProblem({ usedBytes: 300, fileBytes: 850, quotaBytes })?.message).toContain(
+    'Only 30% are in use: run `etcdctl',
+  );
+  expect(spaceProblem({ usedBytes: 840, fileBytes: 850, quotaBytes })?.message).toContain(
+    'Raise `--quota-backend-bytes`',
+  );
 });
 
 test('logs the warning once', async () => {

@@ -1,5 +1,7 @@
 /** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
+
 import { join } from 'node:path';
+import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -87,6 +89,7 @@ export function withoutJournals({ kv, failed, database, log }: NodeCatalog): Ope
       return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
     },
     readOnlyReason: () => undefined,
+    readOnlyIssue: () => undefined,
     isFull: () => space.isFull,
     checkSpace: (call) => space.check(call),
     journalVolumes: () => [],
@@ -119,7 +122,7 @@ export class CatalogSpace {
     if (systemClock.monotonicMs() < this.#nextCheckMs) return;
     this.#nextCheckMs = systemClock.monotonicMs() + checkSpaceEveryMs;
     this.usage = await this.#read(options);
-    const problem = spaceProblem(this.usage);
+    const problem = spaceProblem(this.usage)?.message;
     if (problem !== undefined && this.#problem === undefined) this.#log.warn(problem, { ...this.usage });
     this.#problem = problem;
   }
@@ -130,13 +133,16 @@ export class CatalogSpace {
 }
 
 /** Returns a warning with advice if the database is nearly full. */
-export function spaceProblem(usage: SpaceUsage | undefined): string | undefined {
+export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
   if (usage === undefined || usage.fileBytes < warnAt * usage.quotaBytes) return undefined;
   const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
-  const advice =
+  const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
+  const problem = `${reached} When it is full, only deletes are accepted.`;
+  return issue('catalog.quota', {}, (offer) =>
     usage.usedBytes < warnAt * usage.fileBytes
-      ? `Only ${percent(usage.usedBytes)} are in use: run \`etcdctl defrag --cluster\`, then \`etcdctl alarm disarm\`.`
-      : 'Raise `--quota-backend-bytes` of etcd, or move the catalog to PostgreSQL with `copyset catalog migrate`.';
-  const problem = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
-  return `${problem} When it is full, only deletes are accepted. ${advice}`;
+      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ${offer('etcdctl defrag --cluster')}, then ` +
+        `${offer('etcdctl alarm disarm')}.`
+      : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
+        '`copyset catalog migrate`.',
+  );
 }

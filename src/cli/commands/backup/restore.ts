@@ -2,12 +2,13 @@
  * A restore always runs in a server. If the whole store is restored and no server is running in the data directory,
  * this command runs one until the restore has ended.
  */
+
 import type { RestoreRequest } from '../../../admin/backup-service.ts';
 import type { AdminService } from '../../../admin/contract.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { shellWord } from '../../../base/shell-word.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../command/command.ts';
-import { shellWord } from '../../../command/print.ts';
 import { flagOf } from '../../../config/options.ts';
 import { parseBucket, parseS3Location } from '../../s3-location.ts';
 import { choiceOf, complete, locationOf } from './arguments.ts';

@@ -1,0 +1,151 @@
+/**
+ * The codes of the problems and warnings in `status`. There is one code for each remedy. Scripts depend on the codes,
+ * so a code is never renamed or given another meaning. docs/reference/status-codes.md is generated from this table, and
+ * test/admin/issue-codes.test.ts demands a test of each remedy.
+ */
+
+/** A problem makes `copyset status` fail. A warning needs attention soon, but is not a failure. */
+export type Severity = 'problem' | 'warning';
+
+const problem = (meaning: string, remedy: string) => ({ severity: 'problem' as Severity, meaning, remedy });
+const warning = (meaning: string, remedy: string) => ({ severity: 'warning' as Severity, meaning, remedy });
+
+export const issueCodes = {
+  'data.lost': problem(
+    'Some objects have no intact copy.',
+    'Bring back a volume that has a copy, restore them from a backup, or run `copyset sync --force`.',
+  ),
+  'data.searching': problem('The store is searching for blocks that have lost copies.', 'Wait for the result.'),
+  'data.not_collected': problem('Deleted data still occupies space.', 'Remove the obstacle that the message names.'),
+  'data.mass_deletion': problem('A bucket has lost many of its objects.', 'Run `copyset undo`.'),
+  'data.undo_incomplete': warning(
+    'Some deletes cannot be undone.',
+    'Wait until these deletes are too old for an undo.',
+  ),
+  'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.'),
+
+  'volume.offline': problem('A volume is missing or does not answer.', 'Reconnect it.'),
+  'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
+  'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.'),
+  'volume.too_few': problem('There are fewer failure domains than copies.', 'Run `copyset volume add`.'),
+  'volume.kind_missing': problem(
+    'There are too few volumes of the kind that a bucket asks for.',
+    'Run `copyset volume add`, or change the placement of the bucket.',
+  ),
+  'volume.failing': warning('The errors of a disk keep growing.', 'Run `copyset volume replace`.'),
+  'volume.slow': warning('A disk is much slower than the others.', 'Check it, or run `copyset volume drain`.'),
+  'volume.filling': warning('A volume will be full within two weeks.', 'Add volumes, or delete data.'),
+
+  'node.down': problem('A node with disks is down, or is still starting.', 'Start it, and wait until it is ready.'),
+  'node.unreachable': problem('A running node does not answer other nodes.', 'Repair the network.'),
+  'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
+  'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
+  'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
+
+  'catalog.read_only': problem(
+    'Too few journals work, so writes are rejected.',
+    'Bring back their disks, or run `copyset catalog accept-loss`.',
+  ),
+  'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
+  'catalog.quota': problem('etcd is close to its quota.', 'Run `etcdctl defrag`, or raise the quota.'),
+  'catalog.one_journal': problem('The catalog has one journal, and data is in engines.', 'Run `copyset volume add`.'),
+  'catalog.journal_failed': problem(
+    'A journal is missing, behind or damaged.',
+    'Make its disk work and give it space. The store then repairs the journal.',
+  ),
+  'catalog.old': problem(
+    'The catalog is older than the volumes.',
+    'Start the store on the current catalog, or run `copyset catalog accept-old`.',
+  ),
+  'catalog.copy_failed': problem('The copy of the catalog in a storage engine is outdated.', 'Repair that engine.'),
+
+  'encryption.key_missing': problem('A server lacks a master key.', 'Give it the complete master key file.'),
+  'encryption.keys_failed': problem('The master key file or the key service cannot be used.', 'Repair it.'),
+
+  'backup.failed': problem('The last backup failed, or a backup is overdue.', 'Run `copyset backup create`.'),
+  'backup.incomplete': problem(
+    'The last backup lacks objects that the store could not read.',
+    'Restore or delete them, and run `copyset backup create`.',
+  ),
+  'backup.drill_failed': problem('The last drill failed, or a drill is overdue.', 'Run `copyset backup verify`.'),
+  'backup.prune_failed': problem('Old backups could not be removed.', 'Run `copyset backup prune`.'),
+  'backup.restore_unfinished': problem('A restore is running or was interrupted.', 'Repeat `copyset backup restore`.'),
+
+  'site.unreachable': problem(
+    'Another site does not answer.',
+    'Bring it back. If it is gone for good, run `copyset site remove`.',
+  ),
+  'site.home_unreachable': problem(
+    'The home of the group does not answer.',
+    'Bring it back, or run `copyset site take-over --force`.',
+  ),
+  'site.removed': problem('This site was removed from its group.', 'Run `copyset site leave`.'),
+  'site.failed': problem(
+    'This node cannot listen for other sites, or cannot copy the access keys.',
+    'Remove the cause in the message.',
+  ),
+  'site.clock': problem('The clocks of two sites differ.', 'Synchronize both with NTP.'),
+
+  'replication.stopped': problem(
+    'A link between two sites has stopped.',
+    'Follow the message. The usual remedy is `copyset bucket rejoin`.',
+  ),
+  'replication.behind': problem(
+    'A site or a target is more than 15 minutes behind.',
+    'Check the network and the bandwidth limit.',
+  ),
+  'replication.home_unreachable': problem(
+    'The home of a bucket does not answer.',
+    'Bring it back. `copyset failover --dry-run` shows how to do without it.',
+  ),
+  'replication.home_restored': problem(
+    'This site was restored from an old copy, and accepts no writes to a bucket.',
+    'Run `copyset failover --force` in the site whose copy should win.',
+  ),
+  'replication.standby_unreachable': problem(
+    'Writes fail, because the standby does not confirm them.',
+    'Bring it back, or run `copyset bucket replicate --standby none`.',
+  ),
+  'replication.standby_not_ready': problem(
+    'The standby may lack acknowledged writes.',
+    'Let it catch up, or choose another one with `copyset bucket replicate --standby`.',
+  ),
+  'replication.differs': problem('A verification has found differences.', 'Run `copyset site verify --repair`.'),
+  'replication.unverified': warning('A verification between sites is overdue.', 'Run `copyset site verify`.'),
+  'replication.set_aside': warning(
+    'A rejoin has set writes aside.',
+    'Copy back what you need, and remove the rest with `copyset rm`.',
+  ),
+  'replication.conflicts': warning(
+    'Writes in different sites conflict.',
+    'Delete the version that you do not need, as the list of conflicts shows it.',
+  ),
+
+  'arbiter.failed': problem('The arbiter cannot be used.', 'Check its database, its address and its password.'),
+  'arbiter.disagrees': problem(
+    'The arbiter has other roles for a bucket than this site.',
+    'Use one arbiter in all sites, and restore the contact between them.',
+  ),
+
+  'target.stopped': problem('A target accepts no copies, or is paused.', 'Remove the cause in the message.'),
+  'target.uncopied': problem('Some objects cannot be copied to a target.', 'Remove the reasons, or these objects.'),
+  'webhook.behind': problem('Events wait for a webhook.', 'Repair its receiver.'),
+  'webhook.missed_events': problem(
+    'Events were dropped before a webhook received them.',
+    'Let its receiver list the buckets. The problem ends after a day.',
+  ),
+  'cache.failed': warning('A server of a cache tier does not answer, or accepts no data.', 'Repair that server.'),
+  'mirror.no_bucket': warning('The bucket for the mirror of a hub does not exist.', 'Run `copyset mb`.'),
+  'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),
+
+  'edge.disconnected': warning('An edge does not call this site.', 'Bring it back, or run `copyset edge remove`.'),
+  'edge.removed': problem('At an edge: its upstream has removed it.', 'Start it with a new token.'),
+  'edge.upstream_failed': problem('At an edge: it gets no current data from its upstream.', 'Restore the link.'),
+  'edge.disk_failed': problem('At an edge: it cannot write to its disk.', 'Repair the disk, or lower the budget.'),
+  'edge.pin_unmet': problem(
+    'At an edge: pinned objects do not fit, or are encrypted.',
+    'Run `copyset warmup --evict`, or raise the budget.',
+  ),
+} as const;
+
+export type IssueCode = keyof typeof issueCodes;

@@ -1,0 +1,73 @@
+/** The problems and warnings of `status` as values, so that programs need not read sentences. */
+import { type IssueCode, issueCodes, type Severity } from './issue-codes.ts';
+import { withVolumeNames } from './volume-names.ts';
+
+/** What an issue is about. A volume is given by its id, and everything else by its name. */
+export type Subject = {
+  readonly volume?: string | undefined;
+  readonly node?: string | undefined;
+  readonly site?: string | undefined;
+  readonly buckets?: readonly string[];
+  readonly target?: string;
+  readonly webhook?: string;
+  readonly edge?: string;
+};
+
+/** Where a command must run. Without either field, it runs where `status` ran. */
+type Place = { readonly node?: string | undefined; readonly site?: string | undefined };
+
+/** `line` is for a shell. A word in capitals, such as PATH, stands for a value that only the operator knows. */
+export type Remedy = Place & { readonly line: string };
+
+export type Issue = {
+  /** A newer server may send codes that this version does not know. */
+  readonly code: IssueCode;
+  readonly severity: Severity;
+  /** Sentences that say what is wrong and what to do. Their wording can change in any version. */
+  readonly message: string;
+  readonly about: Subject;
+  /** The remedies in the message that are commands. They are often alternatives, and some of them give up data. */
+  readonly commands: readonly Remedy[];
+};
+
+/** Adds a command to the issue's `commands`, and returns it in backticks for the message. */
+export type Offer = (line: string, place?: Place) => string;
+
+/**
+ * Creates an issue. A message with commands is a function, so that each command is written once. Commands are not
+ * extracted from the message, because it can contain text from clients, such as the key of an object.
+ */
+export function issue(code: IssueCode, about: Subject, text: string | ((offer: Offer) => string)): Issue {
+  const commands: Remedy[] = [];
+  const offer: Offer = (line, place) => {
+    commands.push({ line, ...place });
+    return `\`${line}\``;
+  };
+  const message = typeof text === 'string' ? text : text(offer);
+  return { code, severity: issueCodes[code].severity, message, about, commands };
+}
+
+export function messagesOf(issues: readonly Issue[], severity: Severity): string[] {
+  return issues.filter((each) => each.severity === severity).map(({ message }) => message);
+}
+
+type WithVolumes = { readonly volumes: readonly { readonly id: string; readonly name: string }[] };
+
+/** Sets the issues of a status, and derives `problems` and `warnings`. Ids of volumes in the texts become names. */
+export function withIssues<Status extends WithVolumes>(status: Status, all: readonly Issue[]) {
+  const named = (text: string) => withVolumeNames(text, status.volumes);
+  const issues = all.map((each) => ({
+    ...each,
+    message: named(each.message),
+    commands: each.commands.map((command) => ({ ...command, line: named(command.line) })),
+  }));
+  return { ...status, issues, problems: messagesOf(issues, 'problem'), warnings: messagesOf(issues, 'warning') };
+}
+
+/** Returns the status with further issues at the end. */
+export function addIssues<Status extends WithVolumes & { readonly issues?: readonly Issue[] }>(
+  status: Status,
+  more: readonly Issue[],
+) {
+  return withIssues(status, [...(status.issues ?? []), ...more]);
+}

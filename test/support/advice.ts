@@ -1,0 +1,102 @@
+/**
+ * Tests that the advice of `status` works. A test causes a problem, and then calls one of these functions with the code
+ * as a literal. test/admin/issue-codes.test.ts looks for these calls, and fails if a code has none.
+ */
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { expect } from 'vitest';
+import type { IssueCode } from '../../src/admin/issue-codes.ts';
+import type { Issue, Remedy } from '../../src/admin/issues.ts';
+import { runWithText } from './run-command.ts';
+
+type Environment = Readonly<Record<string, string | undefined>>;
+/** The data directory of a running server or edge, or the variables of a shell in which `copyset` finds it. */
+type Shell = string | Environment;
+/** `remedyByHand` needs no commands, so it can also ask a store in memory. */
+type Source = Shell | (() => Promise<{ readonly issues?: readonly Issue[] }>);
+
+type Following = {
+  /** Selects the first command that contains this text. The default is the first command. */
+  readonly choose?: string;
+  /** The values of the placeholders, such as `{ PATH: '/mnt/new' }`. */
+  readonly fill?: Readonly<Record<string, string>>;
+  /** Where to run a command that names a node or a site, by that name. Other commands run where `status` ran. */
+  readonly places?: Readonly<Record<string, Shell>>;
+  /** What the message tells the operator to do before or after the command, such as putting in a new disk. */
+  readonly before?: () => unknown;
+  readonly after?: (printed: string) => unknown;
+  readonly timeoutMs?: number;
+};
+
+const run = promisify(execFile);
+const defaultTimeoutMs = 60_000;
+
+/**
+ * Waits until `status` reports the code, runs the command exactly as `status` prints it, and waits until the code is
+ * gone. Resolves with the issue and with what the command printed.
+ */
+export async function followAdvice(code: IssueCode, shell: Shell, following: Following = {}) {
+  const { choose = '', places = {}, timeoutMs } = following;
+  const found = await untilReported(code, shell, timeoutMs);
+  const remedy = found.commands.find(({ line }) => line.includes(choose));
+  if (remedy === undefined) throw new Error(`${code} offers no command with "${choose}": ${found.message}`);
+  expect((await copysetIn(shell, ['status'])).out).toContain(`\`${remedy.line}\``);
+  await following.before?.();
+  const printed = await paste(remedy, places[remedy.node ?? remedy.site ?? ''] ?? shell, following.fill);
+  await following.after?.(printed);
+  await untilEnded(code, shell, timeoutMs);
+  return { ...found, printed };
+}
+
+/** For a remedy that is not a command: waits for the code, calls `remedy`, and waits until the code is gone. */
+export async function remedyByHand(code: IssueCode, source: Source, remedy: () => unknown, timeoutMs?: number) {
+  const found = await untilReported(code, source, timeoutMs);
+  await remedy();
+  await untilEnded(code, source, timeoutMs);
+  return found;
+}
+
+/** Resolves with the first issue that has the code. */
+export async function untilReported(code: IssueCode, source: Source, timeout = defaultTimeoutMs): Promise<Issue> {
+  let issues: readonly Issue[] = [];
+  const read = async () => {
+    issues = await issuesAt(source);
+    return issues.map((each) => each.code);
+  };
+  await expect.poll(read, { timeout, interval: 100 }).toContain(code);
+  return issues.find((each) => each.code === code) as Issue;
+}
+
+async function untilEnded(code: IssueCode, source: Source, timeout = defaultTimeoutMs): Promise<void> {
+  const read = async () => (await issuesAt(source)).filter((each) => each.code === code).map(({ message }) => message);
+  await expect.poll(read, { timeout, interval: 100 }).toEqual([]);
+}
+
+async function issuesAt(source: Source): Promise<readonly Issue[]> {
+  if (typeof source === 'function') return (await source()).issues ?? [];
+  const { out, err } = await copysetIn(source, ['status', '--json']);
+  const { issues } = JSON.parse(out || '{}') as { issues?: Issue[] };
+  if (issues === undefined) throw new Error(`status failed: ${out}${err}`);
+  return issues;
+}
+
+/** A real shell splits the line into words. `copyset` then runs in this process, which saves its start. */
+async function paste({ line }: Remedy, shell: Shell, fill: Following['fill'] = {}): Promise<string> {
+  const filled = line.replace(/(?<=[ /])[A-Z_]{3,}(?=$|[ /])/g, (word) => fill[word] ?? word);
+  const { stdout } = await run('sh', ['-c', `printf '%s\\0' ${filled}`]);
+  const [program = '', ...args] = stdout.split('\0').slice(0, -1);
+  if (program !== 'copyset')
+    return (await run(program, args, { env: { ...process.env, ...variablesOf(shell) } })).stdout;
+  const { code, out, err } = await copysetIn(shell, args);
+  expect(code, `${filled}\n${out}${err}`).toBe(0);
+  return out + err;
+}
+
+function copysetIn(shell: Shell, args: readonly string[]) {
+  const withoutKey = { AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined };
+  return runWithText(args, { ...withoutKey, ...variablesOf(shell) }, false);
+}
+
+function variablesOf(shell: Shell): Environment {
+  return typeof shell === 'string' ? { COPYSET_DIR: shell } : shell;
+}
