@@ -15,7 +15,7 @@ import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '.
 import { requireWriter, sharedSettings } from '../catalog/replicated.ts';
 import { readRecord, type Stored } from '../catalog/stored.ts';
 import type { ObjectContext } from '../object/context.ts';
-import { checkBucketName } from '../object/names.ts';
+import { checkBucketName, refuseReservedName } from '../object/names.ts';
 
 /** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
 export type BucketTask = {
@@ -55,6 +55,7 @@ export async function openBucket(
   const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
   const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
   if (found === undefined) {
+    if (name !== saved.name) refuseReservedName(name);
     if ((saved.objectLock ?? saved.encryption ?? saved.notifications) !== undefined) await allowFeatures(kv, options);
     await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
     return open('created');

@@ -12,7 +12,7 @@ import { mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
-import type { BucketRecord } from '../catalog/records/bucket.ts';
+import { type BucketRecord, bucketKey } from '../catalog/records/bucket.ts';
 import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
@@ -22,7 +22,7 @@ import { wrapContentKey } from './encryption/content-keys.ts';
 import type { BucketEncryption } from './encryption/encryption.ts';
 import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
 import { checkLifecycleSize } from './lifecycle-info.ts';
-import { checkBucketName } from './names.ts';
+import { checkBucketName, refuseReservedName } from './names.ts';
 import { prepareNotifications, queueTestEvents } from './notifications.ts';
 import type {
   BucketChange,
@@ -43,6 +43,8 @@ export async function createBucket(
   request: CallOptions & NewBucket,
 ): Promise<BucketInfo> {
   checkBucketName(name);
+  // Some clients create a bucket before each upload, and expect to hear that it exists.
+  if ((await context.kv.get(bucketKey(name), request)) === undefined) refuseReservedName(name);
   const copies = request.set?.copies ?? context.bucketDefaults.copies;
   const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set };
   checkOptions(context, options);

@@ -24,6 +24,16 @@ export function checkKey(key: string): void {
 /** Matches a valid bucket name. The lookahead rules out IP addresses and names with two dots in a row. */
 const bucketPattern = /^(?!\d+\.\d+\.\d+\.\d+$|.*\.\.)[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/;
 
+/** A rejoin moves the writes that the home of the bucket NAME lacks to the bucket that has this suffix after NAME. */
+export const setAsideSuffix = '.unreplicated';
+
+/** Throws if only a rejoin may create a bucket with this name. Any other bucket there would block the rejoin. */
+export function refuseReservedName(name: string): void {
+  if (!name.endsWith(setAsideSuffix)) return;
+  const problem = `Bucket names that end with ${setAsideSuffix} are reserved for the writes that a rejoin sets aside`;
+  throw new CopysetError('request.invalid', `${problem}. Choose another name`, { details: { reason: 'bucket-name' } });
+}
+
 export function checkBucketName(name: string): void {
   if (bucketPattern.test(name)) return;
   throw new CopysetError(

@@ -6,6 +6,9 @@ import {
   type TestS3Api,
   testAccountId,
 } from '../../../test/support/s3-api.ts';
+import { type BucketId, newId } from '../../base/ids.ts';
+import { systemRandom } from '../../base/random.ts';
+import { addBucket, findBucket } from '../../catalog/buckets.ts';
 
 let s3Api: TestS3Api;
 
@@ -29,6 +32,15 @@ describe('buckets', () => {
     expect(await s3Api.ask({ method: 'DELETE', target: '/made' })).toMatchObject({ status: 204 });
     expect(errorCode(await s3Api.get('/made?location'))).toBe('NoSuchBucket');
     expect(await s3Api.ask({ method: 'HEAD', target: '/made' })).toMatchObject({ status: 404, text: '' });
+  });
+
+  test('cannot have a name that a rejoin needs, unless they have it already', async () => {
+    expect(errorCode(await s3Api.put('/runs.unreplicated', ''))).toBe('InvalidBucketName');
+    const { kv } = s3Api.storage;
+    const { record } = await findBucket(kv, 'bucket');
+    await addBucket(kv, { ...record, id: newId<BucketId>(systemRandom), name: 'old.unreplicated' });
+    expect(await s3Api.put('/old.unreplicated', '')).toMatchObject({ status: 200 });
+    expect(await s3Api.delete('/old.unreplicated')).toMatchObject({ status: 204 });
   });
 
   const configuration = (content: string) => `<CreateBucketConfiguration>${content}</CreateBucketConfiguration>`;

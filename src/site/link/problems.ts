@@ -2,10 +2,10 @@
 import type { Remedy } from '../../admin/issues.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
+import { setAsideSuffix } from '../../object/names.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
 
-const setAsideSuffix = '.unreplicated';
 const maxBucketNameLength = 63;
 
 /** Returns the name of the bucket to which a rejoin moves the versions that the home does not know. */
