@@ -328,6 +328,10 @@ export const options = {
     'copy only the current versions, and leave the versioning of the target alone',
   ),
   dryRun: option(switchValue, false, 'show what would be done, without changing anything'),
+  expiresMs: optional(
+    duration(1_000, 3650 * day),
+    'the token expires after this time; by default it ends only with its key',
+  ),
   expireDays: optional(integer(1, 36_500), 'set a lifecycle rule that deletes all objects after this many days'),
   withinMs: optional(duration(0, 36_500 * day), 'also show what becomes due within this time'),
   undo: option(switchValue, false, 'stop the drain, and move copies back to the node'),

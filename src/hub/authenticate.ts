@@ -8,6 +8,7 @@ import { sha256 } from '../base/hash.ts';
 import { claimOf, makeToken, type TokenClaim, tokenPrefix } from '../hub-format/tokens.ts';
 import type { HeaderFields } from '../s3/request.ts';
 import { hubError } from './errors.ts';
+import type { ScopedToken } from './route.ts';
 
 export type TokenHolder = { readonly credential: Credential; readonly claim: TokenClaim };
 
@@ -65,11 +66,10 @@ function refuseSession(error: unknown): never {
 
 type Scope = { readonly bucket: string; readonly scope: string; readonly expiresAtMs: number };
 
-/** See `HubCall.scopedToken`. The new token does not outlive the one that the user has. */
-export function scopedToken({ claim, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): string {
-  const limitMs = (claim.scope === undefined && claim.expiresAtMs) || Number.POSITIVE_INFINITY;
-  const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, limitMs));
-  return makeToken({ ...claim, scope, expiresAtMs }, credential.secretAccessKey, bucket);
+/** See `HubCall.scopedToken`. The new token does not outlive the one from which it is derived. */
+export function scopedToken({ claim, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): ScopedToken {
+  const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, claim.expiresAtMs ?? Number.POSITIVE_INFINITY));
+  return { token: makeToken({ ...claim, scope, expiresAtMs }, credential.secretAccessKey, bucket), expiresAtMs };
 }
 
 /** Compares hashes, so that the time reveals nothing about the right token. */

@@ -32,6 +32,8 @@ export type Route = {
 
 export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
 
+export type ScopedToken = { readonly token: string; readonly expiresAtMs: number };
+
 /** An authenticated request. */
 export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' | 'outcome'> & {
   readonly method: string;
@@ -66,10 +68,10 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   require(action: HubAction, ...keys: readonly string[]): Promise<void>;
   /**
    * Returns a token of the sender that is valid only for a path below the endpoint, such as `/xet/1234`, and for the
-   * paths below that one. Such a token may also be sent as the query parameter `token`. It is undefined for an
-   * anonymous sender.
+   * paths below that one. Such a token may also be sent as the query parameter `token`. It expires earlier than
+   * `lifetimeMs` if the sender's own token does. It is undefined for an anonymous sender.
    */
-  scopedToken(scope: string, lifetimeMs: number): string | undefined;
+  scopedToken(scope: string, lifetimeMs: number): ScopedToken | undefined;
   /** Returns the reply of the bucket's home, or undefined if this site is the home or must not forward the request. */
   forwardToHome(): Promise<Reply> | undefined;
   /** Set if the repository is a mirror that can fetch a missing file. It reads the bytes [from, to) as they arrive. */

@@ -1,5 +1,6 @@
 /** The commands for a bucket that is used as a Hugging Face Hub. They need the same access key as the S3 commands. */
 
+import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import { type Call, type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
@@ -16,9 +17,11 @@ const token = defineCommand({
   name: 'hub token',
   text: 'print the value of HF_TOKEN for a bucket; it has the permissions of your access key, and ends with that key',
   arguments: [{ name: 'bucket', text: 'BUCKET or s3://BUCKET' }],
-  options: ['export', ...endpointOptionNames],
+  options: ['export', 'expiresMs', ...endpointOptionNames],
   run: async (call, context) => {
-    const { endpoint, token } = await hubAccessOf(call, context, parseBucket(call.args[0] ?? ''));
+    const { expiresMs } = call.options;
+    const expiresAtMs = expiresMs === undefined ? undefined : Math.floor(systemClock.wallMs() + expiresMs);
+    const { endpoint, token } = await hubAccessOf(call, context, parseBucket(call.args[0] ?? ''), expiresAtMs);
     const text = call.options.export ? `export HF_ENDPOINT=${shellWord(endpoint)} HF_TOKEN=${token}` : token;
     printForShell(text, { endpoint, token }, call, context);
     return exitCodes.ok;

@@ -6,9 +6,13 @@ import { type EndpointCall, endpointOf } from '../connect-s3.ts';
 import { missingKeys } from '../environment-key.ts';
 
 /** Returns the values of HF_ENDPOINT and HF_TOKEN. They are computed here, without a call of the Hub API. */
-export async function hubAccessOf(call: EndpointCall, context: CommandContext, bucket: string) {
+export async function hubAccessOf(call: EndpointCall, context: CommandContext, bucket: string, expiresAtMs?: number) {
   const { endpoint, credentials = missingKeys(endpoint), ...rest } = await endpointOf(call, context);
   const tls = { ...rest.clientCertificate, rejectUnauthorized: rest.trustsAnyCertificate !== true };
   const { secretAccessKey, ...claim } = credentials;
-  return { endpoint: hubEndpoint(endpoint, bucket), token: makeToken(claim, secretAccessKey, bucket), tls };
+  return {
+    endpoint: hubEndpoint(endpoint, bucket),
+    token: makeToken({ ...claim, expiresAtMs }, secretAccessKey, bucket),
+    tls,
+  };
 }

@@ -73,7 +73,7 @@ async function batch(call: HubCall): Promise<Reply> {
 async function uploadAction(call: HubCall, repository: Repository, file: LargeFile, mayUseParts: boolean) {
   const { store, name, options } = call.bucket;
   const path = `/api/${repository.type}/${repository.id}/lfs/${file.sha256}/${file.size}`;
-  const token = call.scopedToken(path, urlLifetimeMs);
+  const token = call.scopedToken(path, urlLifetimeMs)?.token;
   const urlOf = (rest: string) => `${call.endpoint}${path}${rest}${token === undefined ? '' : `?token=${token}`}`;
   const { partBytes, count } = partsOf(file.size);
   if (!mayUseParts || count <= 1) return { href: urlOf('') };

@@ -27,12 +27,12 @@ import { chunkHeaderBytes, newRawChunk } from './xorb.ts';
 const chunkBytes = 64 * KiB;
 const framedChunkBytes = chunkHeaderBytes + chunkBytes;
 const xorbBytes = 1024 * chunkBytes;
-/** A client may fetch a xorb long after it has got the reconstruction. */
-const urlLifetimeMs = 24 * 3600_000;
+/** A client may fetch a xorb long after it has got the reconstruction, and those URLs end with its token. */
+const lifetimeMs = 24 * 3600_000;
 
 async function issueToken(call: HubCall): Promise<Reply> {
   const { repository, commit } = await findRevision(call);
-  return tokenReply(call, xetScope('read', repository), commit.id);
+  return tokenReply(call, xetScope('read', repository), commit.id, lifetimeMs);
 }
 
 /** Several paths may have the same content. It is enough that the sender may read one of them. */
@@ -54,7 +54,7 @@ async function reconstruct(call: HubCall): Promise<Reply> {
   const { from, to } = resolveRange(parseRange(call.headers.get('range')), file.size);
   const scope = `${xetScope('read', repository)}/${commit.id}/xorbs/${hash}`;
   // The client sends no Authorization header to these URLs.
-  const token = call.scopedToken(scope, urlLifetimeMs);
+  const token = call.scopedToken(scope, lifetimeMs)?.token;
   const terms: object[] = [];
   const fetches: Record<string, object[]> = {};
   for (let number = Math.floor(from / xorbBytes); number * xorbBytes < to; number++) {

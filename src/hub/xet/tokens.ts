@@ -5,7 +5,8 @@ import { nameOf } from '../lookup.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall } from '../route.ts';
 
-const lifetimeMs = 3600_000;
+/** Clients are asked to refresh a token after this time, which leaves a margin for clocks that are behind. */
+const refreshMs = 1800_000;
 
 type Access = 'read' | 'write';
 
@@ -23,12 +24,14 @@ export function xetRepository({ params }: HubCall): RepositoryName {
  * The `casUrl` is the scope and one more segment. The token must not be limited to that segment, because a client that
  * refreshes its token keeps its first `casUrl`.
  */
-export function tokenReply(call: HubCall, scope: string, segment: string): Reply {
+export function tokenReply(call: HubCall, scope: string, segment: string, lifetimeMs: number): Reply {
   const casUrl = `${call.endpoint}${scope}/${segment}`;
-  // The margin keeps a client whose clock is a little behind from using a token that has expired.
-  const exp = Math.floor((call.clock.wallMs() + lifetimeMs / 2) / 1000);
+  const scoped = call.scopedToken(scope, lifetimeMs);
+  const exp = Math.floor(
+    Math.min(call.clock.wallMs() + refreshMs, scoped?.expiresAtMs ?? Number.POSITIVE_INFINITY) / 1000,
+  );
   // An anonymous client needs a token, too. The hub ignores tokens that are not its own.
-  const accessToken = call.scopedToken(scope, lifetimeMs) ?? 'anonymous';
+  const accessToken = scoped?.token ?? 'anonymous';
   const headers = { 'x-xet-cas-url': casUrl, 'x-xet-access-token': accessToken, 'x-xet-token-expiration': `${exp}` };
   return jsonReply({ casUrl, exp, accessToken }, { ...headers, 'cache-control': 'no-store' });
 }

@@ -32,6 +32,7 @@ import { eventsReply, type Progress } from './shard-reply.ts';
 import { tokenReply, xetRepository, xetScope } from './tokens.ts';
 
 const filesAtOnce = 4;
+const tokenLifetimeMs = 3600_000;
 
 /** The work of one thread. One client gets at most half of each budget. */
 const budgetsOf = memoize((clock: Clock) => {
@@ -47,7 +48,7 @@ const budgetsOf = memoize((clock: Clock) => {
 type Upload = { readonly repository: Repository; readonly session: XetSession };
 
 async function issueToken(call: HubCall): Promise<Reply> {
-  return tokenReply(call, xetScope('write', await findWritable(call)), newId(call.random));
+  return tokenReply(call, xetScope('write', await findWritable(call)), newId(call.random), tokenLifetimeMs);
 }
 
 async function findUpload(call: HubCall): Promise<Upload> {

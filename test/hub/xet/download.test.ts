@@ -1,6 +1,7 @@
 /** The routes of a Xet download, with hand-made requests. clients.ci.test.ts has the real client. */
 import { hash, randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
+import { claimOf } from '../../../src/hub-format/tokens.ts';
 import { startTestS3Api, testKey } from '../../support/s3-api.ts';
 import { allow, hubRequests, model, publicPolicy, secretModel, tokenOf } from '../read-requests.ts';
 import { storeRepository } from '../stored-repository.ts';
@@ -96,4 +97,20 @@ test('a private file needs the permissions of a plain download, and its URLs are
   expect((await fetch(plainUrl, { headers: { authorization: `Bearer ${stranger}` } })).status).toBe(403);
   expect((await reconstruct(secretHash, '0-', token)).status).toBe(401);
   expect((await fetch(url, { headers: { range: 'bytes=1-' } })).status).toBe(400);
+});
+
+test('the Xet token and its URLs end with the token of the user, and last for hours otherwise', async () => {
+  const urlFor = async (token: string) => {
+    const reply = await (await connect('team/secret', token))(secretHash);
+    return new URL(Object.values(((await reply.json()) as Reconstruction).fetch_info)[0]?.[0].url ?? '');
+  };
+  const endOf = (url: URL) => claimOf(url.searchParams.get('token') ?? '')?.expiresAtMs;
+  const expiresAtMs = Date.now() + 600_000;
+  const limited = tokenOf({ ...testKey, expiresAtMs });
+  expect(endOf(await urlFor(limited))).toBe(expiresAtMs);
+  const { headers } = await hubRequests(endpoint, limited)('/api/models/team/secret/xet-read-token/main');
+  expect(Number(headers['x-xet-token-expiration'])).toBe(Math.floor(expiresAtMs / 1000));
+  expect(endOf(await urlFor(tokenOf(testKey)))).toBeGreaterThan(Date.now() + 23 * 3600_000);
+  const expired = hubRequests(endpoint, tokenOf({ ...testKey, expiresAtMs: Date.now() - 1 }));
+  expect((await expired('/api/models/team/secret/xet-read-token/main')).text).toContain('has expired');
 });
