@@ -184,7 +184,9 @@ export async function findObject(
   const isMissing = version === undefined || version.record.isDeleteMarker;
   const isHidden = isMissing ? versionId !== undefined : acls?.includes(version.record.acl ?? 'private') === false;
   if (acls !== undefined && isHidden)
-    throw new CopysetError('access.denied', 'the ACL of the object does not allow this, or there is no such version');
+    throw new CopysetError('access.denied', 'the ACL of the object does not allow this, or there is no such version', {
+      details: { what: 'acl' },
+    });
   if (isMissing) throw noObject(version?.record, options);
   if (options.expectedTags !== undefined && !haveSameTags(version.record.tags, options.expectedTags))
     throw new CopysetError('busy', 'the tags of the object have changed since the request was authorized');

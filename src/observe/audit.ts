@@ -11,6 +11,8 @@ export type AuditEntry = {
   readonly operation?: string | undefined;
   readonly resource?: string;
   readonly version_id?: string | undefined;
+  /** The object that a copy reads. `resource` is the one that it writes. */
+  readonly copy_source?: string | undefined;
   /** The arguments of an admin API call, without secrets. */
   readonly input?: Readonly<Record<string, unknown>>;
   /** The access key that an admin API call created. */
@@ -28,7 +30,13 @@ export type AuditEntry = {
 export type AuditLog = (entry: AuditEntry) => void;
 
 /** Clients control these fields, so long values are truncated. The limit for `resource` fits every valid object key. */
-const maxLengths: Readonly<Record<string, number>> = { resource: 1_100, reason: 500, version_id: 100, action: 100 };
+const maxLengths: Readonly<Record<string, number>> = {
+  resource: 1_100,
+  copy_source: 1_100,
+  reason: 500,
+  version_id: 100,
+  action: 100,
+};
 
 export function createAuditLog(clock: Clock, write: (line: string) => void): AuditLog {
   const shorten = (name: string, value: unknown) =>

@@ -20,14 +20,16 @@ import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { ObjectStore, Tags } from '../object/store.ts';
 import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
 import { limitToEdge, needsOwnCopy } from './edge-requests.ts';
-import { accessDenied, s3Error } from './errors.ts';
+import { accessDenied, lacking, s3Error } from './errors.ts';
 import { ExistingTags, type ScopedPermission } from './existing-tags.ts';
 import { versionIdField } from './fields/values.ts';
 import { type Form, hasFormBody } from './form/form.ts';
 import { putHead } from './form/put-head.ts';
 import { chooseDestination, type Destination, requireCompleteSources } from './forwarding.ts';
 import { type AnyOperation, actionOf, type Permission, type RequestInput } from './operation.ts';
+import { copySource } from './operations/copies.ts';
 import { formOperation } from './operations/form-uploads.ts';
+import { hubPermissions } from './operations/permissions.ts';
 import type { SignedRequest } from './request.ts';
 import { type HeaderFields, parseHead, type RequestHead, type Target } from './request.ts';
 import { RouteTable } from './routes.ts';
@@ -52,6 +54,8 @@ export type AuthorizerOptions = AuthenticatorOptions & {
 export type AclLimits = {
   /** The object that is read must have one of these ACLs. The list is undefined if a policy allows the read. */
   readonly acls: readonly CannedAcl[] | undefined;
+  /** Set together with `acls`. It tells the audit log which permission the sender lacks. */
+  readonly lacking?: string;
   readonly createsOnly: boolean;
   /** The tags on which a policy's decision rests. The object that is read or changed must still have them. */
   readonly expectedTags?: Tags | undefined;
@@ -143,7 +147,8 @@ export class Authorizer {
       await policies.readIfExists(resource.bucket, options);
       for (const other of permissions) if (other.resource) await policies.readIfExists(other.resource.bucket, options);
     } else if (resource.bucket !== undefined) await policies.readSites(this.#store, resource.bucket, options);
-    if (!isRoot && policies.hasRootOnly) throw s3Error('AccessDenied', 'Only the root key may use this bucket');
+    const closed = isRoot ? undefined : policies.rootOnlyBucket;
+    if (closed !== undefined) throw s3Error('AccessDenied', `Only the root key may use bucket ${closed}`);
     const sites =
       policies.hasReplicated || head.forwarded
         ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
@@ -226,6 +231,21 @@ export class Authorizer {
       return found;
     }
   }
+
+  /** Returns the source of a copy as `/BUCKET/KEY`, for the audit log. It is undefined for other or invalid requests. */
+  describeSource(head: RequestHead): string | undefined {
+    // A presigned URL may have the header in its query.
+    if (head.method !== 'PUT' || !(head.headers.has('x-amz-copy-source') || head.target.includes('?')))
+      return undefined;
+    try {
+      const { headers } = withoutSignature({ head, query: parseHead(head, this.#domains).query }).head;
+      const source = headers.has('x-amz-copy-source') ? copySource(headers) : undefined;
+      return source && `/${source.bucket}/${source.key}`;
+    } catch (error) {
+      throwIfBug(error);
+      return undefined;
+    }
+  }
 }
 
 function bucketsOf({ bucket = '' }: Resource, permissions: readonly Permission[]) {
@@ -305,8 +325,8 @@ class Rights {
       }
       const hasAcl = this.#accessTo(permission).hasObjectAcls && !permission.needsPolicy;
       const acls = hasAcl ? publicAcls.filter((each) => this.#isAllowed(permission, objectGrants[each])) : [];
-      if (acls.length === 0) throw accessDenied(permission.action);
-      limits = { ...limits, acls };
+      if (acls.length === 0) throw accessDenied(permission.action, permission.resource);
+      limits = { ...limits, acls, lacking: lacking(permission.action, permission.resource) };
     }
     return limits;
   }

@@ -38,9 +38,10 @@ export class Policies {
     return false;
   }
 
-  get hasRootOnly(): boolean {
-    for (const { isRootOnly } of this.#read.values()) if (isRootOnly === true) return true;
-    return false;
+  /** The name of a bucket that only the root key may use, if the request needs one. */
+  get rootOnlyBucket(): string | undefined {
+    for (const [name, { isRootOnly }] of this.#read) if (isRootOnly === true) return name;
+    return undefined;
   }
 
   /** Reads where the bucket is replicated, and ignores its policy. A missing bucket is ignored, too. */

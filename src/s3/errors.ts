@@ -3,7 +3,7 @@
  * client sees the store's own message only if that message describes the request, because other messages could contain
  * file paths. Temporary failures get status 500 or 503, because SDKs retry those statuses.
  */
-import type { Action } from '../access/action.ts';
+import type { Action, Resource } from '../access/action.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, type ErrorKind, toCopysetError } from '../base/errors.ts';
 
 type Entry = { readonly status: number; readonly text: string };
@@ -129,8 +129,13 @@ export function s3Error(code: S3Code, message: string = s3Codes[code].text, deta
 }
 
 /** The error for a permission that the sender lacks. */
-export function accessDenied(action: Action): CopysetError {
-  return s3Error('AccessDenied', `Access denied: the policies do not allow ${action} for this request`);
+export function accessDenied(action: Action, resource?: Resource): CopysetError {
+  return s3Error('AccessDenied', `Access denied: ${lacking(action, resource)}`);
+}
+
+/** Describes a missing permission. `resource` is given if it is an object other than the target of the request. */
+export function lacking(action: Action, { bucket, key }: Resource = {}): string {
+  return `the policies do not allow ${action} for ${key === undefined ? 'this request' : `s3://${bucket}/${key}`}`;
 }
 
 const codeOfStatus: Readonly<Record<number, ErrorCode>> = {

@@ -216,9 +216,15 @@ function urlOf({ client, head }: AuthorizedRequest): string {
   return `${client.isSecure ? 'https' : 'http'}://${head.headers.required('host')}${canonicalPath(path)}`;
 }
 
-/** As in S3, clients learn that a key does not exist only if they may list it. */
-function withoutMissingKey(error: unknown, { mayList }: AuthorizedRequest): unknown {
-  return toFailure(error).code === 'NoSuchKey' && !mayList() ? s3Error('AccessDenied') : error;
+/**
+ * As in S3, clients learn that a key does not exist only if they may list it. Otherwise they get the same reply as for
+ * an object that they may not read, and only the logs have the reason.
+ */
+function withoutMissingKey(error: unknown, { mayList, limits: { lacking } }: AuthorizedRequest): unknown {
+  const isMissing = toFailure(error).code === 'NoSuchKey' && !mayList();
+  if (!isMissing && !(isCopysetError(error, 'access.denied') && error.details.what === 'acl')) return error;
+  const reason = lacking ?? 'the object does not exist, and the policies do not allow s3:ListBucket for its key';
+  return new CopysetError('access.denied', `Access denied: ${reason}`, { cause: error });
 }
 
 /** Releases `held` when the work is done. */

@@ -358,6 +358,7 @@ export class Exchange {
       method: head.method,
       path: splitTarget(head.target).path,
       target,
+      copySource: s3Api.authorizer.describeSource(head),
       versionId: outcome.versionId ?? reply?.headers['x-amz-version-id'],
       objects: reply?.objects,
       remoteAddress: this.#client.address,

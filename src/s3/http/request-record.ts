@@ -13,6 +13,8 @@ export type RequestRecord = {
   readonly path: string;
   /** The service, bucket or object that the request addresses, or undefined if the request is invalid. */
   readonly target?: Target | undefined;
+  /** The source of a copy, as `/BUCKET/KEY`. */
+  readonly copySource?: string | undefined;
   /** The version that the request named or created. */
   readonly versionId?: string | undefined;
   readonly objects?: readonly ObjectResult[] | undefined;

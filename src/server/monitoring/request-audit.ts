@@ -43,6 +43,7 @@ export function auditEntries(record: RequestRecord, includesWrites: boolean): re
     operation,
     resource: each.key === undefined ? resource : `${resource}/${each.key}`,
     version_id: each.versionId,
+    copy_source: record.copySource,
     result: resultOf(each.code, record),
     code: each.code,
     reason: each.reason,
