@@ -3,8 +3,9 @@ import { anonymous } from '../access/credentials.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { BucketInfo } from '../object/store.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
+import type { ScopedPermission } from '../s3/existing-tags.ts';
 import { encryptionValues } from '../s3/fields/encryption.ts';
-import type { SideCall } from '../s3/hub-api.ts';
+import { parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import { HeaderFields } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
 import { type TokenHolder, tokenAdvice } from './authenticate.ts';
@@ -12,7 +13,9 @@ import { hubError } from './errors.ts';
 import type { HubAction } from './route.ts';
 
 /** Policies may test these headers. The others could satisfy conditions that are meant for signed S3 requests. */
-const policyHeaders = ['authorization', 'referer', 'user-agent'];
+const policyHeaders = ['referer', 'user-agent'];
+
+const methods = { 's3:GetObject': 'GET', 's3:ListBucket': 'GET', 's3:PutObject': 'PUT', 's3:DeleteObject': 'DELETE' };
 
 type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
   readonly authorizer: Authorizer;
@@ -32,7 +35,9 @@ export class Permissions {
   constructor(request: SideCall, parts: Parts) {
     const { head, client } = request;
     const { holder, nowMs, accountId } = parts;
-    const visible = policyHeaders.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
+    // A token in the URL takes precedence, so `s3:authType` must not see the header then.
+    const names = parseHubTarget(head.target).query.has('token') ? policyHeaders : [...policyHeaders, 'authorization'];
+    const visible = names.flatMap((name) => head.headers.all(name).flatMap((value) => [name, value]));
     this.#request = request;
     this.#parts = parts;
     this.#sender = {
@@ -66,19 +71,23 @@ export class Permissions {
     const { authorizer, bucket, holder, encryption } = this.#parts;
     const hidden = holder === undefined ? keys.find((key) => key.startsWith('private/')) : undefined;
     if (hidden !== undefined) return hidden;
-    const permissions = keys.map((key) =>
-      action === 's3:ListBucket'
-        ? { action, resource: { bucket }, values: { 's3:prefix': key } }
-        : { action, resource: { bucket, key }, values: {} },
+    // An ACL allows only to create objects, but every change to a repository replaces its document.
+    const permissions = keys.map(
+      (key): ScopedPermission =>
+        action === 's3:ListBucket'
+          ? { action, resource: { bucket }, values: { 's3:prefix': key } }
+          : { action, resource: { bucket, key }, values: {}, needsPolicy: true },
     );
     const options = { signal: this.#request.signal };
-    const allowed = await authorizer.allows(this.#sender, permissions, options);
+    // Conditions ask whether a request is a read, which its method does not say in this API.
+    const sender = { ...this.#sender, head: { ...this.#sender.head, method: methods[action] } };
+    const allowed = await authorizer.allows(sender, permissions, options);
     const refused = permissions.filter((_, at) => !allowed[at]);
     if (action !== 's3:PutObject' || encryption?.kind === undefined) return keys[allowed.indexOf(false)];
     // Clients cannot ask for encryption. An S3 client would get the same object if it asked for the bucket's default.
     const values = encryptionValues({ ...encryption, kind: encryption.kind });
     const asked = refused.map((each) => ({ ...each, values }));
-    return refused[(await authorizer.allows(this.#sender, asked, options)).indexOf(false)]?.resource.key;
+    return refused[(await authorizer.allows(sender, asked, options)).indexOf(false)]?.resource.key;
   }
 
   /** The audit log names the key that was checked last, and the last action that changes something. */

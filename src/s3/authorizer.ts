@@ -342,7 +342,8 @@ class Rights {
 
   /** Whether a policy or the ACL of the bucket grants the permission. */
   may(permission: Permission): boolean {
-    return this.#isAllowed(permission, bucketGrants[this.#accessTo(permission).acl]);
+    const grants = permission.needsPolicy ? undefined : bucketGrants[this.#accessTo(permission).acl];
+    return this.#isAllowed(permission, grants);
   }
 
   /**

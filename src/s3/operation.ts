@@ -52,7 +52,7 @@ export type Permission = {
   readonly values?: ConditionValues;
   /** Further values, which the handler has found in the body or in the object. */
   readonly moreValues?: ConditionValues;
-  /** Set if only a policy can grant the permission, because the operation does not check the object's ACL. */
+  /** Set if only a policy can grant the permission, because the operation does not keep to the limits of ACLs. */
   readonly needsPolicy?: true;
 };
 

@@ -70,10 +70,19 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
     if (identity.kind === 'anonymous') return undefined;
     return seed === undefined ? 'AWS' : 'AWS4-HMAC-SHA256';
   },
-  // Policies forbid unsigned bodies by testing for UNSIGNED-PAYLOAD, so unsigned chunks must report that value too.
-  's3:x-amz-content-sha256': ({ head, mode }) =>
-    mode.kind === 'unsigned-chunks-trailer' ? 'UNSIGNED-PAYLOAD' : head.headers.get('x-amz-content-sha256'),
+  's3:x-amz-content-sha256': signedPayload,
 };
+
+/**
+ * Policies forbid unsigned bodies by testing for UNSIGNED-PAYLOAD, so every body that no signature covers has that
+ * value, whatever the headers say. A read has a payload only in the sense of a Version 4 signature.
+ */
+function signedPayload({ head, identity, mode, seed }: Sender): string | undefined {
+  if (seed === undefined && (head.method === 'GET' || head.method === 'HEAD')) return undefined;
+  const isUnsigned =
+    identity.kind === 'anonymous' || mode.kind === 'unsigned' || mode.kind === 'unsigned-chunks-trailer';
+  return isUnsigned ? 'UNSIGNED-PAYLOAD' : head.headers.get('x-amz-content-sha256');
+}
 
 const principalTypes = { root: 'Account', user: 'User', role: 'AssumedRole', anonymous: 'Anonymous' } as const;
 
