@@ -144,14 +144,14 @@ export const lowerModules = {
     ],
   },
   object: {
-    imports: ['observe', 'encryption', 'kv', 'catalog', 'layout', 'cache', 'replica'],
+    imports: ['observe', 'encryption', 'kv', 'catalog', 'layout', 'cache', 'replica', 'hub-format'],
     purpose: [
       'The object API: buckets, objects, versions and multipart uploads.',
       'It cuts objects into blocks and collects the blocks that are no longer used.',
     ],
   },
   s3: {
-    imports: ['observe', 'admin', 'access', 'openid', 'object', 'sigv4'],
+    imports: ['observe', 'admin', 'access', 'openid', 'object', 'sigv4', 'hub-format'],
     purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
   },
   hub: {

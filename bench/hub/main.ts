@@ -2,7 +2,7 @@
  * Downloads the same files through the Hub API and over S3: `npm run bench:hub -- [--repeats N] [--largest GIB]
  * [--write]`. docs/benchmarks.md describes the setting.
  */
-import { hash, randomBytes } from 'node:crypto';
+import { createCipheriv, createHash, hash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,32 +39,47 @@ const { repeats, largest, write } = optionsOrExit((args) => {
 const place = { type: 'models', id: 'bench/model', isPrivate: false } as const;
 const commitId = hash('sha1', 'bench');
 const keyOf = ({ path }: HubFile) => revisionPrefix(place, commitId) + path;
-/** Downloads compare the hash only with the object's metadata, so it need not be the real one. */
-const fileOf = (path: string, size: number) => ({ path, size, oid: commitId, sha256: hash('sha256', path) });
+const fileOf = (path: string, size: number) => ({ path, size, oid: commitId });
 const [small, medium, large] = [fileOf('1-MiB', MiB), fileOf('64-MiB', 64 * MiB), fileOf('1-GiB', GiB)];
 const huge = fileOf(`${largest}x1-GiB`, largest * GiB);
 const files = [small, medium, large, huge];
 const program = loadProgram(cacheFolder());
 
+/** Yields the content of a file. It is made twice, because the upload must begin with its hash. */
+function* piecesOf(file: HubFile): Generator<Buffer> {
+  const pieceBytes = Math.min(file.size, 64 * MiB);
+  const { path, size } = file === huge ? large : file;
+  for (let at = 0; at < file.size; at += pieceBytes) {
+    const seed = hash('sha256', `${path} ${at % size}`, 'buffer');
+    yield createCipheriv('aes-256-ctr', seed, Buffer.alloc(16)).update(Buffer.alloc(pieceBytes));
+  }
+}
+
 /** The largest file repeats the one of 1 GiB and shares its blocks, so everything fits into the page cache. */
 async function fill(endpoint: HttpEndpoint): Promise<void> {
   const s3 = new S3({ endpoint: `http://${hostOf(endpoint)}`, region, credentials: endpoint, forcePathStyle: true });
+  const stored: HubFile[] = [];
   for (const file of files) {
+    const sha256 = piecesOf(file)
+      .reduce((sum, piece) => sum.update(piece), createHash('sha256'))
+      .digest('hex');
+    stored.push({ ...file, sha256 });
+    const pieces = piecesOf(file);
     const object = { Bucket: bucket, Key: keyOf(file) };
-    const { UploadId } = await s3.createMultipartUpload({ ...object, Metadata: { [hashMetadata]: file.sha256 } });
+    const { UploadId } = await s3.createMultipartUpload({ ...object, Metadata: { [hashMetadata]: sha256 } });
     const partBytes = file === huge ? large.size : Math.min(file.size, 64 * MiB);
     const Parts: { PartNumber: number; ETag: string | undefined }[] = [];
     while (Parts.length * partBytes < file.size) {
       const part = { ...object, UploadId, PartNumber: Parts.length + 1 };
-      const stored = await (file === huge
+      const reply = await (file === huge
         ? s3.uploadPartCopy({ ...part, CopySource: `${bucket}/${keyOf(large)}` }).then((it) => it.CopyPartResult)
-        : s3.uploadPart({ ...part, Body: randomBytes(partBytes) }));
-      Parts.push({ PartNumber: part.PartNumber, ETag: stored?.ETag });
+        : s3.uploadPart({ ...part, Body: pieces.next().value }));
+      Parts.push({ PartNumber: part.PartNumber, ETag: reply?.ETag });
     }
     await s3.completeMultipartUpload({ ...object, UploadId, MultipartUpload: { Parts } });
   }
   const common = { format: 1, createdAt: new Date().toISOString() } as const;
-  const commit: Commit = { ...common, id: commitId, title: 'Upload', files };
+  const commit: Commit = { ...common, id: commitId, title: 'Upload', files: stored };
   const document: RepositoryDocument = { ...common, branches: [{ name: 'main', commit: commitId }], tags: [] };
   await s3.putObject({ Bucket: bucket, Key: commitKey(place, commitId), Body: JSON.stringify(commit) });
   await s3.putObject({ Bucket: bucket, Key: repositoryKey(place), Body: JSON.stringify(document) });

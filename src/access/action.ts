@@ -63,6 +63,7 @@ export const actions = [
   's3:PutObjectTagging',
   's3:PutObjectVersionAcl',
   's3:PutObjectVersionTagging',
+  's3:ReplicateObject',
   's3:TagResource',
 ] as const;
 

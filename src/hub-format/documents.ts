@@ -1,6 +1,6 @@
 /**
- * The two JSON documents that describe a repository. Anyone who may write to the bucket can change them over S3, so
- * they are validated whenever they are read. Fields that a newer version has added are preserved.
+ * The two JSON documents that describe a repository. A key with `s3:ReplicateObject` can change them over S3, so they
+ * are validated whenever they are read. Fields that a newer version has added are preserved.
  */
 import * as v from 'valibot';
 import { CopysetError } from '../base/errors.ts';

@@ -66,7 +66,19 @@ export function revisionPrefix(place: RepositoryPlace, commit: string): string {
   return `${repositoryPrefix(place)}${commit}/`;
 }
 
-/** The user metadata of a file has its hash under this name. An object without the right hash is not served. */
+const documentKey = new RegExp(
+  `^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/\\.hub/(?:repository\\.json$|commits/)`,
+);
+
+/** Whether the hub would read an object with this key as the document of a repository or of a commit. */
+export function isDocumentKey(key: string): boolean {
+  return documentKey.test(key);
+}
+
+/**
+ * The user metadata of a file has its hash under this name. The store verifies it in every write, and the hub serves no
+ * object without the right hash.
+ */
 export const hashMetadata = 'hub-hash';
 
 /** Returns the value of `HF_ENDPOINT` for a bucket. `endpoint` is the URL of the S3 API. */

@@ -2,7 +2,7 @@
  * Clients upload large files before the commit that names them. Such a file waits in the repository's folder
  * `incoming/`, under its SHA-256. It becomes an object only after that hash has been verified.
  */
-import { throwIfBug } from '../base/errors.ts';
+import { type CopysetError, throwIfBug } from '../base/errors.ts';
 import { startHash } from '../base/hash.ts';
 import { memoize } from '../base/memoize.ts';
 import { MiB } from '../base/units.ts';
@@ -40,7 +40,8 @@ export async function storeIncoming(
   file: LargeFile & { readonly partBytes?: number },
   buffers: Buffers,
 ): Promise<void> {
-  const { store, name, options } = call.bucket;
+  const { store, name } = call.bucket;
+  const options = { ...call.bucket.options, isInternal: true };
   const { sha256, size, partBytes = defaultPartBytes } = file;
   const key = incomingKey(place, sha256);
   await call.require('s3:PutObject', key);
@@ -74,7 +75,7 @@ export function streamedBody(buffers: Body['buffers'], declaredBytes: number | u
 }
 
 /** Passes on the buffers that are not empty, and throws instead of ending if they are not the file. */
-export async function* verified(buffers: Buffers, { sha256, size }: LargeFile): AsyncGenerator<PooledBuffer, void> {
+async function* verified(buffers: Buffers, { sha256, size }: LargeFile): AsyncGenerator<PooledBuffer, void> {
   const hash = startHash('sha256');
   let bytes = 0;
   for await (const buffer of buffers) {
@@ -84,9 +85,12 @@ export async function* verified(buffers: Buffers, { sha256, size }: LargeFile): 
     else buffer.release();
     if (bytes > size) break;
   }
-  if (bytes === size && hash.digest('hex') === sha256) return;
+  if (bytes !== size || hash.digest('hex') !== sha256) throw wrongContent({ sha256, size });
+}
+
+export function wrongContent({ sha256, size }: LargeFile): CopysetError {
   const problem = `The uploaded file does not have the announced size of ${size} bytes and SHA-256 ${sha256}`;
-  throw hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
+  return hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
 }
 
 /** Returns a function that yields the next so many bytes of the source. */

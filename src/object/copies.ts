@@ -17,6 +17,7 @@ import type { Content, VersionRecord } from '../catalog/records/version.ts';
 import { maxAttempts } from '../catalog/stored.ts';
 import { encryptedBytes } from '../encryption/chunks.ts';
 import { checksumOfContent } from './content/checksums.ts';
+import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { opaqueEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent, writeContent } from './content/write-content.ts';
@@ -85,10 +86,16 @@ async function tryCopy(
   checkLock(context, bucket.record, options);
   const write = { key: to.key, condition, bytes: source.bytes };
   const found = await checkPreconditions(context, bucket.record, write, options);
+  const claimed = options.headers && claimedHash(options.headers);
+  const verify = async (call: CallOptions) => {
+    if (claimed === undefined || claimed === claimedHash(source)) return;
+    await verifyClaimedHash(context, claimed, [{ ...original.readable, bytes: source.bytes }], call);
+  };
   return withSession(
     context,
     bucket.record,
     async (session, call) => {
+      await verify(call);
       const target = { bucket: bucket.record, asked: options.encryption };
       const { content, etag, encryption } = await copyData(
         context,

@@ -81,10 +81,11 @@ export function partInfo({ number, bytes, etag, modifiedAtMs, checksum }: PartRe
 }
 
 export function uploadInfo(upload: UploadRecord): UploadInfo {
-  const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock } = upload;
+  const { id, key, startedAtMs, checksumKind, checksumType, acl, tags, lock, isInternal } = upload;
   const isAnnounced = checksumKind !== undefined && checksumType !== undefined;
   const checksum = isAnnounced ? { kind: checksumKind, type: checksumType } : undefined;
-  return { id, key, startedAtMs, acl, tags, lock, checksum, encryption: encryptionInfo(upload.encryption) };
+  const encryption = encryptionInfo(upload.encryption);
+  return { id, key, startedAtMs, acl, tags, lock, checksum, encryption, isInternal };
 }
 
 export function haveSameTags(left: Tags | undefined, right: Tags): boolean {

@@ -32,6 +32,7 @@ import {
   requireSiteFor,
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
+import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
 import { ContentReader } from './content-reader.ts';
@@ -113,6 +114,11 @@ export async function putObject(
         stream,
         cutsTensors: stream === undefined,
       });
+      const claimed = options.isInternal === true ? undefined : claimedHash(object.headers);
+      if (claimed !== undefined) {
+        const cipher = stream && { key: stream.key, streams: [{ number: stream.number, bytes: written.bytes }] };
+        await verifyClaimedHash(context, claimed, [{ ...written, cipher }], call);
+      }
       const version = { ...newVersion(key, object, written), ...(secret && { encryption: secret.record }) };
       if (written.tensors === 'cut') context.onCut?.({ when: 'upload', ...path });
       const isUncut = written.tensors === 'uncut';

@@ -29,6 +29,7 @@
  *   and parts need `customerKey`: a wrong one is `access.denied`, and a missing or needless one is `request.invalid`
  *   with `customer-key`. `head` and `completeUpload` check the key only if it is given. encryption/key-source.ts lists
  *   the errors of other keys.
+ * - The metadata `hub-hash` is verified: a write whose content has another hash fails with `request.digest_mismatch`.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
 
@@ -46,22 +47,11 @@ import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from 
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
+import type { ObjectHeaders } from './object-headers.ts';
+import type { RangeRequest, ReadRange } from './ranges.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 
-export type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer };
-
-export type ObjectHeaders = {
-  readonly contentType?: string | undefined;
-  readonly contentEncoding?: string | undefined;
-  readonly cacheControl?: string | undefined;
-  readonly contentDisposition?: string | undefined;
-  readonly contentLanguage?: string | undefined;
-  readonly expires?: string | undefined;
-  /** The header x-amz-website-redirect-location. It is stored and returned, but never causes a redirect. */
-  readonly websiteRedirect?: string | undefined;
-  /** The x-amz-meta-* headers. The names are in lower case and have no prefix. */
-  readonly metadata: Readonly<Record<string, string>>;
-};
+export type { Body, BodySeal, BodySource, FileRange, ObjectHeaders, Piece, PooledBuffer, RangeRequest, ReadRange };
 
 export type ObjectInfo = Expiring & {
   readonly key: string;
@@ -162,10 +152,19 @@ export type Charged = { readonly requester?: Requester | undefined };
 /** Conditions of a write. */
 export type WriteOptions = CallOptions & Attributed & { readonly condition?: WriteCondition | undefined };
 
+/**
+ * With `isInternal`, the server writes content whose `hub-hash` it verifies itself, so the store does not read it
+ * again. An upload that was created in this way rejects other parts and completions with `access.denied`. Never set
+ * this for a write whose content and hash a client has chosen.
+ */
+type Internal = { readonly isInternal?: boolean | undefined };
+
 /** With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. */
-export type PartOptions = CallOptions & Charged & { readonly md5Etag?: boolean | undefined };
+export type PartOptions = CallOptions & Charged & Internal & { readonly md5Etag?: boolean | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
+
+export type CompleteOptions = WriteOptions & Charged & Internal;
 
 export type VersionOptions = CallOptions & {
   /** The version to use. The default is the current version. */
@@ -188,14 +187,6 @@ export type BucketOptions = {
   /** Whether the ETag of `put` is an MD5 at every size, not only for small bodies. It does not apply to parts. */
   readonly md5Etags: boolean;
 };
-
-/** A requested byte range. `first` and `last` are inclusive. `resolveRange` clips the range to the object's size. */
-export type RangeRequest =
-  | { readonly kind: 'from'; readonly first: number; readonly last: number | undefined }
-  | { readonly kind: 'suffix'; readonly bytes: number };
-
-/** A range, or one part of a multipart object (any other object has only part 1). */
-export type ReadRange = RangeRequest | { readonly kind: 'part'; readonly number: number };
 
 /** With `part`, a part of an open upload of this key is read as if it were an object. */
 export type GetOptions = VersionOptions &
@@ -264,18 +255,19 @@ export type PartInfo = {
   readonly encryption?: EncryptionInfo | undefined;
 };
 
-export type UploadInfo = Expiring & {
-  readonly id: UploadId;
-  readonly key: string;
-  readonly startedAtMs: number;
-  /** The kind of checksum that was announced, if any. */
-  readonly checksum: UploadChecksum | undefined;
-  /** The ACL that was requested for the object, if any. */
-  readonly acl: CannedAcl | undefined;
-  readonly tags?: Tags | undefined;
-  readonly lock?: VersionLock | undefined;
-  readonly encryption?: EncryptionInfo | undefined;
-};
+export type UploadInfo = Expiring &
+  Internal & {
+    readonly id: UploadId;
+    readonly key: string;
+    readonly startedAtMs: number;
+    /** The kind of checksum that was announced, if any. */
+    readonly checksum: UploadChecksum | undefined;
+    /** The ACL that was requested for the object, if any. */
+    readonly acl: CannedAcl | undefined;
+    readonly tags?: Tags | undefined;
+    readonly lock?: VersionLock | undefined;
+    readonly encryption?: EncryptionInfo | undefined;
+  };
 
 export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
 
@@ -357,7 +349,7 @@ type ObjectCalls = {
     options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
   ): Promise<PartInfo>;
   /** Completes an upload. Repeating the same request within a day returns the same result. */
-  completeUpload(upload: UploadPath, completion: Completion, options?: WriteOptions & Charged): Promise<ObjectInfo>;
+  completeUpload(upload: UploadPath, completion: Completion, options?: CompleteOptions): Promise<ObjectInfo>;
   abortUpload(upload: UploadPath, options?: CallOptions): Promise<void>;
   /** Returns the upload and its parts with numbers above `after`. */
   listParts(
@@ -380,7 +372,9 @@ export type NewObject = {
 };
 
 /** The upload remembers the fence, and its completion checks it. */
-export type NewUpload = NewObject & Pick<WriteCondition, 'fence'> & { readonly checksum?: UploadChecksum | undefined };
+export type NewUpload = NewObject &
+  Internal &
+  Pick<WriteCondition, 'fence'> & { readonly checksum?: UploadChecksum | undefined };
 
 export type CopyOptions = WriteOptions &
   Charged &

@@ -33,6 +33,7 @@ import {
 import type { Kv } from '../kv/kv.ts';
 import { checksumText, chooseParts } from './choose-parts.ts';
 import { checkChecksumKind, checksumOfContent, checksumOfParts } from './content/checksums.ts';
+import { claimedHash, verifyClaimedHash, withoutClaimedHash } from './content/claimed-hash.ts';
 import { multipartEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent, type WrittenContent, writeContent } from './content/write-content.ts';
@@ -45,8 +46,10 @@ import { checkKey } from './names.ts';
 import { checkLock, checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
 import type {
   Body,
+  CompleteOptions,
   Completion,
   NewUpload,
+  ObjectHeaders,
   ObjectInfo,
   ObjectPath,
   PartInfo,
@@ -77,6 +80,7 @@ export async function createUpload(
     checksumKind: request.checksum?.kind,
     checksumType: request.checksum?.type,
     fence: request.fence,
+    isInternal: request.isInternal,
   };
   for (let tries = 0; tries < maxAttempts; tries++) {
     const bucket = await findBucket(context.kv, path.bucket, options);
@@ -140,10 +144,11 @@ export async function recordPart(
   context: ObjectContext,
   path: PartPath,
   write: WritePart,
-  options: CallOptions & CustomerKey,
+  options: PartOptions & CustomerKey,
 ): Promise<PartInfo> {
   checkPartNumber(context, path.number);
   const { bucket, upload } = await findOpenUpload(context, path, options);
+  checkWriter(upload.record, options);
   const key = await openContentKey(context, upload.record.encryption, options);
   return withSession(
     context,
@@ -170,6 +175,14 @@ export async function recordPart(
  */
 export function placedAs(bucket: BucketRecord, { classId = bucket.classId }: UploadRecord): BucketRecord {
   return { ...bucket, classId };
+}
+
+/** Clients of a mirror read the parts of an internal upload, and its completion does not verify them again. */
+function checkWriter(upload: UploadRecord, { isInternal }: Pick<PartOptions, 'isInternal'>): void {
+  if (upload.isInternal !== true || isInternal === true) return;
+  throw new CopysetError('access.denied', 'The hub has begun this upload, so clients cannot add to it or complete it', {
+    details: { what: 'hub' },
+  });
 }
 
 function checkPartNumber(context: ObjectContext, number: number): void {
@@ -226,7 +239,7 @@ export async function completeUpload(
   context: ObjectContext,
   path: UploadPath,
   completion: Completion,
-  options: WriteOptions,
+  options: CompleteOptions,
 ): Promise<ObjectInfo> {
   const request = digestOf(completion);
   for (let tries = 0; tries < maxAttempts; tries++) {
@@ -234,6 +247,7 @@ export async function completeUpload(
     const finished = await findEarlierResult(context, { path, bucket: bucket.record, request }, options);
     if (finished !== undefined) return finished;
     const open = await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id });
+    checkWriter(open.record, options);
     const { fence } = open.record;
     // The home has moved, which ends all locks. The upload cannot follow it.
     if (fence !== undefined && isReplica(bucket.record)) throw lockLost(fence);
@@ -298,6 +312,8 @@ async function commitCompletion(
   const parts = chooseParts(context, recorded, completion);
   const checksum = await checksumOfParts(record, parts, completion.checksum);
   const etag = multipartEtag(parts.map((part) => part.etag));
+  // This takes time in proportion to the object, so the deadline of a write must not apply.
+  const headers = await verifiedHeaders(context, record, parts, { ...options, customerKey: completion.customerKey });
   return withSession(
     context,
     placedAs(bucket.record, record),
@@ -306,7 +322,7 @@ async function commitCompletion(
       const content = await toContent(session, await joinParts(context, parts, call), { ...call, maxInlineBlocks });
       const partBytes = parts.map((part) => part.bytes);
       const bytes = totalPartBytes(parts);
-      const object = { headers: record, tags: record.tags, acl: record.acl, lock: record.lock };
+      const object = { headers, tags: record.tags, acl: record.acl, lock: record.lock };
       const version = {
         ...newVersion(record.key, object, { content, bytes, etag, checksum }),
         parts: parts.length,
@@ -335,6 +351,23 @@ async function commitCompletion(
     },
     options,
   );
+}
+
+/** Returns the headers of the object. It gets the hash that the upload claims only if these parts have that hash. */
+async function verifiedHeaders(
+  context: ObjectContext,
+  upload: UploadRecord,
+  parts: readonly PartRecord[],
+  options: CallOptions & CustomerKey,
+): Promise<ObjectHeaders> {
+  const claimed = claimedHash(upload);
+  if (claimed === undefined || upload.isInternal === true) return upload;
+  // A client need not send its key with the completion.
+  if (upload.encryption?.kind === 'sse-c' && options.customerKey === undefined) return withoutClaimedHash(upload);
+  const key = await openContentKey(context, upload.encryption, options);
+  const pieces = parts.map((part) => ({ content: part, bytes: part.bytes, cipher: key && { key, streams: [part] } }));
+  await verifyClaimedHash(context, claimed, pieces, options);
+  return upload;
 }
 
 async function joinParts(

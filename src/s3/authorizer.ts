@@ -139,7 +139,7 @@ export class Authorizer {
     if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
     const operation =
       form === undefined ? this.#routes.match(request.head, { target, query: request.query }) : formOperation(form);
-    const permissions = requiredPermissions(operation, request);
+    const permissions = requiredPermissions(operation, request, target);
     const resource = resourceOf(target);
     const isRoot = identity.kind === 'root';
     // The root key must be able to replace even a policy that cannot be parsed.
@@ -232,7 +232,7 @@ export class Authorizer {
     }
   }
 
-  /** Returns the source of a copy as `/BUCKET/KEY`, for the audit log. It is undefined for other or invalid requests. */
+  /** Returns the source of a copy as `/BUCKET/KEY`, for the audit log. Returns undefined for other requests. */
   describeSource(head: RequestHead): string | undefined {
     // A presigned URL may have the header in its query.
     if (head.method !== 'PUT' || !(head.headers.has('x-amz-copy-source') || head.target.includes('?')))
@@ -282,8 +282,15 @@ async function refuseUnlessPublic(
 }
 
 /** The permissions that can be checked before the body is read. */
-function requiredPermissions(operation: AnyOperation, { head, query }: Authenticated): readonly Permission[] {
-  const more = operation.additionalPermissions?.(head.headers, query) ?? [];
+function requiredPermissions(
+  operation: AnyOperation,
+  { head, query }: Authenticated,
+  target: Target,
+): readonly Permission[] {
+  const more = [
+    ...(operation.additionalPermissions?.(head.headers, query) ?? []),
+    ...hubPermissions(operation.action, target),
+  ];
   return operation.authorizesKeys ? more : [{ action: actionOf(operation, query) }, ...more];
 }
 

@@ -2,12 +2,15 @@ import { randomBytes } from 'node:crypto';
 import { readdir } from 'node:fs/promises';
 import { expect, test } from 'vitest';
 import { parseHubLocation } from '../../src/cli/hub/hub-location.ts';
+import { bodyOf } from '../../src/hub/hub-bucket.ts';
 import { hashOf } from '../../src/hub-format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../src/hub-format/layout.ts';
+import { claimOf } from '../../src/hub-format/tokens.ts';
 import { CommandSandbox } from '../support/command-sandbox.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { runCommand, runWithText } from '../support/run-command.ts';
 import type { Unruly } from '../support/unruly-proxy.ts';
+import { configPath, hubRequests } from './read-requests.ts';
 import { storeRepository } from './stored-repository.ts';
 import { lines, Uploader } from './uploader.ts';
 
@@ -25,6 +28,12 @@ test('hub token prints what a client needs, also into a pipe', async () => {
   expect(await print('--export')).toBe(`export HF_ENDPOINT=${endpoint} HF_TOKEN=${token}\n`);
   const headers = { authorization: `Bearer ${token}` };
   expect(await (await fetch(`${endpoint}/team/model/resolve/main/config.json`, { headers })).text()).toBe('{}');
+  expect(claimOf(token ?? '')?.expiresAtMs).toBeUndefined();
+
+  const [beforeMs, limited, afterMs] = [Date.now(), (await print('--expires', '30d')).trim(), Date.now()];
+  const issuedAtMs = (claimOf(limited)?.expiresAtMs ?? 0) - 30 * 86_400_000;
+  expect([issuedAtMs >= beforeMs - 1000, issuedAtMs <= afterMs + 1000]).toEqual([true, true]);
+  expect((await hubRequests(sandbox.proxy.endpoint, limited)(configPath)).text).toBe('{}');
 });
 
 test('hub ls and hub path describe what the bucket holds and the key may read', async () => {
@@ -184,10 +193,9 @@ test('cp stores nothing that does not match the hash of the hub', async () => {
   await using target = await CommandSandbox.start();
   await using source = await startSource(target);
   for (const file of source.commit.files.filter(({ size }) => size > 0)) {
-    const object = { bucket: 'bucket', key: revisionPrefix(model, source.commit.id) + file.path };
-    await source.client.put(object, Buffer.alloc(file.size), {
-      headers: { metadata: { [hashMetadata]: hashOf(file) } },
-    });
+    const key = revisionPrefix(model, source.commit.id) + file.path;
+    const object = { body: bodyOf(Buffer.alloc(file.size)), headers: { metadata: { [hashMetadata]: hashOf(file) } } };
+    await source.api.storage.store.put('bucket', key, object, { isInternal: true });
   }
   for (const path of ['config.json', 'onnx/weights'])
     expect((await source.cp(`hf://team/model/${path}`, target.url())).err).toContain('does not match');

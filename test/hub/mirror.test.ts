@@ -254,10 +254,11 @@ test('forged documents neither fetch a gated file for the public, nor change the
     s3.copyObject({ Bucket, Key: to + path, CopySource: `${Bucket}/${from}${path}` });
   const forge = () => Promise.all([copy('.hub/repository.json'), copy(`.hub/commits/${commit}.json`)]);
   await forge();
-  const Metadata = { 'hub-hash': hash('sha1', 'blob 1\u00002') };
-  await s3.putObject({ Bucket, Key: `${open}${commit}/b`, Body: 'X', Metadata });
+  await s3.putObject({ Bucket, Key: `${open}${commit}/b`, Body: 'X' });
+  await s3.putObject({ Bucket, Key: `${open}${commit}/planted`, Body: 'X' });
   await reader.text('acme/forged/resolve/main/a');
   await expect.poll(() => keysOf(s3, open), patiently).toEqual([]);
+  expect(await keysOf(s3, `${closed}${commit}/`)).toEqual([`${closed}${commit}/a`]);
   expect(await reader.text('acme/forged/resolve/main/b')).toBe('2');
 
   await forge();

@@ -1,5 +1,8 @@
 /** Downloads from a hub at a replica and at an edge, also while the other site cannot be reached. */
-import { afterAll, expect, test } from 'vitest';
+import { hash } from 'node:crypto';
+import { PutObjectCommand, S3 } from '@aws-sdk/client-s3';
+import { getSignedUrl } from '@aws-sdk/s3-request-presigner';
+import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { commitKey } from '../../src/hub-format/layout.ts';
 import { startJoinedSites, TestSite } from '../support/joined-sites.ts';
 import { TestEdge } from '../support/test-edge.ts';
@@ -96,6 +99,27 @@ test('a request at an edge makes a mirror fetch a file, which the edge then serv
     .poll(async () => (await reader.get('acme/model/resolve/main/w.bin')).headers.has('x-copyset-view-age'))
     .toBe(true);
   expect(await reader.text('acme/model/resolve/main/later.bin')).toBe('later');
+});
+
+test('the home verifies the hash and the signature of a write that an edge or a replica forwards', async () => {
+  const bucket = 'forwarded';
+  await s3.createBucket({ Bucket: bucket });
+  const Condition = { StringEquals: { 's3:x-amz-content-sha256': 'UNSIGNED-PAYLOAD' } };
+  const deny = { Effect: 'Deny', Action: 's3:PutObject', Resource: `arn:aws:s3:::${bucket}/*`, Condition };
+  await s3.putBucketPolicy({ Bucket: bucket, Policy: publicPolicy(deny) });
+  await home.admin.replicateBucket({ bucket, sites: ['replica'] });
+  await expect.poll(() => replica.client().headBucket({ Bucket: bucket })).toBeDefined();
+  await using edge = await TestEdge.start(home.admin, 'claims', [bucket]);
+  const { region, credentials } = home.server;
+  for (const endpoint of [edge.status.endpoint, replica.server.endpoint]) {
+    const client = new S3({ endpoint, region, credentials: { ...credentials }, forcePathStyle: true });
+    onTestFinished(() => client.destroy());
+    const object = { Bucket: bucket, Key: 'key', Metadata: { 'hub-hash': hash('sha256', 'good') } };
+    await expect(client.putObject({ ...object, Body: 'evil' })).rejects.toThrow('hub-hash');
+    await client.putObject({ ...object, Body: 'good' });
+    const url = await getSignedUrl(client, new PutObjectCommand(object));
+    expect(await (await fetch(url, { method: 'PUT', body: 'good' })).text()).toContain('do not allow s3:PutObject');
+  }
 });
 
 test('a replica serves downloads while the home is down, and says why it cannot accept a change', async () => {

@@ -52,6 +52,8 @@ const fields = {
   /** The placement class of all parts, which is the class that the bucket had when the upload began. */
   classId: optional(18, uintField),
   websiteRedirect: optional(19, textField),
+  /** Only the server itself may store parts and complete the upload. */
+  isInternal: optional(20, flagField),
   /** The upload can be completed only while this lock is held. */
   fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
   /** The retention and the legal hold of the resulting object. */

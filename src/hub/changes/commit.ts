@@ -116,7 +116,7 @@ class Draft {
       const key = this.#keyOf(file.path);
       await require('s3:PutObject', key);
       const object = { body: bodyOf(content), headers: headersWithHash(file.oid) };
-      await bucket.store.put(bucket.name, key, object, bucket.options);
+      await bucket.store.put(bucket.name, key, object, { ...bucket.options, isInternal: true });
     };
     for await (const batch of this.#smallFiles()) await eachBounded(batch, inParallel, put, bucket.options);
   }

@@ -4,14 +4,13 @@
  */
 import { alignUp } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { UploadId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
 import { type HubFile, hashOf } from '../../hub-format/documents.ts';
 import { hashMetadata, revisionPrefix } from '../../hub-format/layout.ts';
-import type { GetOptions, ObjectReader } from '../../object/store.ts';
+import type { GetOptions, ObjectReader, UploadInfo } from '../../object/store.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
-import { fetchMetadata, type MirroredFile, type Progress } from './contract.ts';
+import type { MirroredFile, Progress } from './contract.ts';
 
 export const minPartBytes = 8 * MiB;
 const maxParts = 10_000;
@@ -41,23 +40,24 @@ export async function openPart(
   }
 }
 
-/** Returns the ids of the open uploads for the file's key. */
-export async function findUploads({ store, name, options }: HubBucket, target: MirroredFile): Promise<UploadId[]> {
+/** Returns the open uploads for the file's key. */
+export async function findUploads({ store, name, options }: HubBucket, target: MirroredFile): Promise<UploadInfo[]> {
   const prefix = keyOf(target);
   const { uploads } = await store.listUploads(name, { prefix, delimiter: '', after: undefined, limit: 10 }, options);
-  return uploads.filter(({ key }) => key === prefix).map(({ id }) => id);
+  return uploads.filter(({ key }) => key === prefix);
 }
 
 /** Finds out how far a fetch has come. The parts that `known` covers are not looked at again. Main thread only. */
 export async function findProgress(bucket: HubBucket, target: MirroredFile, known?: Progress) {
   const { file } = target;
   const partBytes = partBytesOf(file);
-  for (const id of await findUploads(bucket, target)) {
+  for (const { id, isInternal } of await findUploads(bucket, target)) {
+    // An S3 client can begin an upload with any metadata, and readers must not get its parts.
+    if (isInternal !== true) continue;
     let bytes = known?.id === id ? known.bytes - (known.bytes % partBytes) : 0;
     while (bytes % partBytes === 0 && bytes < file.size) {
       const { info } = (await openPart(bucket, target, { part: { id, number: bytes / partBytes + 1 } })) ?? {};
-      const metadata = info?.headers.metadata ?? {};
-      const isOwn = metadata[hashMetadata] === hashOf(file) && metadata[fetchMetadata] !== undefined;
+      const isOwn = info?.headers.metadata[hashMetadata] === hashOf(file);
       if (!info || !isOwn || info.bytes === 0 || info.bytes > Math.min(partBytes, file.size - bytes)) break;
       bytes += info.bytes;
     }

@@ -60,6 +60,10 @@ function headersOf({ file, fence }: Storing): ObjectHeaders {
   return { metadata: { [hashMetadata]: hashOf(file), [fetchMetadata]: String(fence.token) } };
 }
 
+function writeOptions({ options }: HubBucket, { fence }: Storing) {
+  return { ...options, condition: { fence }, isInternal: true };
+}
+
 const filesByHash = memoize((commit: Commit) => Map.groupBy(commit.files, hashOf));
 
 /** Copies a stored file of the same repository that has the same hash. The copy shares its blocks. */
@@ -98,7 +102,7 @@ async function* download({ upstream }: MirrorContext, { options }: HubBucket, ta
 async function fetchWhole(context: MirrorContext, bucket: HubBucket, task: Storing): Promise<void> {
   const chunks = await Array.fromAsync(verified(task.file, download(context, bucket, task, 0)));
   const object = { body: bodyOf(Buffer.concat(chunks)), headers: headersOf(task) };
-  await bucket.store.put(bucket.name, keyOf(task), object, { ...bucket.options, condition: { fence: task.fence } });
+  await bucket.store.put(bucket.name, keyOf(task), object, writeOptions(bucket, task));
 }
 
 async function fetchInParts(context: MirrorContext, bucket: HubBucket, task: Storing): Promise<void> {
@@ -116,7 +120,7 @@ async function fetchInParts(context: MirrorContext, bucket: HubBucket, task: Sto
     if (earlier.bytes > 0 && task.isHeadStart) return;
     await storeParts(bucket, task, { upload, earlier, parts, chunks: verified(task.file, chunks()) });
     if (task.isHeadStart) return;
-    await store.completeUpload(upload, { parts }, { ...options, condition: { fence: task.fence } });
+    await store.completeUpload(upload, { parts }, writeOptions(bucket, task));
   } catch (error) {
     if (isCopysetError(error, 'request.digest_mismatch')) await task.onMismatch();
     const isEmpty = earlier.bytes === 0 && parts.length === 0;
@@ -143,10 +147,14 @@ async function continueUpload(bucket: HubBucket, task: Storing): Promise<Progres
   const { store, name, options } = bucket;
   const key = keyOf(task);
   const earlier = await findProgress(bucket, task);
-  for (const id of await findUploads(bucket, task))
+  for (const { id } of await findUploads(bucket, task))
     if (id !== earlier?.id) await store.abortUpload({ bucket: name, key, id }, options);
   if (earlier !== undefined) return earlier;
-  const id = await store.createUpload(name, key, { signal: options.signal, headers: headersOf(task) });
+  const id = await store.createUpload(name, key, {
+    signal: options.signal,
+    headers: headersOf(task),
+    isInternal: true,
+  });
   return { id, partBytes: partBytesOf(task.file), bytes: 0 };
 }
 
@@ -189,7 +197,10 @@ async function storeParts({ store, options }: HubBucket, task: Storing, writing:
       const isDue = filled === part.byteLength || (storedBytes === 0 && bytes >= earlyBytes);
       if (!isDue || bytes <= storedBytes) continue;
       const number = Math.ceil(bytes / partBytes);
-      const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, filled)), options);
+      const { etag } = await store.putPart(upload, number, bodyOf(part.subarray(0, filled)), {
+        ...options,
+        isInternal: true,
+      });
       parts[number - 1] = { number, etag };
       storedBytes = bytes;
       task.onProgress({ ...earlier, bytes });

@@ -4,16 +4,16 @@
  * 1. The client announces hashes and sizes, and gets URLs for the files that the repository lacks. It calls these URLs
  *    without its token, so each of them carries a token that is valid for that one file.
  * 2. It sends a file in one request, or in parts and then a completion. The parts belong to an open multipart upload,
- *    which the completion reads once more to verify the hash.
+ *    which the store reads once more in the completion, to verify the hash.
  */
 import * as v from 'valibot';
 import { mapBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { parseId, type UploadId } from '../../base/ids.ts';
 import { MiB } from '../../base/units.ts';
-import type { CompletedPart, UploadPath } from '../../object/store.ts';
+import type { UploadPath } from '../../object/store.ts';
 import type { Reply } from '../../s3/operation.ts';
-import { hubError, isHubError } from '../errors.ts';
+import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import {
   findContent,
@@ -22,7 +22,7 @@ import {
   type LargeFile,
   storeIncoming,
   streamedBody,
-  verified,
+  wrongContent,
 } from '../incoming.ts';
 import { jsonReply } from '../replies.ts';
 import { checked, readJson } from '../request-body.ts';
@@ -112,23 +112,20 @@ async function receivePart(call: HubCall): Promise<Reply> {
 /** The client's list of parts is ignored, because the hash says more. */
 async function completeFile(call: HubCall): Promise<Reply> {
   const { repository, file, upload, count } = await findUpload(call);
-  const { store, name, options } = call.bucket;
+  const { store, options } = call.bucket;
   await call.readBody();
-  // The completion names the ETags that were read, so it fails if a part is replaced after its verification.
-  const parts: CompletedPart[] = [];
-  async function* readParts() {
-    for (let number = 1; number <= count; number++) {
-      const { info, buffers } = await store.get(name, upload.key, { ...options, part: { id: upload.id, number } });
-      parts.push({ number, etag: info.etag });
-      yield* buffers;
-    }
-  }
   const complete = async () => {
     try {
-      for await (const buffer of verified(readParts(), file)) buffer.release();
-      await store.completeUpload(upload, { parts, bytes: file.size }, options);
+      const { parts } = await store.listParts(upload, 0, { ...options, limit: count });
+      if (parts.length < count)
+        throw hubError('BadRequest', `Only ${parts.length} of ${count} parts have arrived. Send the others first`);
+      const named = parts.map(({ number, etag }) => ({ number, etag }));
+      await store.completeUpload(upload, { parts: named, bytes: file.size }, options);
     } catch (error) {
-      if (isHubError(error, 'BadRequest')) await store.abortUpload(upload, options);
+      if (isCopysetError(error, 'request.digest_mismatch')) {
+        await store.abortUpload(upload, options);
+        throw wrongContent(file);
+      }
       const isRepeated = isCopysetError(error, 'not_found') && (await findContent(call, repository, file));
       if (!isRepeated) throw error;
     }

@@ -63,8 +63,10 @@ export class XetSession {
 
   /** Resolves with the number of bytes that the client has sent for the xorb. */
   async storedBytes(hash: string): Promise<number> {
-    const { index } = await this.#findXorb(hash);
-    return index.readUInt32LE(index.byteLength - 4);
+    // The index is no proof of the size, because an S3 client can store any index.
+    const { store, options } = this.#bucket;
+    const { parts } = await store.listParts((await this.#findXorb(hash)).upload, 0, { ...options, limit: 1 });
+    return parts[0]?.number === 1 ? parts[0].bytes : 0;
   }
 
   /** Returns the chunks of a term as they were sent, with their headers. */

@@ -1,14 +1,15 @@
 /** The permissions and policy condition values that several operations have in common. */
 
-import type { ConditionValues } from '../../access/action.ts';
+import type { Action, ConditionValues } from '../../access/action.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import { isDocumentKey } from '../../hub-format/layout.ts';
 import type { WriteCondition } from '../../object/store.ts';
 import { writeCondition } from '../fields/conditions.ts';
 import { encryptionValues, newEncryption } from '../fields/encryption.ts';
 import { headerLock, lockValues } from '../fields/object-lock.ts';
 import { uploadPath } from '../fields/values.ts';
 import type { Permission, RequestInput } from '../operation.ts';
-import type { HeaderFields, ObjectTarget } from '../request.ts';
+import type { HeaderFields, ObjectTarget, Target } from '../request.ts';
 import { aclValues } from './acl.ts';
 import { headerTags } from './tagging.ts';
 
@@ -51,6 +52,15 @@ export async function uploadValues(request: RequestInput<ObjectTarget>): Promise
 export function etagPermissions(condition: WriteCondition | undefined): readonly Permission[] {
   const comparesEtag = [condition?.ifMatch, condition?.ifNoneMatch].some((etags) => Array.isArray(etags));
   return comparesEtag ? [{ action: 's3:GetObject', values: {}, needsPolicy: true }] : [];
+}
+
+/**
+ * The hub believes its documents: they say which hashes the files of a commit have, and which commits it must delete.
+ * So the permission to put objects is not enough to write them. Only a copy from another store needs to do that.
+ */
+export function hubPermissions(action: Action, target: Target): readonly Permission[] {
+  const writesDocument = action === 's3:PutObject' && target.level === 'object' && isDocumentKey(target.key);
+  return writesDocument ? [{ action: 's3:ReplicateObject' }] : [];
 }
 
 /** The additional permissions of a write that is conditional on If-Match or If-None-Match. */

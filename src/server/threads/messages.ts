@@ -125,7 +125,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   freeQuota: { args: 1, options: {} },
   listBuckets: { args: 0, options: {} },
   findKeyChain: { args: 1, options: {} },
-  put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true } },
+  put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true, isInternal: true } },
   get: {
     args: 2,
     options: {
@@ -173,11 +173,20 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   listVersions: { args: 2, options: {} },
   createUpload: {
     args: 2,
-    options: { headers: true, tags: true, acl: true, lock: true, checksum: true, fence: true, encryption: true },
+    options: {
+      headers: true,
+      tags: true,
+      acl: true,
+      lock: true,
+      checksum: true,
+      fence: true,
+      encryption: true,
+      isInternal: true,
+    },
   },
-  putPart: { args: 3, options: { requester: true, md5Etag: true, customerKey: true } },
+  putPart: { args: 3, options: { requester: true, md5Etag: true, customerKey: true, isInternal: true } },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
-  completeUpload: { args: 2, options: { requester: true, origin: true, condition: true } },
+  completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
   forward: { args: 2, options: { key: true, changes: true, body: true } },

@@ -2,7 +2,7 @@
  * Downloads a file above 50 GB with `hf download`. The store holds it in a few shared blocks, but the client needs the
  * space in the temporary directory. XET_FILE_BYTES sets a smaller size, and lowers the server's limit to match.
  */
-import { randomBytes } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { mkdtemp, open, rm, statfs } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -28,21 +28,27 @@ const client =
 /** The sizes are odd, so that bytes from a wrong offset never look right. */
 const sources = [1, 3, 7].map((more) => randomBytes(20 * 2 ** 20 + more));
 
-/** Resolves with the parts of the file. Its hash is made up, because neither side computes it for a download. */
+/** Resolves with the parts of the file. */
 async function storeHugeFile(store: ObjectStore): Promise<Buffer[]> {
   for (const [at, source] of sources.entries())
     await store.put('bucket', `source-${at}`, { body: bodyOf(source), headers: { metadata: {} } });
   const commit = await storeRepository(store, model, {});
-  const [key, sha256] = [`${revisionPrefix(model, commit.id)}huge.bin`, randomBytes(32).toString('hex')];
-  const id = await store.createUpload('bucket', key, { headers: headersWithHash(sha256) });
-  const [upload, contents, parts] = [{ bucket: 'bucket', key, id }, [] as Buffer[], [] as CompletedPart[]];
+  const [order, hash] = [[] as number[], createHash('sha256')];
   let size = 0;
   while (size < minBytes) {
-    const [at, number] = [Math.floor(Math.random() * sources.length), parts.length + 1];
-    const { etag, bytes } = await store.copyPart({ bucket: 'bucket', key: `source-${at}` }, { ...upload, number });
+    const at = Math.floor(Math.random() * sources.length);
+    const source = sources[at] as Buffer;
+    order.push(at);
+    hash.update(source);
+    size += source.byteLength;
+  }
+  const [key, sha256] = [`${revisionPrefix(model, commit.id)}huge.bin`, hash.digest('hex')];
+  const id = await store.createUpload('bucket', key, { headers: headersWithHash(sha256) });
+  const [upload, parts] = [{ bucket: 'bucket', key, id }, [] as CompletedPart[]];
+  for (const at of order) {
+    const number = parts.length + 1;
+    const { etag } = await store.copyPart({ bucket: 'bucket', key: `source-${at}` }, { ...upload, number });
     parts.push({ number, etag });
-    contents.push(sources[at] as Buffer);
-    size += bytes;
   }
   await store.completeUpload(upload, { parts });
   const document = JSON.stringify({ ...commit, files: [{ path: 'huge.bin', size, sha256, oid: commit.id }] });
@@ -50,7 +56,7 @@ async function storeHugeFile(store: ObjectStore): Promise<Buffer[]> {
     body: bodyOf(Buffer.from(document)),
     headers: { metadata: {} },
   });
-  return contents;
+  return order.map((at) => sources[at] as Buffer);
 }
 
 describeClient({ name: 'hf download', debianPackage: 'python3-venv' }, client, (tool) => {

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { afterAll, expect, test } from 'vitest';
 import { setQuota } from '../../../src/catalog/quotas.ts';
-import { orMissing } from '../../../src/hub/hub-bucket.ts';
+import { bodyOf, orMissing } from '../../../src/hub/hub-bucket.ts';
 import { readAll } from '../../support/bodies.ts';
 import { startTestS3Api, testKey } from '../../support/s3-api.ts';
 import { allow, model, tokenOf } from '../read-requests.ts';
@@ -37,7 +37,7 @@ async function begin(id = 'team/model', key = testKey) {
   };
   const query = { prefix: `${incoming}xet/${casUrl.split('/').at(-1)}/xorbs/`, delimiter: '', after: undefined };
   const keptXorbs = async () => (await store.listUploads('bucket', { ...query, limit: 1000 })).uploads.length;
-  return { accessToken, post, sendXorb, sendShard, keptXorbs };
+  return { accessToken, prefix: query.prefix, post, sendXorb, sendShard, keptXorbs };
 }
 
 async function stored({ sha256 }: { readonly sha256: string }): Promise<Buffer | undefined> {
@@ -117,6 +117,17 @@ test('a shard that does not match its xorbs stores nothing, and the xorbs stay f
   expect(await api.keys()).toEqual(before);
   await expect.poll(() => api.records.some(({ error }) => error?.message.includes('wrong size'))).toBe(true);
   expect(await upload.sendShard([fileOf(term)], [xorb.name])).toEqual(done);
+});
+
+test('an index that an S3 client has stored cannot claim that more was sent', async () => {
+  const [upload, xorb] = [await begin(), newXorb()];
+  const key = upload.prefix + xorb.name;
+  const forged = { bucket: 'bucket', key, id: await store.createUpload('bucket', key, { headers: { metadata: {} } }) };
+  await store.putPart(forged, 1, bodyOf(xorb.body));
+  await store.putPart(forged, 2, bodyOf(Buffer.alloc(16, 0xff)));
+  const file = fileOf({ ...xorb.term(), bytes: 2 ** 26 });
+  expect(await upload.sendShard([file], [xorb.name])).toEqual(failed(/times as large/));
+  await store.abortUpload(forged);
 });
 
 test('a malformed xorb or shard is refused, and leaves nothing behind', async () => {
