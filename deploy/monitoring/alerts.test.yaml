@@ -306,6 +306,19 @@ tests:
           - { labels: '{alertname="CopysetReplicationLag"}', value: 1 }
           - { labels: '{alertname="CopysetClockSkew"}', value: 1 }
 
+  - name: a node with a wrong clock, and a date that is not confirmed
+    interval: 1m
+    input_series:
+      - { series: 'copyset_node_clock_skew_seconds{job="copyset", instance="a", node="a"}', values: "2x30" }
+      - { series: 'copyset_node_clock_skew_seconds{job="copyset", instance="a", node="b"}', values: "-3600x30" }
+      - { series: 'copyset_date_unconfirmed{job="copyset", instance="a"}', values: "1x30" }
+    promql_expr_test:
+      - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - { labels: '{alertname="CopysetNodeClockWrong", node="b"}', value: 1 }
+          - { labels: '{alertname="CopysetDateUnconfirmed"}', value: 1 }
+
   - name: a busy link that keeps up causes no alert
     interval: 1m
     input_series:

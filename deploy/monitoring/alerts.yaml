@@ -38,6 +38,22 @@ groups:
           summary: "The site has given up node {{ $labels.node }}"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnodelost
 
+      - alert: CopysetNodeClockWrong
+        expr: max by (job, node) (abs(copyset_node_clock_skew_seconds)) > 300
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of node {{ $labels.node }} is off by {{ $value | humanizeDuration }}, so it is not ready"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnodeclockwrong
+
+      - alert: CopysetDateUnconfirmed
+        expr: max by (job) (copyset_date_unconfirmed) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.job }} is far from the last date that it has recorded"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetdateunconfirmed
+
       # A site that never had a node to spare does not cause this alert.
       - alert: CopysetNoSpareNode
         expr: >-

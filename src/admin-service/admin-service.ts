@@ -25,6 +25,7 @@ import { areOnOneDisk } from '../storage/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
+import { dateService, withClocks } from './clocks.ts';
 import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
@@ -60,11 +61,13 @@ export function createAdminService(parts: ServiceParts): AdminService {
   return {
     status: (_, options = {}) =>
       withOldCatalog(parts, () => storeStatus(parts, losses, options), options)
+        .then((status) => withClocks(status, parts))
         .then((status) => withConflicts(status, conflicts, options))
         .then((status) => parts.targets.addTo(status, options)),
     ...volumeService(parts),
     ...nodeService(parts),
     ...oldCatalogService(parts),
+    ...dateService(parts),
     ...encryptionService(parts),
     healVolume: ({ volume }, options) =>
       follow(
@@ -132,7 +135,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     options,
   );
   const { backups, issues: backupIssues } = await parts.backups.report(options);
-  const lifecycle = await lifecycleHealth(storage.context, buckets, options);
+  const lifecycle = await lifecycleHealth({ ...storage.context, clock: parts.date.steady }, buckets, options);
   const encryption = await encryptionStatus(parts, options);
   const events = await parts.notifier.report(options);
   const mirror = parts.mirror?.status();
@@ -214,7 +217,7 @@ async function siteStatus(
 ): Promise<SiteStatus | undefined> {
   if (site === undefined) return undefined;
   const nodes = nodeStatuses(site, reports, volumes);
-  const nodesUp = nodes.filter(({ state }) => state === 'up').length;
+  const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   return { node: site.name, nodes, survives: await siteSurvival(storage, { nodesUp }, options), isRebalancing };
 }

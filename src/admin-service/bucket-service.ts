@@ -27,7 +27,7 @@ export function bucketService(
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const store = createObjectStore(storage.context);
-  const { kv, clock } = storage.context;
+  const { kv, stamps } = storage.context;
   const sizes = new BucketSizes(storage);
   const statusOf = async (bucket: BucketRecord, maxCounted: number, options?: CallOptions): Promise<BucketStatus> => {
     const { name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, quotaBytes } = bucket;
@@ -60,7 +60,7 @@ export function bucketService(
     setQuota: async ({ bucket, bytes }, options) => {
       if (bytes !== undefined && !(Number.isSafeInteger(bytes) && bytes >= 0))
         throw new CopysetError('request.invalid', `A quota is a whole number of bytes, not ${bytes}`);
-      await setQuota(kv, bucket, bytes, { ...options, clock });
+      await setQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
       return read(bucket, options);
     },
     removeBucket: async ({ bucket }, options) => {

@@ -119,7 +119,8 @@ async function changeMaintenance(
   const without = site.nodes.flatMap(({ name, isInMaintenance }) =>
     isInMaintenance && node !== undefined ? name : [],
   );
-  const nodesUp = site.nodes.filter(({ name, isLive }) => isLive && !without.includes(name)).length;
+  const serving = site.nodes.filter(({ name, isLive }) => isLive && !site.clocks.isWrong(name));
+  const nodesUp = serving.filter(({ name }) => !without.includes(name)).length;
   const survival = await siteSurvival(storage, { nodesUp, without }, options);
   if (!isOn || before?.isLive !== true || Math.min(survival.nodesForReads, survival.nodesForWrites) >= 0)
     return survival;

@@ -15,6 +15,7 @@ import type { Notifier } from '../events/notifier.ts';
 import type { JobControl, Jobs } from '../jobs/jobs.ts';
 import type { BackgroundJobs } from '../maintenance/background-jobs.ts';
 import type { CatalogHistory } from '../maintenance/catalog-history.ts';
+import type { StoreDate } from '../maintenance/store-date.ts';
 import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
 import type { Sites } from '../site/start-sites.ts';
@@ -33,6 +34,7 @@ export type ServiceParts = {
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   readonly jobs: Jobs;
   readonly history: CatalogHistory;
+  readonly date: StoreDate;
   readonly catalogCopies: Pick<CatalogCopies, 'status'>;
   readonly volumeMonitor: VolumeMonitor;
   readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;

@@ -17,6 +17,7 @@ import type { CacheTierStatus } from './cache-tiers.ts';
 import type { CatalogService } from './catalog-service.ts';
 import type { ConflictCount, ConflictService } from './conflict-service.ts';
 import type { ConsoleService } from './console-service.ts';
+import type { DateService, UnconfirmedDate } from './date-service.ts';
 import type { EarlyWarnings } from './early-warnings.ts';
 import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
@@ -173,6 +174,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly catalog: CatalogStatus;
   /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
   readonly oldCatalog?: OldCatalog | undefined;
+  /** Present while the system clock is far from the last date that the store has recorded. */
+  readonly unconfirmedDate?: UnconfirmedDate | undefined;
   readonly encryption?: EncryptionStatus | undefined;
   /** Empty without volumes in storage engines. Older Copyset servers omit this field. */
   readonly catalogCopies?: readonly CatalogCopyStatus[];
@@ -335,6 +338,7 @@ export type AdminService = CatalogService &
   LocalityService &
   NodeService &
   OldCatalogService &
+  DateService &
   EncryptionService &
   EdgeService &
   GroupService &

@@ -40,7 +40,17 @@ export const issueCodes = {
   'node.unreachable': problem('A running node does not answer other nodes.', 'Repair the network.'),
   'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
   'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
+  'node.clock': problem("A node's clock is far from those of the others, so it is not ready.", 'Correct its clock.'),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
+
+  'clock.ahead': warning(
+    'The clock is far past the last recorded date, so only running time counts towards expiry and retention.',
+    'Correct the clock, or run `copyset clock confirm`.',
+  ),
+  'clock.behind': warning(
+    'The clock is far before the last recorded date, so new objects get the later date.',
+    'Correct the clock, or run `copyset clock confirm`.',
+  ),
 
   'catalog.read_only': problem(
     'Too few journals work, so writes are rejected.',

@@ -307,6 +307,12 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
 
   acceptOldCatalog: { ...change, summary: 'Make a catalog that was restored from an old copy current', input: {} },
+  confirmDate: {
+    ...change,
+    summary: 'Accept the system clock for lifecycle rules and retention',
+    input: { date: v.pipe(text, v.description("Today's date, as YYYY-MM-DD.")) },
+    needsAdministrator: true,
+  },
   verifyCatalog: { ...list, summary: 'Verify the catalog and its journals', input: {} },
   rebuildCatalog: { ...job, summary: 'Rebuild the catalog from its journals; a running server refuses', input: {} },
 };

@@ -13,6 +13,10 @@ export type NodeStatus = {
   readonly isCoordinator: boolean;
   /** The nodes that hold a lease but do not answer this one. */
   readonly cannotReach: readonly string[];
+  /** How far its clock is ahead of the site's; negative if it is behind. Absent for a node that is down. */
+  readonly clockSkewMs?: number | undefined;
+  /** Whether its clock is so far from the site's that it is not ready. */
+  readonly hasWrongClock?: boolean | undefined;
   /** The zone and the rack of its disks, if they have names. */
   readonly zone?: string | undefined;
   readonly rack?: string | undefined;

@@ -78,12 +78,13 @@ export async function openBucket(
 
 /** Ends the restore of a bucket. `isDamaged` is true if the backup lacked some of the versions. */
 export async function closeBucket(
-  { kv, clock }: ObjectContext,
+  { kv, stamps }: ObjectContext,
   task: BucketTask & Pick<OpenedBucket, 'state'> & { readonly isDamaged: boolean },
   options: CallOptions,
 ): Promise<void> {
   const { saved, name, prefix, state, isDamaged } = task;
   const isNew = state === 'created' || state === 'resumed';
+  const clock = { wallMs: () => stamps.nowMs() };
   if (isNew && saved.quotaBytes !== undefined) await setQuota(kv, name, saved.quotaBytes, { clock, ...options });
   const partlyRestoredFrom = isDamaged || prefix !== '' ? originOf(task) : undefined;
   const close = (bucket: BucketRecord) => ({

@@ -172,7 +172,7 @@ export class Restore {
         : (await this.#copyBlocks(session, saved)) && saved.version;
       if (!stored) return;
       const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
-      const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.next().modifiedAtMs);
+      const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.passedMs());
       const version = { ...stored, ...unrelated, lock, classId: session.classId };
       await recordKeyUse(kv, [version], this.#call);
       const expect = overwrites ? [] : stillCurrent(bucket.record, found);

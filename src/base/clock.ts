@@ -14,6 +14,9 @@ export type Clock = {
   timer(ms: number, act: () => void): () => void;
 };
 
+/** The clocks of two nodes agree if they differ by at most this. That leaves clients 10 of the 15 minutes of S3. */
+export const maxNodeSkewMs = 5 * 60_000;
+
 function sleepByTimer(ms: number, { signal }: CallOptions = {}): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(abortedError(signal));
@@ -49,12 +52,25 @@ export function afterTurn(act: () => void): void {
  */
 export function steadyClock(clock: Clock): Clock {
   const offsetMs = clock.wallMs() - clock.monotonicMs();
+  return withWallClock(clock, () => offsetMs + clock.monotonicMs());
+}
+
+/** The same clock with another source of the date. */
+export function withWallClock(clock: Clock, wallMs: () => number): Clock {
   return {
-    wallMs: () => offsetMs + clock.monotonicMs(),
+    wallMs,
     monotonicMs: clock.monotonicMs.bind(clock),
     sleep: clock.sleep.bind(clock),
     timer: clock.timer.bind(clock),
   };
+}
+
+/**
+ * Whether a recorded time is so far in the future that one of the two clocks was wrong. Its age is then unknown, and a
+ * cleanup that waited for it might wait for years.
+ */
+export function isMisdated(atMs: number, clock: Clock): boolean {
+  return atMs > clock.wallMs() + 3_600_000;
 }
 
 /** Whether `work` settles within `ms`. Rejects only if the signal aborts. `work` is never cancelled. */

@@ -32,7 +32,7 @@ export type LeaseOptions = {
 export type LeaseEntries = { readonly lease: Entry | undefined; readonly heartbeat: Entry | undefined };
 
 /** A holder sends this report about itself in every heartbeat. */
-export type HeartbeatReport = Omit<Heartbeat, 'count'>;
+export type HeartbeatReport = Omit<Heartbeat, 'count' | 'wallMs'>;
 
 /** A crashed process is replaced after this time. */
 export const defaultLeaseMs = 4_000;
@@ -107,11 +107,11 @@ export async function takeLease(
   if (base === undefined) return undefined;
   const token = 1 + Math.max(base, free.lease === undefined ? 0 : leaseCodec.decode(free.lease.value).token);
   const record = leaseCodec.encode({ ...given, token, process });
+  const started = momentOf(clock);
   const put = [
     { key: keys.lease, value: record },
-    { key: keys.heartbeat, value: heartbeatCodec.encode({ ...report, count: 0 }) },
+    { key: keys.heartbeat, value: encodeHeartbeat(report, 0, started) },
   ];
-  const started = momentOf(clock);
   const commit = { expect: stillAs(keys, free), put, isEssential: true };
   const result = await through.commit(commit, call).catch(undefinedIfAway);
   return result?.committed === true ? new Lease(options, { record, report, started }) : undefined;
@@ -138,6 +138,10 @@ type Moment = { readonly monotonicMs: number; readonly wallMs: number };
 
 function momentOf(clock: Clock): Moment {
   return { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() };
+}
+
+function encodeHeartbeat(report: HeartbeatReport, count: number, { wallMs }: Moment): Uint8Array {
+  return heartbeatCodec.encode({ ...report, count, wallMs: Math.max(0, Math.floor(wallMs)) });
 }
 
 export class Lease {
@@ -247,7 +251,7 @@ export class Lease {
       if (signal.aborted) return heartbeat.resolve(false);
       [this.#alarm, this.#nextHeartbeat] = [new AbortController(), Promise.withResolvers()];
       const started = momentOf(clock);
-      const put = [{ key: keys.heartbeat, value: heartbeatCodec.encode({ ...this.#report, count }) }];
+      const put = [{ key: keys.heartbeat, value: encodeHeartbeat(this.#report, count, started) }];
       try {
         await this.commit({ put, isEssential: true }, { signal });
         this.#renewed = started;

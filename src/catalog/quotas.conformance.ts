@@ -155,9 +155,12 @@ export function quotaSettingTests(open: () => Promise<Kv>): void {
     await pauseUntil(systemClock.wallMs() + 60_000);
     await expect(bucket.put('a', 1)).rejects.toMatchObject({ code: 'busy' });
     await expect(bucket.remove('a')).rejects.toMatchObject({ code: 'busy' });
-    await pauseUntil(1);
-    expect(await bucket.put('a', 1)).toBe(true);
-    expect((await bucket.bucket()).record.pausedUntilMs).toBeUndefined();
+    // The second pause was begun by a clock that was an hour ahead.
+    for (const untilMs of [1, systemClock.wallMs() + 3_600_000]) {
+      await pauseUntil(untilMs);
+      expect(await bucket.put('a', 1)).toBe(true);
+      expect((await bucket.bucket()).record.pausedUntilMs).toBeUndefined();
+    }
   });
 
   test('the count is exact while 32 writers continue', async () => {

@@ -9,7 +9,7 @@
  * refuses writes with `busy`.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import type { Clock } from '../base/clock.ts';
+import { type Clock, maxNodeSkewMs } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
 import { changeBucket, findBucket } from './buckets.ts';
@@ -185,7 +185,9 @@ export async function endPause(
   nowMs: number,
   options: CallOptions,
 ): Promise<void> {
-  if (pausedUntilMs !== undefined && nowMs < pausedUntilMs)
+  const leftMs = (pausedUntilMs ?? nowMs) - nowMs;
+  // A longer pause was begun by a clock that was ahead.
+  if (leftMs > 0 && leftMs <= pauseMs + maxNodeSkewMs)
     throw new CopysetError('busy', `The objects of bucket ${name} are being counted for its new quota`);
   const change = (now: BucketRecord) => (now.pausedUntilMs === pausedUntilMs ? resumed(now) : now);
   await changeBucket(kv, name, change, options);
@@ -197,13 +199,13 @@ function resumed(bucket: BucketRecord): BucketRecord {
 
 /**
  * Sets or removes the quota. The new quota may be lower than the current usage. If the bucket had no quota before, its
- * objects are counted first.
+ * objects are counted first. `clock` must have the date that writes pass to `endPause`.
  */
 export async function setQuota(
   kv: Kv,
   name: string,
   quotaBytes: number | undefined,
-  { clock, signal }: CallOptions & { readonly clock: Clock },
+  { clock, signal }: CallOptions & { readonly clock: Pick<Clock, 'wallMs'> },
 ): Promise<void> {
   const paused = (record: BucketRecord) => ({ ...record, pausedUntilMs: Math.floor(clock.wallMs()) + pauseMs });
   await changeBucket(kv, name, paused, { signal });

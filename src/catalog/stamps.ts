@@ -4,7 +4,6 @@
  * forever.
  */
 import type { CallOptions } from '../base/async/abort.ts';
-import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Expectation, Kv, Put } from '../kv/kv.ts';
 import { removedStampsCodec, removedStampsKey } from './records/removed-stamps.ts';
@@ -16,26 +15,39 @@ export const stampsPerMs = 1024;
 
 export type Stamp = { readonly stamp: number; readonly modifiedAtMs: number };
 
+/** A server's source is `StoreDate` (maintenance/store-date.ts). A plain clock is trusted for both dates. */
+type Dates = { wallMs(): number; passedMs?(): number };
+
 export class Stamps {
   /**
    * The second part of the ids of new versions. Its high byte is the number of this node, so that two nodes never
    * create the same id. The low byte will be the number of the site.
    */
   readonly origin: number;
-  readonly #clock: Clock;
+  readonly #clock: Dates;
   #last: number;
   #lastEvent = 0;
 
   /** All new stamps are greater than `last`. */
-  constructor(clock: Clock, last = 0, nodeNumber = 0) {
+  constructor(clock: Dates, last = 0, nodeNumber = 0) {
     this.origin = nodeNumber << 8;
     this.#clock = clock;
     this.#last = last;
   }
 
+  /** The date for new things. While the system clock is in doubt, it is the latest date that may be right. */
+  nowMs(): number {
+    return Math.floor(this.#clock.wallMs());
+  }
+
+  /** The date that has certainly come. Use it for every decision that ends a lifetime or a retention. */
+  passedMs(): number {
+    return Math.floor(this.#clock.passedMs?.() ?? this.#clock.wallMs());
+  }
+
   /** Returns a stamp that is greater than `after` and than all earlier stamps. */
   next(after = 0): Stamp {
-    const modifiedAtMs = Math.floor(this.#clock.wallMs());
+    const modifiedAtMs = this.nowMs();
     this.#last = Math.max(modifiedAtMs * stampsPerMs, after + 1, this.#last + 1);
     return { stamp: this.#last, modifiedAtMs };
   }
@@ -45,7 +57,7 @@ export class Stamps {
    * restart, and the events of other nodes would then seem older.
    */
   nextEvent(): number {
-    this.#lastEvent = Math.max(Math.floor(this.#clock.wallMs()) * stampsPerMs, this.#lastEvent + 1);
+    this.#lastEvent = Math.max(this.nowMs() * stampsPerMs, this.#lastEvent + 1);
     return this.#lastEvent;
   }
 }
@@ -61,7 +73,7 @@ const reservedStamps = 60_000 * stampsPerMs;
  */
 export async function continueStamps(
   kv: Kv,
-  clock: Clock,
+  clock: Dates,
   options: CallOptions & { readonly nodeNumber?: number | undefined } = {},
 ): Promise<Stamps> {
   const removed = await readRecord(kv, removedStampsCodec, removedStampsKey, options);

@@ -212,7 +212,7 @@ function refuseProtected(
   for (const version of removed) {
     if (version.lock === undefined) continue;
     requireHome(bucket);
-    refuseLocked(version, { nowMs: stamps.next().modifiedAtMs, bypassesGovernance });
+    refuseLocked(version, { nowMs: stamps.passedMs(), bypassesGovernance });
   }
 }
 

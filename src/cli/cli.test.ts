@@ -60,6 +60,7 @@ const service: AdminService = {
   followJob: () => each(draining),
   cachedObject: async () => [],
   acceptOldCatalog: async () => ({ wasOld: false }),
+  confirmDate: async () => ({ wasUnconfirmed: false }),
   rewrapKeys: async function* () {},
   createBackup: () => each([]),
   verifyBackup: () => each([]),

@@ -14,6 +14,7 @@ import { balancerCommand } from './commands/balancer.ts';
 import { bucketCommands } from './commands/buckets.ts';
 import { cacheCommands } from './commands/cache.ts';
 import { catalogCommands } from './commands/catalog.ts';
+import { clockConfirm } from './commands/clock.ts';
 import { configShow } from './commands/config.ts';
 import { conflicts } from './commands/conflicts.ts';
 import { consoleCommand } from './commands/console.ts';
@@ -79,6 +80,7 @@ export const commands: readonly Command[] = [
   scrub,
   follow,
   ...catalogCommands,
+  clockConfirm,
 ];
 
 const groupTexts: Readonly<Record<string, string>> = {
@@ -98,6 +100,7 @@ const groupTexts: Readonly<Record<string, string>> = {
   format: 'enable new storage formats after an upgrade',
   object: 'show and verify the copies of an object, and list lost objects',
   catalog: 'verify and rebuild the metadata',
+  clock: 'confirm a date that the store doubts',
   plan: 'plan the capacity: how many servers you need, how full they get, and which failures they survive',
 };
 

@@ -11,6 +11,7 @@
  *
  * docs/decisions/nodes.md explains why this is safe.
  */
+
 import { anySignal, type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { InFlight } from '../base/async/promises.ts';
 import { type Clock, deadline } from '../base/clock.ts';
@@ -22,6 +23,7 @@ import { barrierKey, nodeKeys } from '../catalog/records/lease.ts';
 import type { Kv, Revision } from '../kv/kv.ts';
 import type { RunningWrites, WriteBarrier } from '../object/running-writes.ts';
 import type { Log } from '../observe/log.ts';
+import { NodeClocks } from './clocks.ts';
 import { coordinatorOf } from './roles.ts';
 import { SilenceDetector } from './silence.ts';
 
@@ -43,6 +45,7 @@ const maxWaitLeases = 8;
 export class Membership {
   readonly name: string;
   readonly lease: Lease;
+  readonly clocks: NodeClocks;
   readonly #options: MembershipOptions;
   readonly #silence: SilenceDetector;
   readonly #stop = new AbortController();
@@ -56,6 +59,7 @@ export class Membership {
   #seen: Revision = 0;
   #passed: Revision = 0;
   #isPassing = false;
+  #hasReportedClock = false;
   /** The writes that a barrier waits for. There are none before the node has opened its storage. */
   writes: RunningWrites | undefined;
   /** Asks the other nodes to read the catalog now. It only saves time, so it may fail silently. */
@@ -64,6 +68,7 @@ export class Membership {
   constructor(options: MembershipOptions) {
     this.name = options.name;
     this.lease = options.lease;
+    this.clocks = new NodeClocks(options.name, options.clock);
     this.#options = options;
     this.#silence = new SilenceDetector(options.leaseMs);
     void this.#work.track(this.#watch());
@@ -81,7 +86,9 @@ export class Membership {
 
   /** The node that runs the jobs which a site needs only once; see roles.ts. */
   get coordinator(): string | undefined {
-    return coordinatorOf(this.nodes)?.name;
+    const name = coordinatorOf(this.nodes)?.name;
+    // This node knows about its clock before its heartbeat tells the others.
+    return name === this.name && this.clocks.vote.isWrong ? undefined : name;
   }
 
   /** The other node that has the volume open, if it holds a lease. */
@@ -171,6 +178,8 @@ export class Membership {
     const state = await readSiteState(kv, call);
     const silent = this.#silence.observe(state.nodes, clock.monotonicMs());
     this.#state = state;
+    this.clocks.observe(state.nodes);
+    this.#reportClock();
     this.#owners = new Map(this.peers.flatMap((node) => (node.heartbeat.volumes ?? []).map((id) => [id, node])));
     for (const listener of this.#roundListeners) listener();
     if (state.barrier > this.#passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
@@ -182,6 +191,17 @@ export class Membership {
       void this.lease.report({ seen: settings });
     }
     return state;
+  }
+
+  #reportClock(): void {
+    const { isWrong } = this.clocks.vote;
+    if (isWrong === this.#hasReportedClock || (isWrong && !this.clocks.isSettled)) return;
+    this.#hasReportedClock = isWrong;
+    void this.lease.report({ hasWrongClock: isWrong });
+    const { log } = this.#options;
+    const skewMs = this.clocks.skewMsOf(this.name);
+    if (isWrong) log.error("This node's clock is far from those of the other nodes. Correct it.", { skewMs });
+    else log.info("This node's clock agrees with the site again.");
   }
 
   async #expel({ name, entries }: NodeState, call: CallOptions): Promise<void> {

@@ -11,11 +11,16 @@ export function areCutOff(left: NodeState, right: NodeState): boolean {
   return misses(left, right) || misses(right, left);
 }
 
-/** The live node that is cut off from the fewest others, and among those the one with the lowest number. */
+/**
+ * The live node that is cut off from the fewest others, and among those the one with the lowest number. A node with a
+ * wrong clock comes last.
+ */
 export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefined {
   const live = nodes.filter(({ isLive }) => isLive).toSorted(byNumber);
-  const brokenLinks = live.map((node) => live.filter((other) => areCutOff(node, other)).length);
-  return live[brokenLinks.indexOf(Math.min(...brokenLinks))];
+  const flaws = live.map((node) =>
+    node.heartbeat.hasWrongClock === true ? live.length : live.filter((other) => areCutOff(node, other)).length,
+  );
+  return live[flaws.indexOf(Math.min(...flaws))];
 }
 
 /**

@@ -2,6 +2,7 @@
  * A site as one of its nodes sees it. The class connects the parts of this module and answers the calls of other nodes.
  * It opens no sockets itself, so that the simulation can run it.
  */
+
 import type { Absence, Backend } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
@@ -14,6 +15,7 @@ import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../storage/storage.ts';
 import { volumeHandlers } from '../volume/node/volume-handlers.ts';
+import type { NodeClocks } from './clocks.ts';
 import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
@@ -80,6 +82,16 @@ export class Site {
 
   get coordinator(): string | undefined {
     return this.#membership.coordinator;
+  }
+
+  get clocks(): NodeClocks {
+    return this.#membership.clocks;
+  }
+
+  /** Why this node is not ready and must change no objects, although it serves its volumes; undefined if it may. */
+  get clockProblem(): CopysetError | undefined {
+    if (!this.clocks.vote.isWrong) return undefined;
+    return new CopysetError('not_serving', `the clock of node ${this.name} is far from those of the other nodes`);
   }
 
   get absences(): readonly Absence[] {

@@ -17,6 +17,8 @@ import { Webhook, type WebhookSettings } from './webhook.ts';
 export type NotifierParts = {
   readonly kv: Kv;
   readonly clock: Clock;
+  /** The date by which events become too old. By default, that of `clock`. */
+  readonly passedMs?: () => number;
   readonly log: Log;
   readonly webhooks: readonly WebhookSettings[];
   readonly maxWaiting: number;
@@ -70,7 +72,7 @@ export class Notifier {
         delayMs: oldest === undefined ? 0 : Math.max(0, Math.floor(clock.wallMs()) - timeOf(oldest)),
         error: oldest && queue?.error,
         dropped,
-        gap: hasDroppedLately(queue, clock.wallMs()) ? { fromMs, toMs } : undefined,
+        gap: hasDroppedLately(queue, this.#passedMs()) ? { fromMs, toMs } : undefined,
       });
     }
     return { webhooks, issues: webhooks.flatMap(problemsOf) };
@@ -94,7 +96,7 @@ export class Notifier {
       const delivery = this.#deliveries.get(webhook);
       const isConfigured = delivery !== undefined;
       const error = isConfigured ? delivery.error : 'it is missing from the option `webhooks`';
-      const nowMs = Math.floor(clock.wallMs());
+      const nowMs = this.#passedMs();
       const dropped = await trimQueue({ kv, webhook, isConfigured, error, maxWaiting, nowMs }, options);
       if (dropped > 0) log.error('Events were dropped before the webhook received them.', { webhook, dropped });
       hasDropped ||= dropped > 0;
@@ -102,6 +104,10 @@ export class Notifier {
     const tookMs = clock.monotonicMs() - startMs;
     // While events are being dropped, a long pause would let the queue grow far beyond its limit.
     await clock.sleep(Math.min(maxCountPauseMs, tookMs * (hasDropped ? 2 : countPauseFactor)), options);
+  }
+
+  #passedMs(): number {
+    return Math.floor(this.#parts.passedMs?.() ?? this.#parts.clock.wallMs());
   }
 }
 

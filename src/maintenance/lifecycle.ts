@@ -33,6 +33,7 @@ import type { Log } from '../observe/log.ts';
 import type { Metrics } from '../observe/metrics/metrics.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Duties } from './duties.ts';
+import type { StoreDate } from './store-date.ts';
 
 export type LifecycleOptions = {
   readonly context: Pick<ObjectContext, 'kv' | 'clock' | 'stamps' | 'random'>;
@@ -52,10 +53,14 @@ const settleMs = 15_000;
 /** Concurrent removals share syncs. In a bucket with a quota, many of them would conflict on its counters. */
 const removalsAtOnce = { plain: 64, withQuota: 4 };
 
-type StartOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & { readonly storage: Storage; readonly duties: Duties };
+type StartOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & {
+  readonly storage: Storage;
+  readonly duties: Duties;
+  readonly date: StoreDate;
+};
 
-export function startLifecycle({ storage, duties, log, metrics }: StartOptions): BackgroundJob {
-  const { context } = storage;
+export function startLifecycle({ storage, duties, date, log, metrics }: StartOptions): BackgroundJob {
+  const context = { ...storage.context, clock: date.steady };
   const passes = new LifecyclePasses({ context, log, metrics });
   // An old copy of the catalog may have rules that were removed since.
   const round = async (signal: AbortSignal) =>
@@ -103,7 +108,7 @@ export class LifecyclePasses {
   /** A system clock that jumps ahead must not expire anything, so the steady clock has to agree. */
   get #nowMs(): number {
     const { clock, stamps } = this.#options.context;
-    return Math.min(Math.floor(clock.wallMs()), stamps.next().modifiedAtMs);
+    return Math.min(Math.floor(clock.wallMs()), stamps.passedMs());
   }
 
   #isReady(bucket: BucketRecord): boolean {

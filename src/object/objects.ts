@@ -134,7 +134,7 @@ export async function putObject(
 
 /** Throws if the bucket cannot give a new object the lock that is requested for it. */
 export function checkLock({ stamps }: ObjectContext, bucket: BucketRecord, { lock }: Pick<NewObject, 'lock'>): void {
-  if (lock !== undefined) checkNewLock(bucket, lock, stamps.next().modifiedAtMs);
+  if (lock !== undefined) checkNewLock(bucket, lock, stamps.passedMs());
 }
 
 export function newVersion(key: string, { headers, tags, acl, lock }: NewObject, written: WrittenContent): NewVersion {
@@ -298,7 +298,7 @@ export async function changeObject(
     const found = await findObject(context, path, options);
     const expect = options.versionId === undefined ? objectStillCurrent(found) : [];
     const { bypassesGovernance } = options;
-    const lock = change.lock && { ...change.lock, bypassesGovernance, nowMs: context.stamps.next().modifiedAtMs };
+    const lock = change.lock && { ...change.lock, bypassesGovernance, nowMs: context.stamps.passedMs() };
     const event = changeEvent(found.version.record, change, options.origin);
     const changed = await changeVersion(kv, found.version, {
       signal: options.signal,

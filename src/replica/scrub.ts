@@ -10,10 +10,12 @@
  * takes its delete tokens, and then calls `stat` with `keep` on the copies that it relies on. That makes their volumes
  * reject deletes with older tokens, so the two nodes cannot both succeed.
  */
+
 import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import { type BlockName, partitionCount, partitionOf } from '../base/block-name.ts';
 import type { Clock } from '../base/clock.ts';
+import { isMisdated } from '../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
@@ -126,8 +128,8 @@ async function removeExtras(
   { item, extra }: { item: InventoryItem; extra: readonly VolumeId[] },
   options: CallOptions,
 ): Promise<void> {
-  if (context.clock.wallMs() - item.newestWriteMs < context.graceMs) return;
   const { clock, registry } = context;
+  if (clock.wallMs() - item.newestWriteMs < context.graceMs && !isMisdated(item.newestWriteMs, clock)) return;
   const { address } = item;
   try {
     const volumes = extra.map((id) => registry.volume(id)).filter((volume) => volume !== undefined);

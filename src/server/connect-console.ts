@@ -1,4 +1,5 @@
 /** Gives the web console what it needs from this server. Its code is loaded when the first browser arrives. */
+
 import { hostname } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import type { ConsoleService } from '../admin/console-service.ts';
@@ -9,6 +10,7 @@ import { hex } from '../base/bytes.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
+import type { Site } from '../cluster/site.ts';
 import type { ConsoleAddress } from '../s3/http/browser-landing.ts';
 import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -26,7 +28,7 @@ export type ConsoleHost = {
   readonly sites: Sites;
   readonly account: ServerAccount;
   readonly dataKey: Uint8Array | undefined;
-  readonly site?: { readonly name: string } | undefined;
+  readonly site?: Pick<Site, 'name' | 'clockProblem'> | undefined;
   /** The URL of the S3 API. */
   readonly endpoint: string;
   /** The URL of the admin listener. */

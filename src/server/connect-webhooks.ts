@@ -32,6 +32,7 @@ export async function connectWebhooks(stack: AsyncDisposableStack, parts: Parts)
     webhooks.push({ ...spec, secret: await readWebhookSecret(await findSecretFile(options, spec.name)) });
   const notifier = new Notifier({
     ...{ kv: storage.context.kv, clock: systemClock, log, webhooks },
+    passedMs: () => storage.context.stamps.passedMs(),
     maxWaiting: options.maxWaitingEvents ?? eventOptions.maxWaitingEvents.default,
     sender: () => ({ region: options.region, accountId: account.current.accountId }),
     isCoordinator: () => duties.isCoordinator(),

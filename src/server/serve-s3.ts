@@ -1,10 +1,13 @@
 /** Serves the S3 API, either in the main thread or in several S3 threads. */
+
 import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
 import type { AccessKey, Account } from '../access/credentials.ts';
 import type { StoreStatus } from '../admin/contract.ts';
 import { systemClock } from '../base/clock.ts';
+import type { Site } from '../cluster/site.ts';
 import type { Mirror } from '../hub/mirror/mirror.ts';
+import { type Kv, withCommit } from '../kv/kv.ts';
 import { createObjectStore } from '../object/object-store.ts';
 import type { ObjectStore } from '../object/store.ts';
 import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
@@ -40,6 +43,7 @@ type ServeS3Options = {
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
   readonly mirror?: Mirror | undefined;
+  readonly site?: Pick<Site, 'clockProblem'> | undefined;
 };
 
 export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
@@ -73,15 +77,21 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
   return { ...server, setAccount };
 }
 
-type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror'>;
+type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror' | 'site'>;
 
 export function storeOf(parts: StoreParts): ObjectStore {
   return { ...ownStoreOf(parts), forward: parts.sites.forward };
 }
 
 /** Returns a store that cannot forward requests to other sites. */
-function ownStoreOf({ storage, sites, mirror }: StoreParts): ObjectStore {
-  const store = sites.replication.guard(createObjectStore(storage.context));
+function ownStoreOf({ storage: { context }, sites, mirror, site }: StoreParts): ObjectStore {
+  // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
+  const commit: Kv['commit'] = (change, options) => {
+    const problem = site?.clockProblem;
+    return problem === undefined ? context.kv.commit(change, options) : Promise.reject(problem);
+  };
+  const kv = site === undefined ? context.kv : withCommit(context.kv, commit);
+  const store = sites.replication.guard(createObjectStore({ ...context, kv }));
   return { ...store, ...(mirror && { askMirror: mirror.answer.bind(mirror) }) };
 }
 

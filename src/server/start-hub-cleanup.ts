@@ -27,7 +27,8 @@ export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, mon
     // An old copy of the catalog may list a commit as unfinished that was finished since.
     if (!duties.isCoordinator() || storage.history?.isOld === true) return;
     const { removeLeftovers } = await import('../hub/changes/leftovers.ts');
-    const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress });
+    const nowMs = storage.context.stamps.passedMs();
+    const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress, nowMs });
     try {
       await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
       runs.with({ result: 'ok' }).add(1);

@@ -28,6 +28,7 @@ import { DiskErrors } from '../maintenance/disk-errors.ts';
 import { allDuties, type Duties } from '../maintenance/duties.ts';
 import { type EarlyWarningJobs, startEarlyWarnings } from '../maintenance/early-warnings.ts';
 import { startLifecycle } from '../maintenance/lifecycle.ts';
+import type { StoreDate } from '../maintenance/store-date.ts';
 import { defaultQuorum } from '../object/buckets.ts';
 import { defaultS3Limits } from '../s3/limits.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../storage/cache-tiers.ts';
@@ -56,6 +57,7 @@ import { storeMetrics } from './monitoring/status-metrics.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
 import { serveS3, storeOf } from './serve-s3.ts';
+import { startDate } from './start-date.ts';
 import { startHubCleanup } from './start-hub-cleanup.ts';
 import { urlOf } from './url.ts';
 import { version } from './version.ts';
@@ -105,6 +107,7 @@ type Started = {
   readonly background: BackgroundJobs;
   readonly warnings: EarlyWarningJobs;
   readonly duties: Duties;
+  readonly date: StoreDate;
 };
 
 async function startInto(
@@ -124,10 +127,10 @@ async function startInto(
   const sites = await connectSites(parts, call);
   stack.defer(() => sites.stop());
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
-  stack.adopt(startHubCleanup(storeOf({ ...started, sites }), parts), (job) => job.stop());
+  stack.adopt(startHubCleanup(storeOf({ ...started, sites, site }), parts), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const notifier = await connectWebhooks(stack, parts);
-  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites }));
+  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites, site }));
   const console = consoleAddressOf(options);
   const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
@@ -139,7 +142,7 @@ async function startInto(
   const service = createAdminService({
     console: consoleService(host),
     ...storageParts(opened, started),
-    ...{ signOn: options.signOn, history: opened.history },
+    ...{ signOn: options.signOn, history: opened.history, date: started.date },
     catalogCopies: connectCatalogCopies(stack, parts),
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
@@ -153,7 +156,7 @@ async function startInto(
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);
   monitoring.readiness.serve(
-    () => [s3.problem(), site?.problem?.message],
+    () => [s3.problem(), site?.problem?.message, site?.clockProblem?.message],
     () => [catalog.readOnlyReason(), writeProblem(started.storage, writeQuorum)],
   );
   return {
@@ -317,11 +320,12 @@ async function startStorage(
   stack.defer(() => md5Threads.close());
   const kv = await opened.history.start(catalog, options);
   stack.defer(() => opened.history.stop());
+  const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, site }, options);
   const storage = assembleStorage({
     kv: meteredKv(kv, metrics, systemClock),
     history: opened.history,
     clock: opened.clock,
-    stamps: await continueStamps(catalog.kv, systemClock, { nodeNumber: site?.number }),
+    stamps: await continueStamps(catalog.kv, date, { nodeNumber: site?.number }),
     raiseBarrier: site?.raiseBarrier,
     keepDeletedMs: options.keepDeletedMs,
     random: systemRandom,
@@ -365,7 +369,7 @@ async function startStorage(
   storeMetrics(metrics, storage);
   const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
-  return { storage, tiers, background, warnings, duties };
+  return { storage, tiers, background, warnings, duties, date };
 }
 
 function bucketDefaultsOf({ copies }: StoreEntry, { blockBytes }: ServerOptions) {

@@ -50,7 +50,7 @@ export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket,
   if (waitsToWrite(sites)) return;
   const reports = await readLinkReports(kv, bucket, options);
   const upTo = await receivedByAll(parts, bucket, reports, options);
-  const maxRemovedMs = parts.wallMs() - parts.limits.keepTombstonesMs;
+  const maxRemovedMs = parts.context.stamps.passedMs() - parts.limits.keepTombstonesMs;
   let isAgreed = !isWriter(sites);
   const drop = async (candidates: readonly Tombstone[]) => {
     const tombstones = await droppedByHome(parts, bucket, candidates, options);

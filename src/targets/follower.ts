@@ -9,6 +9,7 @@
  *
  * The follower holds no cursor, so a target that is down never keeps the log from being trimmed.
  */
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { asBuffer, compareBytes, successor, utf8 } from '../base/bytes.ts';
 import { isCopysetError } from '../base/errors.ts';
@@ -28,6 +29,7 @@ import { isReplicated, sourcesOf } from '../catalog/replicated.ts';
 import type { Change } from '../kv/kv.ts';
 import { readOwnReport } from '../site/link/reports.ts';
 import { type Backlog, firstKey, inKeyOrder } from './backlog.ts';
+import { isRetryDue } from './key-copy.ts';
 import type { TargetParts } from './parts.ts';
 
 export type Position = Pick<
@@ -172,9 +174,9 @@ export class Follower {
     if (clock.monotonicMs() < this.#retries.atMs || this.#backlog.isFull) return;
     const range = { ...retriesAt(this.#target.id), limit: keysPerPage };
     const { entries, more } = await kv.range({ ...range, from: this.#retries.from ?? range.from }, options);
-    for (const { key, dueMs } of entries.map(({ value }) => retryCodec.decode(value)))
-      if (dueMs <= clock.wallMs() && !this.#backlog.has(key))
-        this.#backlog.add(key, { sinceMs: never, revision: never, bytes: 0 });
+    for (const retry of entries.map(({ value }) => retryCodec.decode(value)))
+      if (isRetryDue(retry, clock.wallMs()) && !this.#backlog.has(retry.key))
+        this.#backlog.add(retry.key, { sinceMs: never, revision: never, bytes: 0 });
     const last = more ? entries.at(-1) : undefined;
     this.#retries = { ...(last && { from: successor(last.key) }), atMs: clock.monotonicMs() + retriesPauseMs };
   }

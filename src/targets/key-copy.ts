@@ -33,6 +33,14 @@ export type CopyContext = Reading &
 const doubtLastsMs = 30 * dayMs;
 const minRetryMs = 1_000;
 const maxRetryMs = 15 * 60_000;
+
+/** A retry that is further away than any pause was planned by a clock that was ahead. */
+export function isRetryDue(
+  { dueMs, doubtMs }: { dueMs: number; doubtMs?: number | undefined },
+  nowMs: number,
+): boolean {
+  return dueMs <= nowMs || dueMs - nowMs > (doubtMs === undefined ? maxRetryMs : doubtLastsMs);
+}
 const maxAttemptsKept = 16;
 
 export class KeyCopy {

@@ -1,6 +1,6 @@
 /** Garbage collection must not delete the blocks of running writes, even if somebody sets the clock by hours. */
 import { expect, test } from 'vitest';
-import { type Clock, steadyClock } from '../../src/base/clock.ts';
+import { type Clock, steadyClock, systemClock } from '../../src/base/clock.ts';
 import { Stamps } from '../../src/catalog/stamps.ts';
 import { createObjectStore } from '../../src/object/object-store.ts';
 import type { Body } from '../../src/object/store.ts';
@@ -81,4 +81,21 @@ test.each<[string, (set: Clock) => Clock]>([
 ])('uploads stay intact with ages by %s', async (_, agesBy) => {
   const time = new SimTime();
   expect(await time.run(putOverJumps(time, agesBy), hourMs, 'uploads while the clock is set')).toBe(2);
+});
+
+test('garbage from a time in which the clock was a year ahead is collected after the correction', async () => {
+  const machine = settable(systemClock);
+  const { store, collector } = await startMemoryStorage({ volumes: 3, clock: machine.clock });
+  await store.createBucket('bucket', {});
+  const leaveGarbage = async (seed: number) => {
+    await store.put('bucket', 'key', { body: bodyOf(bytesOf({ seed, bytes: 100 })), headers: noHeaders });
+    await store.delete('bucket', 'key');
+    machine.set(1);
+  };
+  machine.set(365 * 24);
+  await leaveGarbage(1);
+  expect(await collector.collect()).toMatchObject({ trashed: 1 });
+  await leaveGarbage(2);
+  machine.set(-365 * 24);
+  expect(await collector.collect()).toMatchObject({ trashed: 1, purged: 1 });
 });

@@ -41,6 +41,7 @@ const siteMetrics = [
   'copyset_node_lost',
   'copyset_node_in_maintenance',
   'copyset_node_slow',
+  'copyset_node_clock_skew_seconds',
   'copyset_survivable_node_failures',
   'copyset_edge_connected',
   'copyset_edge_pinned_missing_bytes',

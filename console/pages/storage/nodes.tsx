@@ -105,7 +105,11 @@ function NodeCard({ node, store, job }: StorageProps & { readonly node: NodeStat
   );
 }
 
-function noteOn({ state, absence, cannotReach, disks }: NodeStatus, diskCount: number): string | undefined {
+function noteOn(
+  { state, absence, cannotReach, disks, hasWrongClock }: NodeStatus,
+  diskCount: number,
+): string | undefined {
+  if (hasWrongClock) return 'Its clock is far from those of the other nodes, so it is not ready.';
   if (absence?.lostInMs !== undefined)
     return `Unless it returns within ${printDuration(absence.lostInMs)}, its copies are restored on the other nodes.`;
   if (absence !== undefined) return `The site waits for it, because ${absence.obstacle}.`;

@@ -63,7 +63,8 @@ export async function pruneBackups(
   const { dryRun } = request;
   if (!dryRun) requireCurrentCatalog(parts);
   const { backupKeepAllMs: allForMs, backupKeepDaily: daily, backupKeepWeekly: weekly } = parts.settings;
-  const options = { keep: { allForMs, daily, weekly }, nowMs: parts.clock.wallMs(), dryRun, ...progressOf(job) };
+  const nowMs = parts.context.stamps.passedMs();
+  const options = { keep: { allForMs, daily, weekly }, nowMs, dryRun, ...progressOf(job) };
   const run = dryRun ? undefined : new Run(parts, { kind: 'prune', url: request.url }, job);
   const work = async () => prune(await parts.repositories.forWriting(request), await sourceOf(parts, job), options);
   const { removed, freedBytes } = await work().catch((error) => run?.fail(error) ?? Promise.reject(error));

@@ -35,6 +35,7 @@ export const keyPrefixes = {
   staged: 'Z',
   catalogCopy: 'c',
   usedKeys: 'm',
+  date: 'n',
   event: 'e',
   eventQueue: 'f',
   edge: 'g',

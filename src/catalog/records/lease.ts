@@ -63,6 +63,10 @@ const heartbeatFields = {
   backendWeight: optional(16, uintField),
   /** The name under which schedulers know the node's machine. */
   machine: optional(17, textField),
+  /** The time on the sender's system clock. */
+  wallMs: optional(30, uintField),
+  /** Whether the node has found its clock far from those of the others. */
+  hasWrongClock: optional(31, flagField),
 };
 
 export type Heartbeat = RecordOf<typeof heartbeatFields>;

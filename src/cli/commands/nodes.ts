@@ -10,9 +10,10 @@ import { followProgress } from '../progress.ts';
 export function printNodes({ node: asked, nodes = [], survives, volumes }: StoreStatus): string {
   const volumesOf = ({ name }: NodeStatus) => volumes.filter(({ node }) => node === name);
   const usedOn = (node: NodeStatus) => volumesOf(node).reduce((sum, { usedBytes }) => sum + usedBytes, 0);
-  const notesOf = ({ name, isCoordinator, isInMaintenance, disks }: NodeStatus) => [
+  const notesOf = ({ name, isCoordinator, isInMaintenance, disks, hasWrongClock }: NodeStatus) => [
     disks !== 'active' && disks !== 'none' && disks,
     isInMaintenance && 'in maintenance',
+    hasWrongClock && 'wrong clock',
     name === asked && 'this node',
     isCoordinator && 'coordinator',
   ];

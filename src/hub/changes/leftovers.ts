@@ -29,6 +29,8 @@ const roots = [false, true].flatMap((isPrivate) =>
 type Parts = Omit<Cleaner, 'bucket'> & {
   readonly store: ObjectStore;
   readonly signal: AbortSignal;
+  /** The date by which leftovers age. By default, that of `clock`. */
+  readonly nowMs?: number;
   /** Counts the buckets. */
   readonly progress?: { expect(left: number): void; advance(done: number): void };
 };
@@ -37,8 +39,8 @@ type Parts = Omit<Cleaner, 'bucket'> & {
  * Cleans all buckets. Open uploads are not replicated, so each site removes its own, but only a bucket's home removes
  * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end.
  */
-export async function removeLeftovers({ store, clock, random, signal, progress }: Parts): Promise<void> {
-  const beforeMs = clock.wallMs() - graceMs;
+export async function removeLeftovers({ store, clock, random, signal, progress, nowMs }: Parts): Promise<void> {
+  const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
   let failure: CopysetError | undefined;
   const goOn = (error: unknown) => {
     throwIfBug(error);

@@ -9,10 +9,12 @@
  *
  * See docs/decisions/garbage-collection.md for the proof and the alternatives.
  */
+
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { successor } from '../../base/bytes.ts';
 import type { Clock } from '../../base/clock.ts';
+import { isMisdated } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import type { BucketId, UploadId } from '../../base/ids.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -153,7 +155,8 @@ export class Collector {
     call: CallOptions,
   ): Promise<{ purged: number; rescued: number }> {
     const { kv, blocks, clock } = this.#options;
-    const isPurged = ({ revision, record }: TrashEntry) => revision <= upTo && record.sinceMs <= deletedBeforeMs;
+    const isOld = (sinceMs: number) => sinceMs <= deletedBeforeMs || isMisdated(sinceMs, clock);
+    const isPurged = ({ revision, record }: TrashEntry) => revision <= upTo && isOld(record.sinceMs);
     let purged = 0;
     let rescued = 0;
     for (let from = allTrash.from; ; ) {
@@ -199,7 +202,7 @@ export class Collector {
       for await (const items of inventory.scanPages({ from: 0, to: partitionCount }, call)) {
         for (const { address, newestWriteMs, storedBytes } of items) {
           if (marks.has(address)) byClass.set(address.classId, (byClass.get(address.classId) ?? 0) + storedBytes);
-          else if (newestWriteMs < writtenBeforeMs) candidates.push(address);
+          else if (newestWriteMs < writtenBeforeMs || isMisdated(newestWriteMs, clock)) candidates.push(address);
         }
         if (candidates.length >= candidatesAtOnce) await add();
       }
@@ -223,19 +226,23 @@ export class Collector {
 
   /** An entry that is newer than the barrier may belong to a write that has not committed yet. */
   async *#oldRepairs(upTo: Revision, call: CallOptions): AsyncGenerator<Stored<RepairRecord>> {
-    const { kv, clock, graceMs } = this.#options;
-    for await (const repair of scanRepairQueue(kv, call)) {
-      if (repair.revision <= upTo && clock.wallMs() - repair.record.sinceMs >= graceMs) yield repair;
+    for await (const repair of scanRepairQueue(this.#options.kv, call)) {
+      if (repair.revision <= upTo && this.#isPastGrace(repair.record.sinceMs)) yield repair;
     }
+  }
+
+  #isPastGrace(sinceMs: number): boolean {
+    const { clock, graceMs } = this.#options;
+    return clock.wallMs() - sinceMs >= graceMs || isMisdated(sinceMs, clock);
   }
 
   /** Deletes the parts that an upload left behind when it ended. */
   async #removeOrphanParts(call: CallOptions): Promise<void> {
-    const { kv, clock, graceMs } = this.#options;
+    const { kv } = this.#options;
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
     for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
-      if (record.uploadId === checked || clock.wallMs() - record.modifiedAtMs < graceMs) continue;
+      if (record.uploadId === checked || !this.#isPastGrace(record.modifiedAtMs)) continue;
       checked = record.uploadId;
       if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) === undefined)
         await removeParts(kv, record.uploadId, call);

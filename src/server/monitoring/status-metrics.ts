@@ -9,6 +9,7 @@ import { type Clock, deadline } from '../../base/clock.ts';
 import type { Metrics } from '../../observe/metrics/metrics.ts';
 import type { Storage } from '../../storage/storage.ts';
 import { defineBackups } from './backup-metrics.ts';
+import { defineClocks } from './clock-metrics.ts';
 import { defineConflicts } from './conflict-metrics.ts';
 import { defineEdges } from './edge-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
@@ -48,6 +49,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
   ]);
   defineLifecycle(gauge);
   defineRecovery(gauge);
+  defineClocks(gauge);
   defineEncryption(gauge);
   defineLinks(gauge, clock);
   defineVerifications(gauge);

@@ -84,7 +84,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
     .map(({ local }) => local.name.stamp);
   const reserved =
     ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;
-  const { modifiedAtMs: nowMs } = context.stamps.next();
+  const nowMs = context.stamps.passedMs();
   const retained = changed.find(({ local, record }) => breaksCompliance(local.record?.lock, record?.lock, nowMs));
   if (retained !== undefined) throw wouldBreakRetention(run.ends, retained.local.name.key);
   const kept = await planKeeping(run, effects);

@@ -161,7 +161,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
  */
 function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, home: VersionLock | undefined): boolean {
   if (own.lock === undefined) return false;
-  const { modifiedAtMs: nowMs } = parts.context.stamps.next();
+  const nowMs = parts.context.stamps.passedMs();
   const isFromHome = own.homeEpoch === sites.epoch && (own.lock.lineage ?? sites.lineage) === sites.lineage;
   return isFromHome ? breaksCompliance(own.lock, home, nowMs) : weakens(own.lock, home, nowMs);
 }

@@ -19,9 +19,9 @@ const nothing: Keeping = { expect: [], put: [] };
 /** The effects must be in the order of their changes. The result has two operations, and one for each removal. */
 export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Promise<Keeping> {
   if (effects.length === 0) return nothing;
-  const { context, limits, isSpaceNeeded, wallMs } = run.parts;
+  const { context, limits, isSpaceNeeded } = run.parts;
   const { id } = run.bucket;
-  const nowMs = Math.floor(wallMs());
+  const nowMs = context.stamps.nowMs();
   const stored = await readRecord(context.kv, tallyCodec, tallyKey(id), run.call);
   const before = stored?.record ?? { bucketId: id, versions: 0, bytes: 0, losses: [] };
   const onlyWrites = effects.every(({ version, isRemoval }) => !isRemoval && !version.isDeleteMarker);

@@ -59,19 +59,19 @@ export class KeptVersionsMonitor {
 
   async #expire({ bucketId, oldestMs }: Tally, isOrphan: boolean, options: CallOptions): Promise<void> {
     if (oldestMs === undefined) return;
-    const { limits, wallMs, isSpaceNeeded, log } = this.#parts;
+    const { context, limits, wallMs, isSpaceNeeded, log } = this.#parts;
     const nowMs = Math.floor(wallMs());
-    const expiredMs = nowMs - limits.undoWindowMs;
+    const expiredMs = context.stamps.passedMs() - limits.undoWindowMs;
     const needsSpace = isSpaceNeeded();
     if (!isOrphan && !needsSpace && oldestMs > expiredMs - limits.undoWindowMs * overdueRatio) return;
     const upToMs = isOrphan || needsSpace ? Number.POSITIVE_INFINITY : expiredMs;
     const { versions, bytes, oldestLeftMs } = await giveUp(this.#parts, { bucketId, upToMs }, options);
     const isEarly = needsSpace && versions > 0;
     if (isEarly) log.warn('Deleted versions were given up early, because space is needed.', { versions, bytes });
-    const { entries } = await this.#parts.context.kv.range({ ...keptIn(bucketId), limit: 1 }, options);
+    const { entries } = await context.kv.range({ ...keptIn(bucketId), limit: 1 }, options);
     const update = (tally: Tally) => ({
       ...tally,
-      oldestMs: Math.min(nowMs, oldestLeftMs),
+      oldestMs: Math.min(context.stamps.nowMs(), oldestLeftMs),
       ...(isEarly && { givenUpAtMs: nowMs }),
     });
     await changeTally(this.#parts, bucketId, { update }, options);
@@ -88,7 +88,8 @@ export class KeptVersionsMonitor {
     const lost = ratio === 0 ? 0 : (notableLoss(tally, nowMs)?.objects ?? 0);
     if (tally.alarm !== undefined) {
       const { atMs, objectsBefore } = tally.alarm;
-      const isOver = nowMs > atMs + Math.max(dayMs, limits.undoWindowMs) || lost === 0 || lost < ratio * objectsBefore;
+      const isOld = context.stamps.passedMs() > atMs + Math.max(dayMs, limits.undoWindowMs);
+      const isOver = isOld || lost === 0 || lost < ratio * objectsBefore;
       if (isOver) await changeTally(this.#parts, id, { update: (now) => ({ ...now, alarm: undefined }) }, options);
       return;
     }
@@ -102,7 +103,7 @@ export class KeptVersionsMonitor {
     const update = (now: Tally) => ({
       ...now,
       losses: recentLosses(now, nowMs),
-      alarm: { atMs: nowMs, objectsBefore },
+      alarm: { atMs: context.stamps.nowMs(), objectsBefore },
     });
     await changeTally(this.#parts, id, { update }, options);
     log.warn('A large part of a bucket was deleted. `copyset status` says how to undo that.', { bucket: name });

@@ -163,7 +163,7 @@ export class Restorer {
       bucket,
       stamps,
       found,
-      version: restoredFrom(version, stamps.next().modifiedAtMs),
+      version: restoredFrom(version, stamps.passedMs()),
       // A write with a condition is refused outside the home.
       condition: () => undefined,
       expect: [unchanged(bucket), ...stillCurrent(bucket.record, found)],

@@ -100,7 +100,7 @@ function isSame(left: VersionRecord, right: VersionRecord): boolean {
 }
 
 function losesLock({ parts }: LinkRun, own: VersionRecord, home: VersionRecord | undefined): boolean {
-  return weakens(own.lock, home?.lock, parts.context.stamps.next().modifiedAtMs);
+  return weakens(own.lock, home?.lock, parts.context.stamps.passedMs());
 }
 
 function setAsideNote({ bucket }: LinkRun): string {

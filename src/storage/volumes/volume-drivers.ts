@@ -3,7 +3,7 @@
 import { gatherWhileBusy } from '../../base/async/gather.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { Clock } from '../../base/clock.ts';
-import { systemClock } from '../../base/clock.ts';
+import { systemClock, withWallClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RunId, StoreId, VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -133,7 +133,8 @@ const drivers: VolumeDrivers = {
     locate: openS3Location,
     create: createS3Volume,
     identify: readS3Identity,
-    open: openS3Volume,
+    // The volume compares its times with those of the service, which checks only the system clock, in signatures.
+    open: (volume) => openS3Volume({ ...volume, clock: withWallClock(volume.clock, () => systemClock.wallMs()) }),
     mark: s3Mark,
     reader: s3DirectReader,
   }),

@@ -79,7 +79,7 @@ export const failures = {
     const hours = pick(scene.random, [-25, -1, 1, 25]);
     for (const aheadHours of [hours, -hours]) {
       scene.victim.clock.set(aheadHours);
-      await Promise.all([scene.serve(scene.site.engine ? scene.others : scene.site.nodes), sleep(leaseMs)]);
+      await Promise.all([scene.serve(scene.others), sleep(leaseMs)]);
     }
     scene.victim.clock.set(0);
   },

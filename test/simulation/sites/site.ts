@@ -60,6 +60,8 @@ export class SimSite {
   maxCatalogDelayMs = 20;
   /** How far all clocks of the site are ahead. Set this before the first start. */
   clockOffsetMs = 0;
+  /** The part of the system clock's lead that the site does not believe, as after a jump that is not confirmed. */
+  doubtedMs = 0;
   /** How far the system time has jumped ahead. That affects watermarks and stamps, but not the steady clock. */
   clockErrorMs = 0;
   /** Whether new stamps begin above those of removed versions, as in a real server. A clock that jumps needs that. */
@@ -98,7 +100,7 @@ export class SimSite {
         return volume;
       },
     });
-    const systemClock = { ...steadyClock(clock), wallMs };
+    const systemClock = { ...steadyClock(clock), wallMs, passedMs: () => wallMs() - this.doubtedMs };
     const stamps = this.reservesStamps ? await continueStamps(storage.kv, systemClock) : new Stamps(systemClock);
     const context: ObjectContext = { ...storage.context, stamps, random: seededRandom(random.integer(2 ** 31)) };
     const nodes = Array.from({ length: this.#around.nodes }, () =>

@@ -1,7 +1,9 @@
 /** Replicas keep deleted versions, report mass deletions, and undo deletes through the home. */
+
 import { expect, test } from 'vitest';
 import type { UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
 import { present } from '../../../src/base/assert.ts';
+import { dayMs } from '../../../src/base/units.ts';
 import { allKept } from '../../../src/catalog/records/kept.ts';
 import { versionCodec } from '../../../src/catalog/records/version.ts';
 import { stampsPerMs } from '../../../src/catalog/stamps.ts';
@@ -224,6 +226,23 @@ test('in a multi-primary bucket, an undo does not hide a write that has not reac
     sites.heal();
     await sites.settled('a', 'b', 'c');
     expect(await Promise.all(['x', 'y', 'z'].map((key) => sites.text('c', key)))).toEqual(['later', 'y', 'z']);
+  }));
+
+test('kept versions and tombstones outlast a jump of the date until it is confirmed', () =>
+  tellRoles({ ...two, limits: { undoWindowMs: 600_000, keepTombstonesMs: 600_000 } }, async (sites) => {
+    const both = [sites.site('a'), sites.site('b')];
+    await sites.write('a', 'key');
+    await sites.settled('a', 'b');
+    await remove(sites, 'a', 'key');
+    await sites.settled('a', 'b');
+    const remains = async () => {
+      await sites.clock.sleep(120_000);
+      return [(await keptIn(sites, 'b'))?.versions ?? 0, countRecords(sites.site('a'), 'tombstone')];
+    };
+    for (const site of both) site.clockErrorMs = site.doubtedMs = 365 * dayMs;
+    expect(await remains()).toEqual([1, 1]);
+    for (const site of both) site.doubtedMs = 0;
+    expect(await remains()).toEqual([0, 0]);
   }));
 
 test('kept versions are given up after their time, on request, for space, and with their bucket', () =>

@@ -61,6 +61,8 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const memory = new ReadBufferPool({ maxFreeBytes: 0 });
   const own = { ...disks, path: disks.home.root, clock, random, log, memory };
   const { site, catalog, directory } = await openNode(stack, nodeOptions(process.host, own), {}, environment);
+  // Nodes compare their clocks here, but the record of the date is left out, because nothing expires.
+  site.clocks.countedMs = () => clock.wallMs();
   const storage = assembleStorage({
     kv: catalog.kv,
     clock,

@@ -1,0 +1,17 @@
+/** The last date that the store has accepted. maintenance/store-date.ts explains its purpose. */
+import { uintField } from '../codec/fields.ts';
+import { keyOf } from '../codec/keys.ts';
+import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  atMs: required(1, uintField),
+  /** The largest number of clocks that have agreed with this record. */
+  witnesses: required(2, uintField),
+  /** How often an operator has confirmed the date. */
+  confirmations: required(3, uintField),
+};
+
+export type DateRecord = RecordOf<typeof fields>;
+export const dateCodec = defineRecord('date', 1, fields);
+
+export const dateKey = keyOf('date');

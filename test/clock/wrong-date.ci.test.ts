@@ -1,0 +1,72 @@
+/** A single server that starts with a date that is a year off. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { describeClient } from '../clients/support/presence.ts';
+import { followAdvice, remedyByHand, untilReported } from '../support/advice.ts';
+import { S3Client } from '../support/client.ts';
+import { copyset, type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
+import { bucket, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
+import { FakeClock, type FakeTime, findFakeTime } from './fake-clock.ts';
+
+const yearHours = 365 * 24;
+
+async function newServer(fakeTime: FakeTime) {
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-date-'));
+  const [directory, clock] = [join(folder, 'store'), new FakeClock(fakeTime, join(folder, 'time'))];
+  let running: { dev: DevProcess; client: S3Client } | undefined;
+  const stop = async () => {
+    running?.client[Symbol.dispose]();
+    await running?.dev.end();
+  };
+  onTestFinished(() => stop().then(() => rm(folder, { recursive: true, force: true })));
+  const startAt = async (aheadHours: number) => {
+    await stop();
+    clock.set(aheadHours);
+    const dev = await whenReady(launchDev(directory, [], { under: clock.under }));
+    running = { dev, client: new S3Client({ ...dev.ready, wallMs: () => clock.wallMs() }) };
+    return { client: running.client, status: () => dev.status(), metrics: dev.ready.metrics };
+  };
+  return { directory, clock, startAt };
+}
+
+describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime(), (fakeTime) => {
+  test('a year ahead ends nothing until it is confirmed, and a year back makes nothing expire early', async () => {
+    const { directory, clock, startAt } = await newServer(fakeTime);
+    const first = await startAt(0);
+    await createDatedBucket(first.client);
+    const retained = await writeDated(first.client, 'right');
+
+    const back = await startAt(-yearHours);
+    const backdated = await writeDated(back.client, 'back');
+    await remedyByHand('clock.behind', directory, () => clock.set(0));
+    await runPass(back.client, back.status);
+    expect(await countDated(back.client)).toEqual({ objects: 2, versions: 4, uploads: 2 });
+    expect((await back.client.ask({ method: 'DELETE', target: backdated })).status).toBe(403);
+
+    const { client, status, metrics } = await startAt(yearHours);
+    await untilReported('clock.ahead', directory);
+    await runPass(client, status);
+    expect(await countDated(client)).toEqual({ objects: 2, versions: 4, uploads: 2 });
+    expect((await client.ask({ method: 'DELETE', target: retained })).status).toBe(403);
+    await client.put(bucket, 'ahead', Buffer.from('requests continue'));
+    expect([(await status()).problems, (await fetch(`${metrics}/readyz`)).status]).toEqual([[], 200]);
+    expect(await (await fetch(`${metrics}/metrics`)).text()).toContain('\ncopyset_date_unconfirmed 1\n');
+    const today = new Date().toISOString().slice(0, 10);
+    expect(await copyset('clock', 'confirm', today, '--dir', directory)).toMatchObject({
+      err: expect.stringContaining('The date was not confirmed'),
+    });
+
+    await followAdvice('clock.ahead', directory);
+    await expect.poll(() => countDated(client), waiting).toEqual({ objects: 1, versions: 3, uploads: 0 });
+
+    // The confirmation was a mistake, so the right date now looks a year behind.
+    clock.set(0);
+    await followAdvice('clock.behind', directory);
+    await client.put(bucket, 'ahead', Buffer.from('corrected'));
+    const latest = await client.get(bucket, 'ahead');
+    expect(latest?.body.toString()).toBe('corrected');
+    expect(Math.abs(Date.parse(latest?.headers['last-modified'] ?? '') - Date.now())).toBeLessThan(600_000);
+  });
+});
