@@ -40,6 +40,7 @@ const testedElsewhere: Readonly<Record<string, readonly (string | RegExp)[]>> = 
   'nodes/dev-site.ci.test.ts': ['npm start -- --nodes 3'],
   'sites/dev-sites.ci.test.ts': [/^npm start -- --sites /],
   'nodes/node-commands.ci.test.ts': [/^copyset node (drain|forget|replace) /],
+  'sites/stolen-node.ci.test.ts': [/^copyset key replace-root --root-secret-key-file /],
   'scheduling/commands.ci.test.ts': [/^copyset (locate|shards) /],
   'targets/servers.ci.test.ts': [/^copyset target /],
   'failover/migrate.test.ts': [/^copyset catalog migrate /],

@@ -1,5 +1,5 @@
 /** Secrets of access keys: where they can be read, and what a new root key changes. */
-import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -8,6 +8,9 @@ import { systemClock } from '../src/base/clock.ts';
 import { systemRandom } from '../src/base/random.ts';
 import { openS3Client } from '../src/s3-client/open-s3-client.ts';
 import { copyset, type DevProcess, startDev } from './support/dev-process.ts';
+import { TestSite } from './support/joined-sites.ts';
+
+const allowAll = JSON.stringify({ Statement: { Effect: 'Allow', Action: 's3:*', Resource: '*' } });
 
 let directory: string;
 
@@ -79,6 +82,21 @@ test('secrets are only in the files of the root key, which can be replaced', asy
   expect([await errorOf(second, key), await errorOf(second, second.ready)]).toEqual([undefined, undefined]);
   expect(await errorOf(second, root)).toEqual(expect.any(String));
   expect(await filesWith([root.secretAccessKey])).toEqual([]);
+});
+
+test('a second command that is interrupted leaves no key behind that the catalog has forgotten', async () => {
+  await using site = await TestSite.start('a');
+  const { credentials } = site.server;
+  const ann = await site.admin.createKey({ name: 'ann', policy: allowAll });
+  await site.admin.replaceRootKey({});
+  // A directory in its place makes the second key impossible to save.
+  const obstacle = join(site.directory, 'next-root-key.json.new');
+  await mkdir(join(obstacle, 'entry'), { recursive: true });
+  await expect(site.admin.replaceRootKey({})).rejects.toThrow();
+  await site.stop();
+  await site.start();
+  expect(site.server.credentials).toEqual(credentials);
+  await site.client(ann).listBuckets();
 });
 
 test('the log says if a root key that was not announced shuts out the other keys', async () => {

@@ -1,10 +1,12 @@
 import { expect, test } from 'vitest';
 import { seededRandom } from '../base/random.ts';
 import { addAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
+import { edgeCodec, edgeKey } from '../catalog/records/edge.ts';
+import { readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
 import { SecretBox } from './credentials.ts';
-import { acceptRootSecret, openDataKey } from './data-key.ts';
+import { acceptRootSecret, beginReplacement, endReplacement, openDataKey, readReplacement } from './data-key.ts';
 
 const random = seededRandom(1);
 const id = 'AKID';
@@ -67,4 +69,42 @@ test('the old root key stays valid while other nodes still run with it', async (
   expect(await openDataKey({ kv, random }, 'first')).toEqual(dataKey);
   await openDataKey({ kv, random }, 'second');
   expect(await openDataKey({ kv, random }, 'first')).toBeUndefined();
+});
+
+async function begin(kv: Kv, runningSecret: string, rootSecret: string): Promise<void> {
+  const dataKey = await openDataKey({ kv, random }, runningSecret, { keepsDataKey: true });
+  await beginReplacement({ kv, random }, { dataKey, runningSecret, rootSecret, keepsAdminKeys: false });
+}
+
+test('a replaced root key takes its data key with it, and cannot be used again', async () => {
+  const kv = new MemoryKv({ random });
+  const old = await openDataKey({ kv, random }, 'first');
+  const box = new SecretBox({ dataKey: old, rootSecret: 'first' });
+  await addKey(kv, box);
+  const edge = { id: '0123456789abcdef', name: 'shop', buckets: [], createdAtMs: 0 };
+  const value = edgeCodec.encode({ ...edge, encryptedSecret: box.encrypt(edge.id, 'the token', random) });
+  await kv.commit({ put: [{ key: edgeKey(edge.id), value }] });
+  await begin(kv, 'first', 'second');
+  await begin(kv, 'first', 'second');
+  expect(await openDataKey({ kv, random }, 'first')).toEqual(old);
+  expect(await openDataKey({ kv, random }, 'second', { keepsDataKey: true })).toEqual(old);
+
+  const dataKey = await openDataKey({ kv, random }, 'second');
+  expect(dataKey).not.toEqual(old);
+  await endReplacement(kv);
+  await begin(kv, 'second', 'second');
+  expect(await openDataKey({ kv, random }, 'second')).toEqual(dataKey);
+  expect(await secretAt(kv, 'second')).toBe('the secret');
+  const { encryptedSecret = new Uint8Array() } = (await readRecord(kv, edgeCodec, edgeKey(edge.id)))?.record ?? {};
+  expect(new SecretBox({ dataKey, rootSecret: 'second' }).decrypt(edge.id, encryptedSecret)).toBe('the token');
+  await expect(openDataKey({ kv, random }, 'first')).rejects.toThrow('has been replaced');
+});
+
+test('naming the old root key again withdraws a replacement', async () => {
+  const kv = new MemoryKv({ random });
+  const dataKey = await openDataKey({ kv, random }, 'first');
+  await begin(kv, 'first', 'mistake');
+  await begin(kv, 'first', 'first');
+  expect([await readReplacement(kv), await openDataKey({ kv, random }, 'mistake')]).toEqual([undefined, undefined]);
+  expect(await openDataKey({ kv, random }, 'first')).toEqual(dataKey);
 });

@@ -1,14 +1,14 @@
 /** The admin operations on access keys. Policies are validated here, so that every stored policy can be parsed. */
 import { SecretBox, userArn } from '../access/credentials.ts';
-import { acceptRootSecret } from '../access/data-key.ts';
 import { parseKeyPolicy } from '../access/policy.ts';
 import type { AccessKeyService, AccessKeyStatus } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import { Semaphore } from '../base/async/semaphore.ts';
 import { CopysetError } from '../base/errors.ts';
 import { addAccessKey, changeAccessKey, isRefused, listAccessKeys, removeAccessKey } from '../catalog/access-keys.ts';
 import { type AccessKeyRecord, isRoleId } from '../catalog/records/access-key.ts';
-import { secretKey } from '../config/value.ts';
 import { newAccessKey } from '../storage/directory/root-key.ts';
+import { replaceRootKey } from './replace-root-key.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'sites'>;
@@ -17,6 +17,7 @@ export function accessKeyService(parts: Parts): AccessKeyService {
   const { storage, account, dataKey, sites } = parts;
   const { random, stamps } = storage.context;
   const kv = sites.group.keyCatalog;
+  const replacing = new Semaphore('replacements of the root key', 1, 10);
   const statusOf = (record: AccessKeyRecord): AccessKeyStatus => {
     const { accessKeyId, name, createdAtMs, policy, parent } = record;
     const state = isRefused(record) ? 'disabled' : 'active';
@@ -43,7 +44,10 @@ export function accessKeyService(parts: Parts): AccessKeyService {
       refuseRole(input.accessKeyId);
       return statusOf(await setKey(parts, input, options));
     },
-    replaceRootKey: (input, options = {}) => replaceRootKey(parts, input, options),
+    replaceRootKey: async (input, options = {}) => {
+      using _ = await replacing.acquire(1, options);
+      return await replaceRootKey(parts, input, options);
+    },
     removeKey: async ({ accessKeyId }, options) => {
       refuseRole(accessKeyId);
       return (await removeAccessKey(kv, accessKeyId, options)).map(statusOf);
@@ -70,36 +74,6 @@ export async function setKey(
     ...(enabled === undefined ? {} : { isDisabled: !enabled, isDisabledHere: undefined }),
   };
   return changeAccessKey(group.keyCatalog, accessKeyId, change, options);
-}
-
-/** If the operator gives the new secret, it is not saved: the operator also puts it into the configuration. */
-async function replaceRootKey(
-  { storage, account, dataKey, saveRootKey, sites }: Parts,
-  { secretAccessKey }: { readonly secretAccessKey?: string },
-  options: CallOptions,
-): Promise<{ readonly accessKeyId: string }> {
-  const { kv, random } = storage.context;
-  // The catalog stores the data key encrypted with this secret, even if no server can ever be started with it.
-  if (secretAccessKey !== undefined && secretKey.read(secretAccessKey) === undefined)
-    throw new CopysetError('request.invalid', `secretAccessKey must have ${secretKey.form}, without spaces and "`, {
-      details: { field: 'secretAccessKey' },
-    });
-  if ((await sites.group.status(options)) !== undefined)
-    throw new CopysetError(
-      'precondition_failed',
-      'All sites of a group must have the same root key, so it cannot be replaced here. Dissolve the group with ' +
-        '`copyset site leave` at each site, replace the key everywhere, and connect the sites again',
-    );
-  if (secretAccessKey === undefined && saveRootKey === undefined)
-    throw new CopysetError(
-      'request.invalid',
-      'The root key is in the configuration: write a new secret to a file, and give it with --root-secret-key-file',
-    );
-  const key = secretAccessKey === undefined ? newAccessKey(random) : { ...account().key, secretAccessKey };
-  const runningSecret = account().key.secretAccessKey;
-  await acceptRootSecret({ kv, random }, { dataKey, runningSecret, rootSecret: key.secretAccessKey }, options);
-  if (secretAccessKey === undefined) await saveRootKey?.(key);
-  return { accessKeyId: key.accessKeyId };
 }
 
 function refuseRole(id: string | undefined): void {

@@ -37,6 +37,7 @@ import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, storeProblems } from './problems.ts';
+import { replacementProblems } from './replace-root-key.ts';
 import { replicationService } from './replication-service.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
@@ -168,6 +169,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...encryptionProblems(encryption, byNode),
     ...events.issues,
     ...lifecycle.issues,
+    ...(await replacementProblems(parts, options)),
   ];
   const ofCaches = [...mirrorWarnings(mirror, buckets), ...cacheTiers.flatMap(tierWarnings)];
   return withIssues(status, [...storeIssues, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches]);

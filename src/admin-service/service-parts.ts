@@ -29,7 +29,7 @@ export type ServiceParts = {
   readonly tiers: readonly CacheTier[];
   readonly account: () => Account;
   readonly dataKey: Uint8Array | undefined;
-  readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
+  readonly saveRootKey: ((key: AccessKey | undefined) => Promise<void>) | undefined;
   /** The OpenID provider of the console, if it has single sign-on. */
   readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
   readonly jobs: Jobs;

@@ -33,6 +33,7 @@ import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-cat
 import type { ReplicationService } from './replication-service.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
 import type { RoleService } from './role-service.ts';
+import type { RootKeyReplacement } from './root-key-replacement.ts';
 import type { SharingService } from './sharing-service.ts';
 import type { Backend, SiteStatus } from './site-status.ts';
 import type { TargetService, TargetStatus } from './target-service.ts';
@@ -318,13 +319,14 @@ export type AccessKeyService = {
     options?: CallOptions,
   ): Promise<AccessKeyStatus>;
   /**
-   * Replaces the root key at the next start; the other keys stay valid. A secret that is passed is not stored: put it
-   * into the configuration as well. Rejects with `precondition_failed` if the site is in a group.
+   * Replaces the root key, the data key and the secret between nodes, once all servers of the site have stopped and one
+   * starts with the new key. That start ends the sessions of roles, and disables the full administrators unless
+   * `keepAdminKeys` is set. In a group, call this at every site with the same secret. A later call replaces this one.
    */
   replaceRootKey(
-    input: { readonly secretAccessKey?: string },
+    input: { readonly secretAccessKey?: string; readonly keepAdminKeys?: boolean },
     options?: CallOptions,
-  ): Promise<{ readonly accessKeyId: string }>;
+  ): Promise<RootKeyReplacement>;
   /** Removes the key and the keys that were created under it. */
   removeKey(input: { readonly accessKeyId: string }, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
 };

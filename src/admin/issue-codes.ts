@@ -69,6 +69,11 @@ export const issueCodes = {
   ),
   'catalog.copy_failed': problem('The copy of the catalog in a storage engine is outdated.', 'Repair that engine.'),
 
+  'root_key.not_replaced': problem(
+    'The root key is being replaced, and the old one still opens the site.',
+    'Stop all servers of the site, and then start them with the new root key.',
+  ),
+
   'encryption.key_missing': problem('A server lacks a master key.', 'Give it the complete master key file.'),
   'encryption.keys_failed': problem('The master key file or the key service cannot be used.', 'Repair it.'),
 

@@ -261,8 +261,8 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   removeKey: { ...change, summary: 'Delete an access key and the keys under it', input: { accessKeyId: text } },
   replaceRootKey: {
     ...change,
-    summary: 'Replace the root key at the next start',
-    input: { secretAccessKey: maybeText },
+    summary: 'Replace the root key and the secret between nodes at the next start',
+    input: { secretAccessKey: maybeText, keepAdminKeys: flag },
     needsAdministrator: true,
   },
 

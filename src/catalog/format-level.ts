@@ -15,13 +15,16 @@ import { type StoreEntry, storeCodec, storeKey } from './records/store-entry.ts'
 import { absent, readRecord, type Stored, unchanged } from './stored.ts';
 
 /** The highest level that this program can read and write. docs/formats/catalog.md says what each level allows. */
-export const supportedFormatLevel = 3;
+export const supportedFormatLevel = 4;
 
 /** The level that groups of sites and replicated buckets need. */
 export const groupFormatLevel = 2;
 
 /** The level that object lock, encryption and event notifications need. */
 export const featureFormatLevel = 3;
+
+/** The level of safeguards that older programs would ignore, such as a replaced root key in a group of sites. */
+export const safeguardFormatLevel = 4;
 
 /** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */
 export async function allowFeatures(kv: Kv, options: CallOptions = {}): Promise<void> {

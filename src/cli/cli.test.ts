@@ -91,7 +91,13 @@ const service: AdminService = {
   createKey: recorded({ ...accessKey, secretAccessKey: 'a-secret' }),
   listKeys: async () => [accessKey],
   setKey: recorded(accessKey),
-  replaceRootKey: recorded({ accessKeyId: 'NEWROOT' }),
+  replaceRootKey: recorded({
+    accessKeyId: 'NEWROOT',
+    needsRestart: true,
+    isSaved: true,
+    adminKeys: [],
+    otherSites: [],
+  }),
   removeKey: async () => [accessKey],
   verifyCatalog: () => each([progress({ kind: 'catalog-verify', state: 'done' })]),
   rebuildCatalog: () => {

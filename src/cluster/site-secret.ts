@@ -1,14 +1,15 @@
 /**
  * Nodes prove to each other that they know the site's secret. It is derived from the store's data key, which every
- * valid root key can decrypt. So a site needs no certificates, and its root key can be replaced one node at a time.
+ * valid root key can decrypt. So a site needs no certificates. A new root key brings a new data key, and with it a new
+ * secret, as soon as a node starts while no other one runs.
  */
-import { hasTwoRootKeys, openDataKey, readDataKey, rootKeyIdOf } from '../access/data-key.ts';
+import { hasTwoRootKeys, openDataKey, readDataKey, readReplacement, rootKeyIdOf } from '../access/data-key.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { hex } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import type { LeaseOptions } from '../catalog/lease.ts';
-import { checkRunning, readSiteState } from '../catalog/nodes.ts';
+import { checkRunning, findRunningNodes, readSiteState } from '../catalog/nodes.ts';
 import { nodeKeys } from '../catalog/records/lease.ts';
 import { deriveKey } from '../encryption/cipher.ts';
 
@@ -23,6 +24,9 @@ type KeyOptions = Omit<LeaseOptions, 'keys'> & { readonly random: Random; readon
 /** Call this while the catalog is locked. Rejects if running nodes have a root key that does not go with this one. */
 export async function openSiteKeys(options: KeyOptions, call: CallOptions): Promise<SiteKeys> {
   const { kv, rootSecret } = options;
+  // This also ends the leases of crashed nodes, so a paused one cannot write with the old data key when it continues.
+  const keepsDataKey =
+    (await readReplacement(kv, call)) !== undefined && (await findRunningNodes(options, call)).length > 0;
   const { nodes } = await readSiteState(kv, call);
   const differing = nodes.filter(({ isLive, heartbeat }) => isLive && heartbeat.rootKeyId !== rootKeyIdOf(rootSecret));
   const isReplacement = (await hasTwoRootKeys(kv, call)) && (await readDataKey(kv, rootSecret, call)) !== undefined;
@@ -32,6 +36,11 @@ export async function openSiteKeys(options: KeyOptions, call: CallOptions): Prom
     throw new CopysetError('request.invalid', `Node ${name} runs with another root key. ${advice}`);
   }
   const keepsOldRootKey = isReplacement && differing.length > 0;
-  const dataKey = await openDataKey(options, rootSecret, { ...call, keepsOldRootKey });
-  return { dataKey, secret: deriveKey(dataKey === undefined ? rootSecret : hex(dataKey), 'copyset site secret v1') };
+  const dataKey = await openDataKey(options, rootSecret, { ...call, keepsOldRootKey, keepsDataKey });
+  return { dataKey, secret: nodeSecretOf(dataKey ?? rootSecret) };
+}
+
+/** The root key's secret takes the place of a data key that it cannot decrypt. */
+export function nodeSecretOf(dataKey: Uint8Array | string): Uint8Array {
+  return deriveKey(typeof dataKey === 'string' ? dataKey : hex(dataKey), 'copyset site secret v1');
 }

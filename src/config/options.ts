@@ -253,6 +253,7 @@ export const options = {
   rootSecretKeyFile: optional(path, 'file with the secret key of the root user'),
   policy: optional(path, 'file with the policy of the access key: an IAM policy document in JSON'),
   parent: optional(accessKeyId, 'access key that limits the new one: a request needs the permission of both'),
+  keepAdminKeys: option(switchValue, false, 'leave the full administrators enabled when the root key is replaced'),
   adminAccess: {
     ...optional(oneOf('read-only', 'full'), 'a ready-made policy for the admin API, instead of --policy'),
     flag: 'admin',

@@ -212,7 +212,7 @@ function storageParts({ dataKey, jobs, catalog, site }: Opened, { storage, tiers
 /** Returns undefined if the root key is in the configuration, where only the operator can replace it. */
 function rootKeySaver({ rootKey, rootKeyDirectory, directory }: ServerOptions) {
   const path = rootKey === undefined ? directory : rootKeyDirectory;
-  return path === undefined ? undefined : (next: AccessKey) => saveNextRootKey(openOsDisk(path), next);
+  return path === undefined ? undefined : (next: AccessKey | undefined) => saveNextRootKey(openOsDisk(path), next);
 }
 
 function identityOf(store: StoreEntry, writeQuorum: number) {

@@ -66,7 +66,7 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
   });
 
   fullRunTest(
-    'replaces its root key one node at a time, and takes back a node that has lost its data directory',
+    'works with two root keys while one replaces the other, and takes back a node that has lost its data directory',
     async () => {
       await using site = await ServedSite.create(catalog('keys'));
       const disk = (name: string) => ({ args: ['--volumes', join(site.folder, `disk-${name}`)] });
@@ -93,11 +93,11 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
       const unchanged = await site.start('b', disk('b'));
       await c.stop();
       await renewed.client.put('models', 'weights', randomBytes(100_000));
-      await site.start('c', { ...disk('c'), secret });
-      await unchanged.stop();
-      await site.start('b', { ...disk('b'), secret });
-      await untilSafe(renewed);
-      expect((await renewed.status()).volumes.map(({ name }) => name).toSorted()).toEqual([
+      await Promise.all([renewed.stop(), unchanged.stop()]);
+      const again = await Promise.all(names.map((name) => site.start(name, { ...disk(name), secret })));
+      const [first] = again as [ServedNode];
+      await untilSafe(first);
+      expect((await first.status()).volumes.map(({ name }) => name).toSorted()).toEqual([
         'a/disk-a',
         'b/disk-b',
         'c/disk-c',

@@ -90,7 +90,7 @@ test('a site with buckets joins after it has been given the root key as the erro
 
   const { accessKeyId: rootAccessKeyId, secretAccessKey } = a.server.credentials;
   await b.admin.replaceRootKey({ secretAccessKey });
-  await expect(a.admit(b)).rejects.toThrow('Restart its servers with the new root key first');
+  await expect(a.admit(b)).rejects.toThrow('start them with the new root key first');
   await b.stop();
   await b.start({ rootAccessKeyId, rootSecretKey: secretAccessKey });
   await a.admit(b);

@@ -1,4 +1,5 @@
 /** The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used. */
+import { utf8 } from '../../base/bytes.ts';
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
@@ -66,10 +67,13 @@ const secretFields = {
   siteSecret: required(3, textField),
   /** The key that this site shares with the site that admitted it. */
   admissionKey: optional(4, bytesField),
+  /** Whether the keys between sites also depend on the root key. They do once the root key has been replaced. */
+  isBoundToRootKey: optional(5, flagField),
 };
 
 export type GroupSecrets = RecordOf<typeof secretFields>;
 export const groupSecretsCodec = defineRecord('group secrets', 1, secretFields);
+export const groupSecretsLabel = utf8('copyset group secrets');
 
 const changeFields = {
   /** The home counts its changes of the site list and of the access keys. */

@@ -2,6 +2,7 @@
 
 import { readFile } from 'node:fs/promises';
 import type { AccessKeyStatus } from '../../admin/contract.ts';
+import type { RootKeyReplacement } from '../../admin/root-key-replacement.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
 import type { Column } from '../../command/print.ts';
@@ -100,21 +101,32 @@ const remove = defineCommand({
 
 const replaceRoot = defineCommand({
   name: 'key replace-root',
-  text: 'replace the root key at the next start; all other keys stay valid',
+  text: 'replace the root key and the secret between nodes at the next start',
   arguments: [],
-  options: ['rootSecretKeyFile', 'dir', 'json'],
-  run: async ({ options: { rootSecretKeyFile: path, dir } }, { connect, output }) => {
-    const input = path === undefined ? {} : { secretAccessKey: await readSecret(path) };
-    const key = await connect(dir).replaceRootKey(input);
-    const text =
-      path === undefined
-        ? `Restart the server to use the new root key ${key.accessKeyId}.\n`
-        : `Set root-secret-key-file to ${path} in the configuration, next to root-access-key-id. ` +
-          'Then restart the server.\n';
-    output.value(key, () => text);
+  options: ['rootSecretKeyFile', 'keepAdminKeys', 'dir', 'json'],
+  run: async ({ options: { rootSecretKeyFile: path, keepAdminKeys, dir } }, { connect, output }) => {
+    const secret = path === undefined ? {} : { secretAccessKey: await readSecret(path) };
+    const replacement = await connect(dir).replaceRootKey({ ...secret, ...(keepAdminKeys && { keepAdminKeys }) });
+    output.value(replacement, () => `${nextSteps(replacement, path).join('\n')}\n`);
     return exitCodes.ok;
   },
 });
+
+function nextSteps(replacement: RootKeyReplacement, path: string | undefined): string[] {
+  const { accessKeyId, needsRestart, isSaved, adminKeys, otherSites } = replacement;
+  if (!needsRestart) return ['This site runs with that root key already. Nothing is being replaced.'];
+  const names = adminKeys.map((key) => (key.name === key.accessKeyId ? key.name : `${key.accessKeyId} (${key.name})`));
+  return [
+    !isSaved && `Set root-secret-key-file to ${path} in the configuration of every server of this site.`,
+    `Stop all servers of this site, and then start them, to use the new root key ${accessKeyId}.`,
+    otherSites.length > 0 &&
+      `Do the same with the same secret at these sites: ${otherSites.join(', ')}. ` +
+        'Sites with different root keys do not replicate.',
+    names.length > 0 &&
+      `The start disables these full administrators, and the keys under them, because they could obtain the new ` +
+        `root key: ${names.join(', ')}. To keep them, repeat this command with --keep-admin-keys.`,
+  ].filter((step) => step !== false);
+}
 
 /** A full administrator can create any key, so withholding the S3 actions from it would protect nothing. */
 const adminActions = { 'read-only': ['admin:ReadOnly'], full: ['admin:*', 's3:*'] };

@@ -7,7 +7,7 @@
  * 3. It serves requests with the new key. The next start drops the old root key's copy of the data key.
  */
 import type { AccessKey } from '../../access/credentials.ts';
-import { acceptRootSecret, isBeingReplaced, readDataKey } from '../../access/data-key.ts';
+import { acceptRootSecret, readDataKey, readReplacement } from '../../access/data-key.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { readStore } from '../../catalog/format-level.ts';
@@ -22,6 +22,8 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
   const { key: own } = account.current;
   if (accountId !== account.current.accountId) account.switchTo({ key: own, accountId });
   if (own.accessKeyId === accessKeyId && own.secretAccessKey === rootSecret) return;
+  // The record of the group gets the new root key only when the replacement ends.
+  if ((await readReplacement(kv, options)) !== undefined) return;
   if (account.saveRootKey === undefined)
     throw new CopysetError(
       'precondition_failed',
@@ -36,9 +38,9 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
   log.info("This site now has its group's root key.", { accessKeyId });
 }
 
-/** A new root key that takes effect at the next start would separate this site from its group. */
-export async function refuseRootKeyReplacement({ kv, account }: GroupParts, options: CallOptions): Promise<void> {
-  if (!(await isBeingReplaced(kv, account.current.key.secretAccessKey, options))) return;
-  const advice = 'Restart its servers with the new root key first';
+/** A root key that takes effect at the next start would separate this site from the one that it has just met. */
+export async function refuseRootKeyReplacement({ kv }: GroupParts, options: CallOptions): Promise<void> {
+  if ((await readReplacement(kv, options)) === undefined) return;
+  const advice = 'Stop all its servers, and start them with the new root key first';
   throw new CopysetError('precondition_failed', `The root key of this site is being replaced. ${advice}`);
 }

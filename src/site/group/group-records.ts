@@ -1,7 +1,7 @@
 /** Reads and changes this site's record of its group, and keeps the latest one in memory for TLS handshakes. */
 import { SecretBox } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
-import { equalBytes, utf8 } from '../../base/bytes.ts';
+import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import {
   type GroupPosition,
@@ -10,6 +10,7 @@ import {
   groupCodec,
   groupKey,
   groupSecretsCodec,
+  groupSecretsLabel as label,
   siteEntryCodec,
 } from '../../catalog/records/group.ts';
 import { readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
@@ -21,8 +22,6 @@ import type { GroupParts } from './parts.ts';
 import { isHome } from './site-list.ts';
 
 export type GroupState = OpenGroup & { readonly stored: Stored<GroupRecord>; readonly position: Stored<GroupPosition> };
-
-const label = utf8('copyset group secrets');
 
 export class GroupRecords {
   readonly parts: GroupParts;

@@ -69,7 +69,10 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
     ];
   }
   const subject = failure.message.includes(`site ${name}`) ? '' : `No contact with site ${name}: `;
-  const cause = subject + sentence(failure.message);
+  const otherKey =
+    ' If you are replacing the root key, run `copyset key replace-root` with the same secret at every site, and ' +
+    'restart them.';
+  const cause = subject + sentence(failure.message) + (failure.code === 'site.refused' ? otherKey : '');
   if (site.id === group.home)
     return [
       issue(

@@ -15,6 +15,7 @@ import { connectToPeers, type PeerClient } from '../wire/connect.ts';
 import { listenForPeers } from '../wire/listen.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
+import { finishReplacement } from './finish-replacement.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
 import { describeGroup } from './group-status.ts';
@@ -96,6 +97,7 @@ export class Group {
       answering(handingOver, (request, peer, call) => answerHandOver(records, request, peer, call)),
       ...methods,
     ];
+    await finishReplacement(records, options);
     await this.#locked(() => this.#followRecord(options), options);
     await this.#greetAll(options);
     this.#job = new BackgroundJob({ name: 'group', clock, log, pauseMs, round: (signal) => this.#round({ signal }) });

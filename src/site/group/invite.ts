@@ -50,7 +50,7 @@ export async function invite(
   };
   const existing = (await records.read(options))?.record;
   const checked = withInvitation(existing ?? newGroup(records, input.as ?? defaultHomeName));
-  if (existing === undefined) await refuseRootKeyReplacement(records.parts, options);
+  await refuseRootKeyReplacement(records.parts, options);
   const own = await listener.open(options);
   if (existing === undefined) await found(records, checked, options);
   else await records.change(({ group }) => withInvitation(group), options);
@@ -120,6 +120,8 @@ export async function answerJoin(
     withNewSite(group, { peer, request, random, nowMs: Math.round(clock.wallMs()) });
   const { group: before, secrets: own } = await records.require(options);
   admit(before);
+  if (own.isBoundToRootKey === true && request.canBindToRootKey !== true)
+    throw new CopysetError('site.refused', "The group's root key was replaced. Upgrade the joining site first");
   agreeOnKey(own.siteSecret, request.publicKey); // An invalid key must not reach the other sites.
   const keys = await findNewKeys(records, { groupId: before.id, offered: request.keys }, options);
   const isReal = request.onlyChecks !== true;
@@ -139,6 +141,7 @@ export async function answerJoin(
     accountId: account.current.accountId,
     accessKeyId: secrets.accessKeyId,
     rootKeyId: rootKeyIdOf(secrets.secretAccessKey),
+    isBoundToRootKey: secrets.isBoundToRootKey,
     admissionKey: isReal ? admissionKey(state, request.siteId) : undefined,
     secretAccessKey: isReal ? secrets.secretAccessKey : undefined,
   };

@@ -18,7 +18,7 @@ import { hashAlgorithms } from '../../base/hash.ts';
 import { idBytes } from '../../base/ids.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { groupFormatLevel, raiseFormatLevel, readStore } from '../../catalog/format-level.ts';
+import { groupFormatLevel, raiseFormatLevel, readStore, safeguardFormatLevel } from '../../catalog/format-level.ts';
 import { groupCodec, groupKey, groupPositionCodec, groupPositionKey } from '../../catalog/records/group.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../catalog/stored.ts';
@@ -55,11 +55,11 @@ export async function join(
   await refuseRootKeyReplacement(records.parts, options);
   const keys = await readOwnKeys(records, options);
   const siteSecret = hex(deriveKey(hex(records.dataKey), `copyset site secret v1 ${invitation.id}`));
-  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret) };
+  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), canBindToRootKey: true };
   const terms = await callHome(records, invitation, { ...request, addresses: [], onlyChecks: true }, options);
   await checkCompatible(records, { terms, keys, home: invitation.home }, options);
   await listener.open(options);
-  await raiseFormatLevel(records.parts.kv, groupFormatLevel, options);
+  await raiseFormatLevel(records.parts.kv, terms.isBoundToRootKey ? safeguardFormatLevel : groupFormatLevel, options);
   const addresses = await listener.readAddresses(options);
   const welcome = await callHome(records, invitation, { ...request, addresses }, options);
   await storeGroup(records, { groupId: invitation.groupId, siteId, siteSecret, welcome }, options);
@@ -129,8 +129,9 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
     throw refuse(
       'This site has another root key than the group, and keeps it because ' +
         `${isConfigured ? 'it is in the configuration' : 'it has buckets'}. Write the secret of the root key of site ` +
-        `${home} to a file, and run \`copyset key replace-root --root-secret-key-file FILE\` here. Then restart all ` +
-        `nodes with root-access-key-id ${terms.accessKeyId} and root-secret-key-file FILE, and join again`,
+        `${home} to a file, and run \`copyset key replace-root --root-secret-key-file FILE --keep-admin-keys\` ` +
+        'here. Then stop all nodes, start them with ' +
+        `root-access-key-id ${terms.accessKeyId} and root-secret-key-file FILE, and join again`,
     );
   const policies = [
     ...buckets.map(({ name, policy }) => ({ owner: `bucket ${name}`, policy })),
@@ -159,9 +160,15 @@ type Joined = {
 async function storeGroup(records: GroupRecords, joined: Joined, options: CallOptions) {
   const { groupId, siteId, siteSecret, welcome } = joined;
   const { kv } = records.parts;
-  const { home, sites, admissionKey, latest, accountId, accessKeyId } = welcome;
+  const { home, sites, admissionKey, latest, accountId, accessKeyId, isBoundToRootKey } = welcome;
   const secretAccessKey = present(welcome.secretAccessKey, "the group's root key");
-  const encryptedSecrets = records.encrypt({ accessKeyId, secretAccessKey, siteSecret, admissionKey });
+  const encryptedSecrets = records.encrypt({
+    accessKeyId,
+    secretAccessKey,
+    siteSecret,
+    admissionKey,
+    isBoundToRootKey,
+  });
   const { epoch } = latest;
   const group = { id: groupId, self: siteId, home, epoch, sites, encryptedSecrets, invitations: [], limits: [] };
   const store = await readStore(kv, options);

@@ -118,6 +118,8 @@ const joinFields = {
   /** If this flag is set, the home checks the request and answers it, but changes nothing. */
   onlyChecks: optional(4, flagField),
   publicKey: required(5, bytesField),
+  /** Earlier versions lack this flag, and could not talk to a group whose root key has been replaced. */
+  canBindToRootKey: optional(6, flagField),
 };
 
 const welcomeFields = {
@@ -132,6 +134,7 @@ const welcomeFields = {
   rootKeyId: required(8, textField),
   /** The secret of the root key. It is absent, like the admission key, if the request was only checked. */
   secretAccessKey: optional(9, textField),
+  isBoundToRootKey: optional(10, flagField),
 };
 
 export type JoinRequest = RecordOf<typeof joinFields>;

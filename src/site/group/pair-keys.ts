@@ -5,7 +5,12 @@
  * Every site has a secret, and an X25519 key that is derived from it. The list of sites has the public keys, so any two
  * sites can compute their key. Only the key between a site and the home that admitted it is derived from
  * that home's secret instead, so that the home can authenticate a site that it has forgotten in a restore.
+ *
+ * A stolen node has its site's secret. So after the root key has been replaced, every key also depends on the new root
+ * key, which the operator has brought to each site. No new secret travels over a connection that the thief could open.
  */
+import { utf8 } from '../../base/bytes.ts';
+import { hmacSha256 } from '../../base/hash.ts';
 import type { GroupRecord, GroupSecrets } from '../../catalog/records/group.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
 import { agreeOnKey } from '../../encryption/key-agreement.ts';
@@ -26,10 +31,10 @@ export function invitationIdentity(groupId: string, invitationId: string): strin
 }
 
 export function invitationKey({ secrets }: OpenGroup, invitationId: string): Uint8Array {
-  return deriveKey(secrets.siteSecret, `copyset invitation v1 ${invitationId}`);
+  return bound(secrets, deriveKey(secrets.siteSecret, `copyset invitation v1 ${invitationId}`));
 }
 
-/** Returns the key between this site and a site that it admits. */
+/** Returns the key between this site and a site that it admits, before it is bound to the root key. */
 export function admissionKey({ secrets }: OpenGroup, siteId: string): Uint8Array {
   return deriveKey(secrets.siteSecret, `copyset admission key v1 ${siteId}`);
 }
@@ -63,6 +68,15 @@ export function idOfCaller(group: GroupRecord, { name, number }: Peer): string |
 }
 
 function keyWith(open: OpenGroup, siteId: string): Uint8Array | undefined {
+  const key = pairKey(open, siteId);
+  return key && bound(open.secrets, key);
+}
+
+function bound({ isBoundToRootKey, secretAccessKey }: GroupSecrets, key: Uint8Array): Uint8Array {
+  return isBoundToRootKey === true ? hmacSha256(key, utf8(`copyset root key binding v1 ${secretAccessKey}`)) : key;
+}
+
+function pairKey(open: OpenGroup, siteId: string): Uint8Array | undefined {
   const { group, secrets } = open;
   const site = group.sites.find(({ id }) => id === siteId);
   if (site === undefined) return isHome(group) ? admissionKey(open, siteId) : undefined;

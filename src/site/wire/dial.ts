@@ -79,7 +79,9 @@ function explain({ code = '', message }: NodeJS.ErrnoException): Error {
   if (code === 'ECONNREFUSED') return new CopysetError('site.unreachable', 'nothing listens there');
   if (!code.startsWith('ERR_SSL_')) return new CopysetError('site.unreachable', message || code);
   if (!code.includes('ALERT')) return notASite();
-  const causes = 'this site was removed from the group, or the invitation is wrong, used or expired';
+  const causes =
+    'the root key has been replaced at only one of the two sites, this site was removed from the group, ' +
+    'or the invitation is wrong, used or expired';
   return new CopysetError('site.refused', `it does not accept the key; ${causes}`);
 }
 

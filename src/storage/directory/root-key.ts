@@ -29,10 +29,12 @@ export async function readRootKey(disk: Disk): Promise<AccessKey | undefined> {
 
 /**
  * Stores a new root key that takes effect at the next start. Until then, the running server and the commands all
- * continue to use the old key.
+ * continue to use the old key. Without a key, the next start keeps the old one.
  */
-export async function saveNextRootKey(disk: Disk, key: AccessKey): Promise<void> {
-  await replaceFile(disk, nextFileName, printKey(key));
+export async function saveNextRootKey(disk: Disk, key: AccessKey | undefined): Promise<void> {
+  if (key !== undefined) return await replaceFile(disk, nextFileName, printKey(key));
+  await disk.remove(nextFileName);
+  await disk.syncDirectory('');
 }
 
 /** Replaces the root key with the key that `saveNextRootKey` stored, if there is one. */
