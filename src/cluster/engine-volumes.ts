@@ -43,6 +43,8 @@ const cutOffLeases = 2;
 const patienceLeases = 4;
 /** A new owner must list the volume before it can serve it. A larger volume is not moved just to balance the load. */
 const maxBlocksToBalance = 20_000;
+/** Neither is a volume in a slow engine, because opening it takes about 30 requests, for which clients would wait. */
+const maxCheckMsToBalance = 250;
 
 /** Remembers since when each of some conditions has been true. */
 class Durations<Key> {
@@ -153,7 +155,9 @@ export class EngineVolumes {
     if (volume === undefined || !own.includes(id)) return false;
     const isUnreachable = this.#leasesOf(this.#unreachable, id) >= unreachableLeases;
     const isCalm = this.#inUse().every(({ entry }) => !storage.registry.isOffline(entry.id));
-    if (!isUnreachable && !(isCalm && own.length >= load + 2 && volume.blocks <= maxBlocksToBalance)) return false;
+    const isQuick = (storage.registry.get(id)?.checkMs ?? Number.POSITIVE_INFINITY) <= maxCheckMsToBalance;
+    const opensSoon = isQuick && volume.blocks <= maxBlocksToBalance;
+    if (!isUnreachable && !(isCalm && own.length >= load + 2 && opensSoon)) return false;
     if (isUnreachable) log.warn('This node cannot reach a volume, so another node takes it over.', { volume: id });
     this.#givenAtMs.set(id, clock.monotonicMs());
     const closing = this.#ownership.release(id);

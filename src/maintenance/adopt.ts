@@ -21,8 +21,11 @@ import type { Duties } from './duties.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
 
-/** How long to wait for a volume in a storage engine to open. This must be longer than the volume's lease. */
-const maxOpeningMs = 45_000;
+/**
+ * How long to wait for a volume in a storage engine to open. That takes the volume's lease, and about 30 requests one
+ * after the other.
+ */
+const maxOpeningMs = 180_000;
 const pollIntervalMs = 500;
 
 export type AdoptContext = {
@@ -200,7 +203,7 @@ async function reopen({ directory, positions }: ReopenContext, registered: Regis
 /** Whether the volume is at its path again. Returns false while the path hangs or the endpoint is unreachable. */
 export async function isBack(directory: StoreDirectory, { id, path }: KnownVolume): Promise<boolean> {
   try {
-    return (await directory.identifyVolume(path))?.id === id;
+    return (await directory.pollIdentity(path))?.id === id;
   } catch (error) {
     if (!isCopysetError(error, 'timeout', 'not_serving')) throw error;
     return false;

@@ -4,6 +4,7 @@
  * copies of some data, it is then marked lost: the layout changes, and the repair job does the rest. take-back.ts
  * watches for its return.
  */
+import { SlowCalls } from '../base/async/slow-calls.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -18,6 +19,7 @@ import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } f
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { forgetBacklog } from '../replica/write-backlog.ts';
 import type { Storage } from '../storage/storage.ts';
+import type { Volume } from '../volume/volume.ts';
 import { classesInUse, volumeFacts } from './removal-plan.ts';
 
 export type VolumeMonitorOptions = {
@@ -35,6 +37,10 @@ export type VolumeMonitorOptions = {
 };
 
 const checkTimeoutMs = 2_000;
+/** A storage engine may need seconds for an answer, and a check may have to renew the volume's lease, too. */
+const engineTimeoutMs = 15_000;
+/** The checks of other volumes and `status` wait only this long for an engine. Until it answers, its state stays. */
+const engineWaitMs = 1_500;
 const neverLost: HealthRule = { goneGraceMs: Number.POSITIVE_INFINITY, silentGraceMs: Number.POSITIVE_INFINITY };
 
 /**
@@ -91,9 +97,11 @@ export class VolumeMonitor {
   readonly #withLastCopies = new Set<VolumeId>();
   /** The volumes that the catalog may list as lost, because the commit reported a failure but may have taken effect. */
   readonly #maybeLost = new Set<VolumeId>();
+  readonly #engineChecks: SlowCalls<Volume, CheckResult>;
 
   constructor(options: VolumeMonitorOptions) {
     this.#options = options;
+    this.#engineChecks = new SlowCalls(options.storage.repair.clock);
   }
 
   /** Returns the last observed health of a volume. A lost volume that is added again starts with a new history. */
@@ -138,8 +146,10 @@ export class VolumeMonitor {
   async look(registered: RegisteredVolume, signal: AbortSignal): Promise<VolumeHealth> {
     const { storage, log } = this.#options;
     const { id, addedAtMs } = registered.entry;
-    const check = { result: await this.#check(registered, signal), atMs: storage.repair.clock.monotonicMs() };
+    const result = await this.#check(registered, signal);
     const before = this.healthOf(id);
+    if (result === 'pending') return before;
+    const check = { result, atMs: storage.repair.clock.monotonicMs() };
     // The volume may have been given up or added again during the check.
     if (registered.entry.state === 'lost' || registered.entry.addedAtMs !== addedAtMs) return before;
     // A volume counts as lost only when the catalog says so. Until then, it can recover.
@@ -163,7 +173,8 @@ export class VolumeMonitor {
   /** Closes a volume that the operator has given up, if it does not answer now. No call then has to wait for it. */
   async releaseIfSilent(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
     const result = await this.#check(registered, signal);
-    if (result === 'gone' || result === 'silent') this.#release(registered, this.#options.onLost);
+    const isSilent = result === 'silent' || (result === 'pending' && registered.isOffline);
+    if (result === 'gone' || isSilent) this.#release(registered, this.#options.onLost);
   }
 
   /**
@@ -174,6 +185,7 @@ export class VolumeMonitor {
     const { storage, rule, onLost } = this.#options;
     const { id } = registered.entry;
     const result = await this.#check(registered, signal);
+    if (result === 'pending') return;
     const before = this.#retired.get(id) ?? healthy;
     const seen = { result: result === 'retired' ? 'ok' : result, atMs: storage.repair.clock.monotonicMs() } as const;
     const after = onVolumeCheck(rule, before, seen);
@@ -182,15 +194,27 @@ export class VolumeMonitor {
     if (after.state === 'lost') this.#release(registered, onLost);
   }
 
-  async #check(registered: RegisteredVolume, signal: AbortSignal): Promise<CheckResult> {
+  async #check(registered: RegisteredVolume, signal: AbortSignal): Promise<CheckResult | 'pending'> {
     const { clock } = this.#options.storage.repair;
-    if (registered.volume === undefined) return this.#options.isOpening?.(registered.entry.id) ? 'silent' : 'gone';
-    using limit = deadline(clock, checkTimeoutMs, 'the check of a volume', { signal });
+    const { volume, entry } = registered;
+    if (volume === undefined) return this.#options.isOpening?.(entry.id) ? 'silent' : 'gone';
+    if (!isUrl(entry.path)) return this.#ask(volume, checkTimeoutMs, signal);
+    const timed = async () => {
+      const startedMs = clock.monotonicMs();
+      const result = await this.#ask(volume, engineTimeoutMs);
+      registered.checkMs = clock.monotonicMs() - startedMs;
+      return result;
+    };
+    return this.#engineChecks.poll(volume, timed, { waitMs: engineWaitMs, signal });
+  }
+
+  async #ask(volume: Volume, timeoutMs: number, signal?: AbortSignal): Promise<CheckResult> {
+    using limit = deadline(this.#options.storage.repair.clock, timeoutMs, 'the check of a volume', { signal });
     try {
-      await registered.volume.check(limit);
+      await volume.check(limit);
       return 'ok';
     } catch (error) {
-      if (signal.aborted) throw error;
+      if (signal?.aborted === true) throw error;
       if (isCopysetError(error, 'volume.retired')) return 'retired';
       return isCopysetError(error, 'volume.gone') ? 'gone' : 'silent';
     }

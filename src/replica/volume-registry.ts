@@ -30,6 +30,8 @@ export type RegisteredVolume = {
   isUnreliable: boolean;
   /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
   isOffline: boolean;
+  /** How long the last check took. Only volumes in storage engines have it. */
+  checkMs?: number;
   /** At the last check, the volume had no space for a full block. */
   isFull: boolean;
 };

@@ -1,5 +1,6 @@
 /** An open data directory: the contents of store.json, and the open volumes. It works without the catalog. */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../base/ids.ts';
@@ -32,6 +33,7 @@ export class StoreDirectory {
   /** The volumes being closed. A hanging volume stays locked until its pending calls return. */
   readonly #closing = new Map<VolumeId, Promise<void>>();
   readonly #identityReads = new Map<string, Promise<IdentifiedVolume | undefined>>();
+  readonly #engineReads: SlowCalls<string, IdentifiedVolume | undefined>;
   #isClosed = false;
   #file: StoreFile;
   #isWritten: boolean;
@@ -43,6 +45,7 @@ export class StoreDirectory {
   constructor(home: Disk, shared: VolumeContext, file: StoreFile, isWritten = true) {
     this.#home = home;
     this.#shared = shared;
+    this.#engineReads = new SlowCalls(shared.clock);
     this.#file = file;
     this.#isWritten = isWritten;
   }
@@ -189,6 +192,17 @@ export class StoreDirectory {
       identify(path, this.#shared.drivers).finally(() => this.#identityReads.delete(path));
     this.#identityReads.set(path, read);
     return this.#within(timeoutMs, `reading the identity of ${path}`, read);
+  }
+
+  /**
+   * Like `identifyVolume`, for callers that ask again and again. If a storage engine answers too late for one call, the
+   * next call gets that answer. Returns undefined until then.
+   */
+  async pollIdentity(path: string): Promise<IdentifiedVolume | undefined> {
+    if (!isUrl(path)) return this.identifyVolume(path);
+    const read = () => this.identifyVolume(path, volumeAnswerTimeoutMs(path));
+    const found = await this.#engineReads.poll(path, read, { waitMs: identifyTimeoutMs });
+    return found === 'pending' ? undefined : found;
   }
 
   /** Whether the volume is being opened or closed, even if the caller has already timed out. */

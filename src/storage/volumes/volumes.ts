@@ -41,7 +41,7 @@ const identifyTimeoutMs = 5_000;
 const identifyEngineTimeoutMs = 30_000;
 /**
  * Another server can open the volumes of a crashed one after this time. The time can be short, because only the server
- * that holds the catalog's lease tries to open volumes.
+ * that holds the catalog's lease tries to open volumes. The owner chooses a longer lease at a slow S3 endpoint.
  */
 const sharedLeaseMs = 2_000;
 

@@ -4,7 +4,7 @@
  */
 
 import type { CallOptions } from '../../base/async/abort.ts';
-import { mapBounded } from '../../base/async/promises.ts';
+import { allDone, mapBounded } from '../../base/async/promises.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import { partitionCount } from '../../base/block-name.ts';
 import { equalBytes } from '../../base/bytes.ts';
@@ -162,9 +162,11 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
     const capacity = new Capacity({ where, limitBytes: capacityBytes, clock });
     const shared = { identity, where, owner, capacity, fence: new DeleteFence(), memory, clock };
     const known = new KnownBlocks();
-    const count = await countIn(place, blocksFolder, { ...options, known, maxPages: 1 });
+    const [count, lateDeletes] = await allDone([
+      countIn(place, blocksFolder, { ...options, known, maxPages: 1 }),
+      LateDeletes.open({ place, owner, clock, random }, options),
+    ]);
     const countAll = (call: CallOptions) => countBlocks(place, known, call);
-    const lateDeletes = await LateDeletes.open({ place, owner, clock, random }, options);
     const openObjects = () =>
       new ObjectVolume({ ...shared, place, target, count, countAll, known, lateDeletes, limits });
     if (!hasPacks) return openObjects();

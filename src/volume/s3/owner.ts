@@ -10,9 +10,12 @@
  *
  * An owner that was cut off for longer than the lease still holds it if nobody else has taken it. It renews the lease
  * as soon as a request reaches the endpoint again.
+ *
+ * A short lease allows a quick takeover, but a slow endpoint cannot renew it in time. So each renewal chooses a duration
+ * that fits the recent answers, and writes it into the object. A successor waits for the duration that it finds there.
  */
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
-import { type Clock, deadline } from '../../base/clock.ts';
+import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { type Branded, newId, type RunId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
@@ -36,8 +39,8 @@ type OwnerRecord = {
 
 type OwnerObject = { readonly record: OwnerRecord; readonly etag: string };
 
-/** The owner object as it was read at the monotonic time `atMs`. */
-export type PreviousOwner = { readonly seen: OwnerObject | undefined; readonly atMs: number };
+/** The owner object as it was read at the monotonic time `atMs`, by a request that took `tookMs`. */
+export type PreviousOwner = { readonly seen: OwnerObject | undefined; readonly atMs: number; readonly tookMs: number };
 
 export type OwnerOptions = {
   readonly place: VolumePlace;
@@ -45,6 +48,7 @@ export type OwnerOptions = {
   readonly random: Random;
   readonly conditionalPut: boolean;
   readonly unquotedEtags: boolean;
+  /** The duration of the lease while the endpoint answers quickly. */
   readonly leaseTtlMs: number;
   /** The id of this server run. A previous owner with the same id must have crashed. */
   readonly run?: RunId | undefined;
@@ -66,14 +70,20 @@ const pollsPerLease = 20;
 const freshFraction = 0.75;
 /** Limits the attempts to write the lease, in case an endpoint never returns what was written. */
 const maxPuts = 3;
+/** A lease lasts for this many answers of the endpoint. It must stay fresh for two renewals and the pause between. */
+const answersPerLease = 6;
+/** The lease does not grow any further for slower answers, and a renewal that takes longer may be given up. */
+const slowestAnswerMs = 5_000;
 
 export class Owner {
   readonly #options: OwnerOptions;
   readonly #holder: HolderId;
   readonly #stop = new AbortController();
   #renewal = 0;
-  /** Monotonic time at which the last successful renewal started. */
-  #renewedMs = Number.NEGATIVE_INFINITY;
+  /** The monotonic time until which no other process can take over, less the time for requests in flight. */
+  #freshUntilMs = Number.NEGATIVE_INFINITY;
+  /** How long the endpoint takes to answer. It rises at once, and halves with each quick answer. */
+  #answerMs = 0;
   /** The monotonic time at which the first renewal with an unknown outcome started. */
   #unconfirmedMs: number | undefined;
   /** How often a renewal found no owner object. */
@@ -83,7 +93,7 @@ export class Owner {
   #lost: CopysetError | undefined;
   #renewing: Promise<void> = Promise.resolve();
   /** The latest scheduled renewal. `ended` never rejects. */
-  #scheduled: { readonly limit: LinkedAbort; readonly ended: Promise<unknown> } | undefined;
+  #scheduled: { readonly limit: LinkedAbort; readonly ended: Promise<unknown>; readonly startedMs: number } | undefined;
   /** The running renewal of a lease that is no longer fresh. */
   #catchingUp: Promise<void> | undefined;
 
@@ -98,6 +108,7 @@ export class Owner {
    */
   static async take(options: OwnerOptions, previous: PreviousOwner, call: CallOptions = {}): Promise<Owner> {
     const owner = new Owner(options);
+    owner.#recordAnswer(previous.tookMs);
     await owner.#take(previous, call);
     if (options.lastToken !== undefined) await owner.#reserveToken(await options.lastToken(call), call);
     owner.#renewing = owner.#renewForEver();
@@ -142,11 +153,11 @@ export class Owner {
 
   /** Releases ownership immediately. Takes no longer than the lease, even if the endpoint hangs. */
   async release(): Promise<void> {
-    const { place, clock, leaseTtlMs, conditionalPut } = this.#options;
+    const { place, clock, conditionalPut } = this.#options;
     this.#stop.abort();
     await this.#renewing;
     await Promise.allSettled([this.#catchingUp]);
-    using limit = deadline(clock, leaseTtlMs, `giving up ${placeText(place)}`);
+    using limit = deadline(clock, this.#leaseMs(), `giving up ${placeText(place)}`);
     try {
       const seen = await this.#read(limit);
       if (seen?.record.holder !== this.#holder) return;
@@ -189,7 +200,7 @@ export class Owner {
   #held({ record, etag }: OwnerObject): void {
     this.#renewal = record.renewal;
     this.#etag = etag;
-    this.#renewedMs = this.#unconfirmedMs ?? this.#renewedMs;
+    if (this.#unconfirmedMs !== undefined) this.#freshUntilMs = this.#unconfirmedMs + record.leaseTtlMs * freshFraction;
     this.#unconfirmedMs = undefined;
   }
 
@@ -211,8 +222,9 @@ export class Owner {
         await clock.sleep(leaseTtlMs / 3, { signal });
         if (this.#catchingUp !== undefined) continue;
         using limit = new LinkedAbort(signal);
+        const startedMs = clock.monotonicMs();
         const renewal = this.#renew(limit);
-        this.#scheduled = { limit, ended: Promise.allSettled([renewal]) };
+        this.#scheduled = { limit, ended: Promise.allSettled([renewal]), startedMs };
         await renewal;
       } catch (error) {
         // Other errors are ignored. The next renewal may succeed, and calls to the volume report the problem.
@@ -221,17 +233,16 @@ export class Owner {
     }
   }
 
-  /** Renews the lease now. A scheduled renewal is aborted, because it may wait on a connection that is dead. */
+  /** Renews the lease now. */
   async #catchUp(): Promise<void> {
-    const { clock, leaseTtlMs } = this.#options;
-    this.#scheduled?.limit.abort(this.#notRenewed());
-    await this.#scheduled?.ended;
     const absences = this.#absences;
-    using limit = deadline(clock, leaseTtlMs / 3, 'the renewal of the lease', this.#stop);
+    await this.#endScheduled();
     try {
-      await this.#renew(limit);
-      // The first renewal may only have found out that an earlier one took effect.
-      if (this.#lost === undefined && !this.#isFresh()) await this.#renew(limit);
+      // The first renewal may only find out that an earlier one took effect, or that the lease must be longer.
+      for (let renewals = 0; renewals < maxPuts && this.#lost === undefined && !this.#isFresh(); renewals++) {
+        using limit = deadline(this.#options.clock, 2 * slowestAnswerMs, 'the renewal of the lease', this.#stop);
+        await this.#renew(limit);
+      }
     } catch (error) {
       throwIfBug(error);
       throw this.#notRenewed(error);
@@ -240,9 +251,26 @@ export class Owner {
     if (this.#absences > absences) throw this.#notRenewed();
   }
 
+  /** Waits for the scheduled renewal. It is aborted if it takes too long, because its connection may be dead. */
+  async #endScheduled(): Promise<void> {
+    if (this.#scheduled === undefined) return;
+    const { clock } = this.#options;
+    const { limit, ended, startedMs } = this.#scheduled;
+    const leftMs = startedMs + slowestAnswerMs - clock.monotonicMs();
+    if (leftMs <= 0 || !(await settlesWithin(ended, leftMs, { clock }))) limit.abort(this.#notRenewed());
+    await ended;
+  }
+
   #isFresh(): boolean {
-    const { clock, leaseTtlMs } = this.#options;
-    return clock.monotonicMs() - this.#renewedMs < leaseTtlMs * freshFraction;
+    return this.#options.clock.monotonicMs() < this.#freshUntilMs;
+  }
+
+  #leaseMs(): number {
+    return Math.max(this.#options.leaseTtlMs, Math.ceil(answersPerLease * this.#answerMs));
+  }
+
+  #recordAnswer(tookMs: number): void {
+    this.#answerMs = Math.min(slowestAnswerMs, Math.max(tookMs, this.#answerMs / 2));
   }
 
   #notRenewed(cause?: unknown): CopysetError {
@@ -269,11 +297,14 @@ export class Owner {
   }
 
   /** Writes the lease. Returns false if the condition failed. */
-  async #put(options: S3PutOptions, leaseTtlMs = this.#options.leaseTtlMs): Promise<boolean> {
+  async #put(options: S3PutOptions, leaseTtlMs = this.#leaseMs()): Promise<boolean> {
     const { place, clock, unquotedEtags, run, lastToken } = this.#options;
     const renewal = this.#renewal + 1;
     const startedMs = clock.monotonicMs();
     this.#unconfirmedMs ??= startedMs;
+    const freshUntilMs = startedMs + leaseTtlMs * freshFraction;
+    // A shorter lease applies as soon as it is sent, because a successor may read it although no answer arrives.
+    this.#freshUntilMs = Math.min(this.#freshUntilMs, freshUntilMs);
     const renewedAtMs = Math.floor(clock.wallMs());
     const more = { ...(run !== undefined && { run }), ...(lastToken !== undefined && { token: this.#token }) };
     const record = { holder: this.#holder, renewal, renewedAtMs, leaseTtlMs, ...more };
@@ -284,7 +315,7 @@ export class Owner {
       });
       this.#renewal = renewal;
       this.#etag = etag;
-      this.#renewedMs = startedMs;
+      this.#freshUntilMs = freshUntilMs;
       this.#unconfirmedMs = undefined;
       return true;
     } catch (error) {
@@ -292,6 +323,8 @@ export class Owner {
       const isGone = isCopysetError(error, 'not_found') && error.details.what === 'object';
       if (isGone || isCopysetError(error, 'precondition_failed', 'conflict')) return false;
       throw error;
+    } finally {
+      this.#recordAnswer(clock.monotonicMs() - startedMs);
     }
   }
 
@@ -305,8 +338,10 @@ export class Owner {
 }
 
 export async function seeOwner(place: VolumePlace, clock: Clock, call: CallOptions): Promise<PreviousOwner> {
+  const startedMs = clock.monotonicMs();
   const seen = await readOwner(place, call);
-  return { seen, atMs: clock.monotonicMs() };
+  const atMs = clock.monotonicMs();
+  return { seen, atMs, tookMs: atMs - startedMs };
 }
 
 async function readOwner(place: VolumePlace, call: CallOptions): Promise<OwnerObject | undefined> {

@@ -1,8 +1,10 @@
 /**
  * Tests whether an S3 endpoint supports what a volume needs, before any data depends on it, and names missing features.
- * Optional features are returned as capabilities.
+ * Optional features are returned as capabilities. Independent requests are sent together, because every opening of a
+ * volume waits for the test.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
@@ -41,9 +43,11 @@ export async function probeTarget(
   const probe: Probe = { ...options, place, folder: `${probeFolder}${newId(random)}/` };
   try {
     await step(probe, 'writing', writeAll);
-    await step(probe, 'reading', readBack);
-    await step(probe, 'reading ranges', readRange);
-    const timeStepMs = await step(probe, 'listing in order', listInOrder);
+    const [, , timeStepMs] = await allDone([
+      step(probe, 'reading', readBack),
+      step(probe, 'reading ranges', readRange),
+      step(probe, 'listing in order', listInOrder),
+    ]);
     const conditions = await step(probe, 'conditional writing', testConditions);
     await step(probe, 'deleting', deleteAll);
     return { ...conditions, timeStepMs };
@@ -70,15 +74,13 @@ function pathOf({ place, folder }: Probe, name: string) {
 }
 
 async function writeAll(probe: Probe): Promise<void> {
-  for (const name of names.toReversed()) await probe.place.client.put(pathOf(probe, name), content, probe);
+  await allDone(names.toReversed().map((name) => probe.place.client.put(pathOf(probe, name), content, probe)));
 }
 
 async function readBack(probe: Probe): Promise<void> {
   const { client } = probe.place;
-  for (const name of names) {
-    const read = await client.getBytes(pathOf(probe, name), { ...probe, maxBytes: 1024 });
-    expect(equalBytes(read, content), 'what was written does not come back');
-  }
+  const reads = await allDone(names.map((name) => client.getBytes(pathOf(probe, name), { ...probe, maxBytes: 1024 })));
+  for (const read of reads) expect(equalBytes(read, content), 'what was written does not come back');
   const { bytes } = await client.head(pathOf(probe, 'a'), probe);
   expect(bytes === content.byteLength, 'HEAD reports the wrong size');
 }
@@ -90,9 +92,8 @@ async function readRange(probe: Probe): Promise<void> {
 }
 
 async function listInOrder(probe: Probe): Promise<TargetCapabilities['timeStepMs']> {
-  const all = await listed(probe, undefined);
+  const [all, rest] = await allDone([listed(probe, undefined), listed(probe, names[1])]);
   expect(namesOf(probe, all).join(' ') === names.join(' '), 'keys are missing or not in byte order');
-  const rest = await listed(probe, names[1]);
   expect(namesOf(probe, rest).join(' ') === names.slice(2).join(' '), 'a listing does not begin where it should');
   return all.every(({ modifiedAtMs }) => modifiedAtMs % 1000 === 0) ? 1000 : 1;
 }
@@ -113,9 +114,12 @@ type Conditions = Pick<TargetCapabilities, 'conditionalPut' | 'unquotedEtags'>;
 
 /** Tests conditional writes, which an endpoint may support, ignore or reject. */
 async function testConditions(probe: Probe): Promise<Conditions> {
-  const { etag } = await probe.place.client.head(pathOf(probe, 'a'), probe);
   const allows = (condition: S3PutOptions) => allowsPut(probe, condition);
-  if (!(await allows({ ifNoneMatch: '*' }))) {
+  const [{ etag }, overwrites] = await allDone([
+    probe.place.client.head(pathOf(probe, 'a'), probe),
+    allows({ ifNoneMatch: '*' }),
+  ]);
+  if (!overwrites) {
     for (const unquotedEtags of [false, true]) {
       const refusesOther = !(await allows({ ifMatch: 'no-tag-of-any-object', unquotedEtags }));
       if (refusesOther && (await allows({ ifMatch: etag, unquotedEtags })))
@@ -141,7 +145,7 @@ async function allowsPut(probe: Probe, condition: S3PutOptions): Promise<boolean
 }
 
 async function deleteAll(probe: Probe): Promise<void> {
-  for (const name of names) await probe.place.client.delete(pathOf(probe, name), probe);
+  await allDone(names.map((name) => probe.place.client.delete(pathOf(probe, name), probe)));
   expect((await listed(probe, undefined)).length === 0, 'deleted objects are still listed');
 }
 

@@ -1,6 +1,6 @@
 /** Small blocks at an S3 endpoint share objects. Late requests, also of a previous owner, do no harm. */
 
-import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
 import { deleteBlock } from '../../../test/support/delete-block.ts';
 import { startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
 import { type Asked, UnrulyProxy } from '../../../test/support/unruly-proxy.ts';
@@ -196,6 +196,47 @@ test.each(['hang', 'lose'] as const)('writes succeed right after an outage (rene
   await expect.poll(() => hasRenewed).toBe(true);
   skip(75_000);
   expect(await Promise.all([volume.put(large), volume.put(blockOf(1))])).toEqual(['stored', 'stored']);
+});
+
+describe('at a slow endpoint', () => {
+  const short = { limits: { leaseTtlMs: 2_000 } };
+  const leaseMs = async () => {
+    const path = { bucket: 'bucket', key: `${place.prefix}owner.json` };
+    return JSON.parse(Buffer.from(await place.client.getBytes(path, { maxBytes: 4096 })).toString()).leaseTtlMs;
+  };
+  const answerAfter = (ms: number) => {
+    proxy.decide = () => void skip(ms);
+  };
+
+  test('the lease grows until it can be renewed, and shrinks again', async () => {
+    const volume = await open(running, short);
+    answerAfter(3_000);
+    expect([await volume.put(large), await volume.put(blockOf(1))]).toEqual(['stored', 'stored']);
+    await volume.check();
+    expect(await leaseMs()).toBeGreaterThanOrEqual(18_000);
+    answerAfter(0);
+    await expect.poll(leaseMs, { timeout: 60_000 }).toBeLessThan(9_000);
+  });
+
+  test('a shorter lease counts even if its answer is lost', async () => {
+    answerAfter(4_000);
+    const wake = Promise.withResolvers<void>();
+    const sleep: Clock['sleep'] = (ms, call) =>
+      isAwake ? paused.sleep(ms, call) : raceAbort(wake.promise, call?.signal);
+    let isAwake = false;
+    const volume = await open({ ...running, sleep }, short);
+    answerAfter(0);
+    // The quick renewal halves the time that the owner expects for an answer, so the next lease is shorter.
+    skip(30_000);
+    await volume.check();
+    const longMs = await leaseMs();
+    proxy.decide = (asked) => (isLease(asked) && asked.method === 'PUT' ? 'lose' : undefined);
+    isAwake = true;
+    wake.resolve();
+    await expect.poll(leaseMs).toBeLessThan(longMs);
+    skip(await leaseMs());
+    await expect(volume.put(large)).rejects.toMatchObject({ code: 'volume.locked' });
+  });
 });
 
 test('a full endpoint passes the check, although the lease cannot be renewed', async () => {
