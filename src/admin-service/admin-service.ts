@@ -45,6 +45,7 @@ import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
 import { nodeStatuses } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
+import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
 import { blocksHeld, estimateOfflineBlocks, volumeStatus } from './volume-status.ts';
 import { followRepair } from './wait-for-repair.ts';
@@ -130,11 +131,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
   const sites = await groupHealth(parts, buckets, options);
-  const { issues: earlyIssues, ...early } = await earlyWarnings(
-    storage,
-    { volumes, own: parts, reports: byNode },
-    options,
-  );
+  const observed = { volumes, own: parts, reports: byNode };
+  const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
   const { backups, issues: backupIssues } = await parts.backups.report(options);
   const lifecycle = await lifecycleHealth({ ...storage.context, clock: parts.date.steady }, buckets, options);
   const encryption = await encryptionStatus(parts, options);
@@ -172,7 +170,8 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...(await replacementProblems(parts, options)),
   ];
   const ofCaches = [...mirrorWarnings(mirror, buckets), ...cacheTiers.flatMap(tierWarnings)];
-  return withIssues(status, [...storeIssues, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches]);
+  const issues = [...storeIssues, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches];
+  return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
 }
 
 async function countShortBlocks(

@@ -2,17 +2,22 @@
 import type { JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
+import { isUrl } from '../config/volume-location.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
 const maxReportedBlocks = 5_000;
 
-export function ownReport({ jobs, positions, garbageObstacle, observations, storage, site }: ServiceParts): NodeReport {
+export function ownReport(parts: ServiceParts): NodeReport {
+  const { jobs, positions, garbageObstacle, observations, storage, site, directory } = parts;
+  const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
     missing: positions.missing,
     restored: positions.restored,
     observed: observations(),
+    opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
+    unlisted: unlisted.map(({ id, path }) => ({ id, path, node: site?.name })),
     garbageObstacle: site?.coordinator === site?.name ? garbageObstacle() : undefined,
     absences: site?.coordinator === site?.name ? site?.absences : undefined,
     repairedBlocks: storage.repaired.blocks,

@@ -10,10 +10,14 @@ import { readNewestMark } from '../catalog/history.ts';
 import { raiseTokens } from '../catalog/lock-tokens.ts';
 import { enqueueLost } from '../maintenance/scrubber.ts';
 import type { ServiceParts } from './service-parts.ts';
+import { refuseWithheld, takeVolumes } from './withheld-volumes.ts';
 
-export function oldCatalogService({ storage, history, wakeRepair }: ServiceParts): OldCatalogService {
+export function oldCatalogService(parts: ServiceParts): OldCatalogService {
+  const { storage, history, wakeRepair } = parts;
   return {
+    takeVolumes: (input, options = {}) => takeVolumes(parts, input, options),
     acceptOldCatalog: async (_, options = {}) => {
+      await refuseWithheld(storage, options);
       if ((await history.check(options)).length === 0) return { wasOld: false };
       // The repair queue keeps the lost objects in `status` once the catalog no longer counts as old.
       await enqueueLost(storage, options);
@@ -40,6 +44,9 @@ export async function withOldCatalog(
   if (missing.length === 0) return status;
   const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
   const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
+  // Accepting the catalog is no remedy yet, and would be the wrong advice for a copy whose original still exists.
+  if (status.issues?.some(({ code }) => code === 'volume.withheld'))
+    return { ...status, oldCatalog: { reachesMs, missingMs } };
   const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
   const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
   const problem = issue(

@@ -20,11 +20,13 @@ import type { VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumePositions } from '../maintenance/volume-positions.ts';
 import type { Sites } from '../site/start-sites.ts';
 import type { Arbiter } from '../storage/catalog/arbiter.ts';
+import type { StoreDirectory } from '../storage/directory/store-directory.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Targets } from '../targets/targets.ts';
 
 export type ServiceParts = {
   readonly storage: Storage;
+  readonly directory: Pick<StoreDirectory, 'opening' | 'knownAtStart' | 'identifyVolume'>;
   /** Cache tiers on other servers. */
   readonly tiers: readonly CacheTier[];
   readonly account: () => Account;

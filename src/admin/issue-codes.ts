@@ -27,6 +27,14 @@ export const issueCodes = {
   'volume.offline': problem('A volume is missing or does not answer.', 'Reconnect it.'),
   'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
   'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.'),
+  'volume.withheld': problem(
+    'A volume in a storage engine was used with another copy of the catalog, and is not opened.',
+    'Stop this store. Only if the other site is gone, run `copyset catalog take-volumes --other-site-is-gone`.',
+  ),
+  'volume.unlisted': problem(
+    'The catalog was restored from before a volume was added or replaced.',
+    'Run the `copyset volume replace` or `copyset volume add` that the message names.',
+  ),
   'volume.too_few': problem('There are fewer failure domains than copies.', 'Run `copyset volume add`.'),
   'volume.kind_missing': problem(
     'There are too few volumes of the kind that a bucket asks for.',

@@ -10,12 +10,28 @@ export type OldCatalog = {
   readonly missingMs: number;
 };
 
+/** A volume in a storage engine that is not opened, because it was used with another copy of the catalog. */
+export type WithheldVolume = {
+  readonly volume: string;
+  /** The last time at which the other site is known to have used it, by that site's clock. */
+  readonly usedAtMs: number;
+};
+
 export type OldCatalogService = {
   /**
    * Makes an old catalog the current one. Garbage collection then deletes the blocks of all objects that it does not
-   * know. Resolves with false, and does nothing, if the catalog is not old.
+   * know. Resolves with false, and does nothing, if the catalog is not old. Rejects with `precondition_failed` while a
+   * volume is withheld.
    */
   acceptOldCatalog(input: Readonly<Record<never, never>>, options?: CallOptions): Promise<{ readonly wasOld: boolean }>;
+  /**
+   * Returns the withheld volumes. With `otherSiteIsGone`, it also takes them, and waits until they are open. Rejects
+   * with `conflict` if the other site has used one again.
+   */
+  takeVolumes(
+    input: { readonly otherSiteIsGone?: boolean },
+    options?: CallOptions,
+  ): Promise<{ readonly volumes: readonly WithheldVolume[] }>;
 };
 
 /** The copy of the catalog in a volume in a storage engine. */

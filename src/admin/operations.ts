@@ -307,6 +307,12 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
 
   acceptOldCatalog: { ...change, summary: 'Make a catalog that was restored from an old copy current', input: {} },
+  takeVolumes: {
+    ...change,
+    summary: 'Take the volumes in storage engines that were used with another copy of the catalog',
+    input: { otherSiteIsGone: flag },
+    needsAdministrator: true,
+  },
   confirmDate: {
     ...change,
     summary: 'Accept the system clock for lifecycle rules and retention',

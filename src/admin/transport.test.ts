@@ -81,7 +81,7 @@ function farEnd(): FarEnd {
     },
     createKey: refuse,
     ...{ createRole: refuse, listRoles: refuse, setRole: refuse, removeRole: refuse },
-    ...{ traffic: refuse, createConsoleLink: refuse, confirmDate: refuse },
+    ...{ traffic: refuse, createConsoleLink: refuse, confirmDate: refuse, takeVolumes: refuse },
     listKeys: refuse,
     setKey: refuse,
     replaceRootKey: refuse,

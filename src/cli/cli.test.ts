@@ -60,6 +60,7 @@ const service: AdminService = {
   followJob: () => each(draining),
   cachedObject: async () => [],
   acceptOldCatalog: async () => ({ wasOld: false }),
+  takeVolumes: async () => ({ volumes: [] }),
   confirmDate: async () => ({ wasUnconfirmed: false }),
   rewrapKeys: async function* () {},
   createBackup: () => each([]),

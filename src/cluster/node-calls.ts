@@ -17,6 +17,9 @@ export type HandOverRequest = { readonly volume: VolumeId; readonly load: number
 /** Asks the callee to give up a volume in a storage engine. Returns whether it has done so. */
 export const handOverCall = jsonOperation<HandOverRequest, boolean>('node.hand-over');
 
+/** A volume that a data directory has recorded, but that the catalog does not list. */
+export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; readonly node?: string | undefined };
+
 /** What `status` needs to know from each node, because the catalog does not have it. */
 export type NodeReport = {
   readonly isStarting?: boolean;
@@ -35,6 +38,9 @@ export type NodeReport = {
   readonly unreadable?: readonly string[] | undefined;
   /** Slow disks and nodes, and the errors of the node's own disks. Older releases omit this. */
   readonly observed?: Observations | undefined;
+  /** The volumes in storage engines that the node is opening. Older releases omit this and the next field. */
+  readonly opening?: readonly VolumeId[];
+  readonly unlisted?: readonly UnlistedVolume[];
   readonly keys?: KeyReport | undefined;
 };
 

@@ -296,6 +296,7 @@ export const options = {
     'use this version of the object; deleting a delete marker restores the object. `ls --versions` shows the ids',
   ),
   yes: { ...option(switchValue, false, 'apply the changes without showing a preview first'), short: 'y' },
+  otherSiteIsGone: option(switchValue, false, 'confirm that the site which last used the volumes will not run again'),
   siteCount: {
     ...optional(integer(1, 8), 'number of sites that must have the object; by default all sites of its bucket'),
     flag: 'sites',

@@ -6,6 +6,7 @@ import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { removeVolumeEntry } from '../catalog/placement.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { readWithheld } from '../catalog/volume-claims.ts';
 import type { VolumeSpec } from '../config/initial-volumes.ts';
 import { absoluteLocation, isUrl, shareEngine } from '../config/volume-location.ts';
 import type { OpenVolume } from '../replica/change-volumes.ts';
@@ -25,7 +26,7 @@ import type { VolumePositions } from './volume-positions.ts';
  * How long to wait for a volume in a storage engine to open. That takes the volume's lease, and about 30 requests one
  * after the other.
  */
-const maxOpeningMs = 180_000;
+export const maxOpeningMs = 180_000;
 const pollIntervalMs = 500;
 
 export type AdoptContext = {
@@ -66,7 +67,7 @@ export async function adoptVolume(
     throw new CopysetError('already_exists', `${input.path} is already volume ${found?.id} of this store`);
   const known = await directory.claim(input.path);
   const volume = await openAndWait(adoptContext, known, options);
-  if (volume === undefined) throw new CopysetError('volume.gone', `${input.path} cannot be opened as a volume`);
+  if (volume === undefined) throw await whyNotOpened(storage, known, options);
   const before = storage.registry.get(known.id)?.entry;
   if (before?.state === 'active' && before.path === known.path) {
     throw new CopysetError('already_exists', `${input.path} is already volume ${known.id} of this store`);
@@ -87,6 +88,16 @@ export async function adoptVolume(
     if (before === undefined) await directory.forget(known.id);
     throw error;
   }
+}
+
+async function whyNotOpened({ repair }: Storage, { id, path }: KnownVolume, call: CallOptions): Promise<CopysetError> {
+  if (!(await readWithheld(repair.kv, call)).some(({ volume }) => volume === id))
+    return new CopysetError('volume.gone', `${path} cannot be opened as a volume`);
+  return new CopysetError(
+    'precondition_failed',
+    `${path} was used with another copy of the catalog. Only if that site is gone for good, run ` +
+      '`copyset catalog take-volumes --other-site-is-gone`, and then this command again.',
+  );
 }
 
 /**
@@ -188,7 +199,8 @@ export async function reopenVolumes(context: ReopenContext, isGone: (id: VolumeI
 
 async function reopen({ directory, positions }: ReopenContext, registered: RegisteredVolume): Promise<void> {
   const { entry } = registered;
-  if (!(await isBack(directory, entry))) return;
+  const hasOpenedLate = directory.volume(entry.id) !== undefined && (!registered.volume || registered.isOnOtherNode);
+  if (!(hasOpenedLate && isUrl(entry.path)) && !(await isBack(directory, entry))) return;
   if (registered.volume !== undefined && !registered.isOnOtherNode) {
     // Clear the handle first, so that a later round opens the volume even if the release hangs.
     registered.volume = undefined;

@@ -5,11 +5,8 @@ import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import type { HistoryMark } from '../catalog/records/history-mark.ts';
 import type { Log } from '../observe/log.ts';
 import { withVolumeTimeout } from '../replica/volume-registry.ts';
-import { decodeLine, encodeLine } from '../volume/identity.ts';
-import { type MarkFile, markFileName } from '../volume/mark-file.ts';
+import { decodeMark, encodeMark, type MarkFile, markFileName } from '../volume/mark-file.ts';
 import type { Volume } from '../volume/volume.ts';
-
-const lineKind = { format: 'copyset-catalog-mark', version: 1 };
 
 export class VolumeMark {
   /** Whether `mark` is known. A volume that is new, or that only earlier releases have used, has no mark. */
@@ -49,9 +46,8 @@ export class VolumeMark {
     this.#wanted = mark;
     return this.#run(async (call) => {
       for (let next = this.#wanted; next !== undefined && this.isBehind(next); next = this.#wanted) {
-        const { writer, count, atMs } = next;
         await this.#volume.check(call);
-        await this.#file.write(encodeLine(lineKind, { writer, count, atMs }), call);
+        await this.#file.write(encodeMark(next), call);
         this.mark = next;
       }
     });
@@ -81,8 +77,7 @@ export class VolumeMark {
   /** A damaged mark counts as none, because the other volumes have the same evidence. */
   #decode(bytes: Uint8Array): HistoryMark | undefined {
     try {
-      const { writer, count, atMs } = decodeLine(bytes, lineKind, markFileName);
-      return { writer: String(writer), count: Number(count), atMs: Number(atMs) };
+      return decodeMark(bytes, markFileName);
     } catch (error) {
       if (!isCopysetError(error, 'format.damaged')) throw error;
       this.#parts.log.warn('The mark of the catalog is damaged and will be replaced.', { volume: this.#volume.id });

@@ -41,6 +41,7 @@ import { openLocalStore } from '../storage/local-store.ts';
 import { Notices } from '../storage/notices.ts';
 import { loadRegistry, nameHashOfStore, type OpenStore } from '../storage/prepare-store.ts';
 import { assembleStorage, type Storage } from '../storage/storage.ts';
+import { VolumeClaims } from '../storage/volumes/volume-claims.ts';
 import { connectBackups } from './backups/connect-backups.ts';
 import { connectCatalogCopies } from './connect-catalog-copies.ts';
 import { type ConsoleHost, consoleAddressOf, consoleService, consoleUrlOf } from './connect-console.ts';
@@ -94,6 +95,7 @@ type Opened = OpenStore & {
   readonly notices: Notices;
   readonly diskErrors: DiskErrors;
   readonly history: CatalogHistory;
+  readonly claims: VolumeClaims;
   readonly jobs: Jobs;
   readonly shares: MemoryShares;
   readonly memory: ReadBufferPool;
@@ -142,7 +144,7 @@ async function startInto(
   const service = createAdminService({
     console: consoleService(host),
     ...storageParts(opened, started),
-    ...{ signOn: options.signOn, history: opened.history, date: started.date },
+    ...{ signOn: options.signOn, history: opened.history, date: started.date, directory: opened.directory },
     catalogCopies: connectCatalogCopies(stack, parts),
     account: () => account.current,
     saveRootKey: rootKeySaver(options),
@@ -287,7 +289,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const measure = volumeMeter(monitoring.metrics, systemClock);
   const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log });
   const meter: typeof measure = (volume) => history.watch(diskErrors.watch(measure(volume)));
-  const shared = { clock, random: systemRandom, log, memory, run, meter };
+  const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log });
+  const shared = { clock, random: systemRandom, log, memory, run, claims, meter };
   const notices = new Notices();
   const onDamage = notices.badCopy.bind(notices);
   const own = { home, path: options.directory, initialVolumes: options.volumes, onDamage, ...shared };
@@ -299,7 +302,7 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const opened = await (url === undefined
     ? openLocalStore(stack, { ...options, own, jobs }, call)
     : openNode(stack, { ...options, own, url, version, incomingBytes, calls, onWaiting }, call));
-  return { clock, monitoring, notices, diskErrors, history, jobs, shares, memory, ...opened };
+  return { clock, monitoring, notices, diskErrors, history, claims, jobs, shares, memory, ...opened };
 }
 
 async function startStorage(
@@ -309,17 +312,13 @@ async function startStorage(
 ): Promise<Started> {
   const { catalog, directory, jobs, notices, shares, store, monitoring, site } = opened;
   const { log, metrics } = monitoring;
-  const tiers = await openCacheTiers(options.cache, { clock: systemClock, log, secret: opened.key.secretAccessKey });
-  observeTiers(tiers, metrics);
-  for (const tier of tiers) {
-    stack.defer(() => tier.close());
-    // Check the tier right away, so that a wrong address or password appears in the log.
-    void tier.check();
-  }
+  const tiers = await startTiers(stack, opened, options);
   const md5Threads = new Md5Threads();
   stack.defer(() => md5Threads.close());
   const kv = await opened.history.start(catalog, options);
   stack.defer(() => opened.history.stop());
+  opened.claims.start(catalog);
+  stack.defer(() => opened.claims.stop());
   const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, site }, options);
   const storage = assembleStorage({
     kv: meteredKv(kv, metrics, systemClock),
@@ -370,6 +369,17 @@ async function startStorage(
   const watcher = watchVolumes({ storage, volumeMonitor: background.volumeMonitor, metrics, log, clock: systemClock });
   stack.defer(() => watcher.stop());
   return { storage, tiers, background, warnings, duties, date };
+}
+
+async function startTiers(stack: AsyncDisposableStack, { key, monitoring }: Opened, { cache }: ServerOptions) {
+  const tiers = await openCacheTiers(cache, { clock: systemClock, log: monitoring.log, secret: key.secretAccessKey });
+  observeTiers(tiers, monitoring.metrics);
+  for (const tier of tiers) {
+    stack.defer(() => tier.close());
+    // Check the tier right away, so that a wrong address or password appears in the log.
+    void tier.check();
+  }
+  return tiers;
 }
 
 function bucketDefaultsOf({ copies }: StoreEntry, { blockBytes }: ServerOptions) {

@@ -1,10 +1,13 @@
 /**
  * Every volume has one small file beside its identity that says how far the catalog had come when the volume was last
- * used. It is the evidence that reveals an old catalog; see docs/decisions/old-catalogs.md.
+ * used. It is the evidence that reveals an old catalog. A volume in a storage engine has a second file of the same
+ * form, its claim, which keeps copies of the catalog away. See docs/decisions/old-catalogs.md.
  */
 import type { CallOptions } from '../base/async/abort.ts';
+import { decodeLine, encodeLine } from './identity.ts';
 
 export const markFileName = 'catalog-mark.json';
+export const claimFileName = 'catalog-claim.json';
 
 export type MarkFile = {
   /** Returns undefined if the file does not exist. */
@@ -12,3 +15,17 @@ export type MarkFile = {
   /** Replaces the file atomically and durably. It does not check that the volume is still there. */
   write(bytes: Uint8Array, options: CallOptions): Promise<void>;
 };
+
+type Mark = { readonly writer: string; readonly count: number; readonly atMs: number };
+
+const lineKind = { format: 'copyset-catalog-mark', version: 1 };
+
+export function encodeMark({ writer, count, atMs }: Mark): Uint8Array {
+  return encodeLine(lineKind, { writer, count, atMs });
+}
+
+/** Throws `format.damaged` or `format.unknown_version`, with the name of the file in the message. */
+export function decodeMark(bytes: Uint8Array, fileName: string): Mark {
+  const { writer, count, atMs } = decodeLine(bytes, lineKind, fileName);
+  return { writer: String(writer), count: Number(count), atMs: Number(atMs) };
+}

@@ -11,6 +11,7 @@ import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { isFullRun } from '../../tools/long-share.ts';
 import { eagerCollection, expectObjects, put } from '../failover/old-catalog.ts';
 import { type ServedNode, ServedSite } from '../nodes/served-site.ts';
+import { followAdvice } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 
@@ -62,6 +63,7 @@ test.skipIf(missing !== undefined)(`a store in HDFS survives the loss of all loc
   expect(await restore('second', 'first-secret', '--catalog', catalog)).toMatchObject({ code: 0, err: '' });
   expect((await restore('second', 'first-secret', '--catalog', catalog)).err).toContain('already has the catalog');
   node = await site.start('second', { args, catalog });
+  await followAdvice('volume.withheld', node.directory);
   await expect.poll(async () => (await node.status()).lost?.objects, patiently).toBe(0);
   await expectObjects(node, ['b', 'c']);
   expect((await node.status()).oldCatalog).toBeDefined();
@@ -81,6 +83,7 @@ test.skipIf(missing !== undefined)(`a store in HDFS survives the loss of all loc
     join(site.folder, 'first-secret'),
   ];
   const dev = stack.use(await startDev(join(site.folder, 'third'), ...key));
+  await followAdvice('volume.withheld', join(site.folder, 'third'));
   using client = new S3Client(dev.ready);
   await client.put('models', 'e', Buffer.from('new'));
   for (const name of ['b', 'c', 'd']) expect((await client.get('models', name))?.body.toString()).toContain(name);

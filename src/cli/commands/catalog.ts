@@ -8,7 +8,7 @@ import type { JournalLoss } from '../../storage/catalog/accepted-loss.ts';
 import { becomeOwner } from '../../storage/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
-import { catalogAcceptOld } from './old-catalog.ts';
+import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
 import { catalogRestore } from './restore-catalog.ts';
 
 const catalogVerify = defineCommand({
@@ -136,5 +136,6 @@ export const catalogCommands: readonly Command[] = [
   catalogMigrate,
   catalogAcceptLoss,
   catalogAcceptOld,
+  catalogTakeVolumes,
   catalogRestore,
 ];

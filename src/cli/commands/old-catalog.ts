@@ -1,6 +1,7 @@
 import type { StoreStatus } from '../../admin/contract.ts';
 import { withVolumeNames } from '../../admin/volume-names.ts';
 import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
 import { printDuration } from '../../command/print.ts';
 
@@ -14,7 +15,9 @@ export const catalogAcceptOld = defineCommand({
   options: ['dir', 'yes', 'json'],
   run: async ({ options }, { connect, output }) => {
     const service = connect(options.dir);
-    const { oldCatalog } = await service.status({});
+    const { oldCatalog, issues = [] } = await service.status({});
+    const withheld = issues.find(({ code }) => code === 'volume.withheld');
+    if (withheld !== undefined) throw new CopysetError('precondition_failed', withheld.message);
     if (oldCatalog === undefined) {
       output.value(
         { accepted: false, oldCatalog: null },
@@ -39,6 +42,30 @@ export const catalogAcceptOld = defineCommand({
     ];
     output.value({ accepted: false, oldCatalog, lostObjects }, () => text.join('\n'));
     return exitCodes.notMet;
+  },
+});
+
+const takingWarning = `If that site still exists, it would lose these volumes, and could lose its data.
+Nothing was changed. If it is gone for good, add --other-site-is-gone.
+`;
+
+export const catalogTakeVolumes = defineCommand({
+  name: 'catalog take-volumes',
+  text: 'after a restore, take the volumes in S3 or HDFS that a site has used with a later catalog',
+  arguments: [],
+  options: ['otherSiteIsGone', 'dir', 'json'],
+  run: async ({ options: { dir, otherSiteIsGone } }, { connect, output }) => {
+    const { volumes } = await connect(dir).takeVolumes({ otherSiteIsGone });
+    const isTaken = otherSiteIsGone && volumes.length > 0;
+    const uses = volumes.map(
+      ({ volume, usedAtMs }) => `Another site used volume ${volume} until ${new Date(usedAtMs).toISOString()}.\n`,
+    );
+    output.value({ taken: isTaken, volumes }, () => {
+      if (volumes.length === 0) return 'No volume is withheld. There is nothing to take.\n';
+      if (!isTaken) return uses.join('') + takingWarning;
+      return `Took ${counted(volumes.length, 'volume')}. \`copyset status\` shows the next step.\n`;
+    });
+    return isTaken || volumes.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });
 

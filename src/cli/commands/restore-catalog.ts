@@ -52,6 +52,7 @@ export const catalogRestore = defineCommand({
 function describe({ atMs, skipped, lostDisks, newDisk }: RestoredCatalog & { atMs: number; skipped: number }): string {
   const steps = [
     'Start the store.',
+    'If no other server of this store will run again: copyset catalog take-volumes --other-site-is-gone',
     'Check `copyset status`, and run `copyset catalog accept-old`. No blocks are deleted until then.',
     ...lostDisks.map((id, at) => {
       const path = (at === 0 ? newDisk : undefined) ?? 'NEW_DISK';

@@ -30,7 +30,10 @@ export const unfinishedRestore = 'an unfinished `copyset catalog restore`';
 /** The minimum time that the remaining volumes get to open after half of the volumes are open. */
 const minOpenMs = 2_000;
 
-/** Reads or creates store.json, creates the initial volumes, and opens all volumes. */
+/**
+ * Reads or creates store.json, creates the initial volumes, and opens those on disks. Volumes in storage engines are
+ * opened after the catalog, which decides whether they may be taken.
+ */
 export async function openDirectory(options: DirectoryOptions, call: CallOptions = {}): Promise<StoreDirectory> {
   const { initialVolumes } = options;
   const configuredPaths = pathsOf(initialVolumes);
@@ -84,18 +87,19 @@ export async function joinStore(
 }
 
 /**
- * Opens all volumes. Once half of them are open, the rest get as much time again as has passed so far. A volume that
- * misses this deadline may still open later.
+ * Opens the volumes on disks. Once half of them are open, the rest get as much time again as has passed so far. A
+ * volume that misses this deadline may still open later.
  */
 async function openAll(directory: StoreDirectory, clock: Clock, { signal }: CallOptions): Promise<void> {
   const sinceMs = clock.monotonicMs();
   const timeout = new AbortController();
   const half = Promise.withResolvers<void>();
-  let left = directory.known.length;
-  const openings = directory.known.map(async (known) => {
+  const { local } = directory;
+  let left = local.length;
+  const openings = local.map(async (known) => {
     await directory.open(known, { signal: anySignal(timeout.signal, signal) });
     left -= 1;
-    if (left <= directory.known.length / 2) half.resolve();
+    if (left <= local.length / 2) half.resolve();
   });
   const all = Promise.all(openings);
   await Promise.race([all, half.promise]);

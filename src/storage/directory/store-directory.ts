@@ -22,12 +22,16 @@ import { type KnownVolume, type StoreFile, writeStoreFile } from './store-file.t
 const identifyTimeoutMs = 2_000;
 const openTimeoutMs = 10_000;
 const closeTimeoutMs = 10_000;
+/** Within this time, all nodes have checked a volume that was opened, even in a slow storage engine. */
+const firstCheckMs = 15_000;
 
 export class StoreDirectory {
   readonly #home: Disk;
   readonly #shared: VolumeContext;
   readonly #volumes = new Map<VolumeId, Volume>();
-  readonly #opened = new Set<VolumeId>();
+  /** The monotonic time at which each volume was last opened. */
+  readonly #opened = new Map<VolumeId, number>();
+  readonly #idsAtStart: ReadonlySet<VolumeId>;
   /** The volumes being opened. Each has at most one attempt, so that a hanging path blocks only one thread. */
   readonly #opening = new Set<VolumeId>();
   /** The volumes being closed. A hanging volume stays locked until its pending calls return. */
@@ -46,6 +50,7 @@ export class StoreDirectory {
     this.#home = home;
     this.#shared = shared;
     this.#engineReads = new SlowCalls(shared.clock);
+    this.#idsAtStart = new Set(file.volumes.map(({ id }) => id));
     this.#file = file;
     this.#isWritten = isWritten;
   }
@@ -70,6 +75,17 @@ export class StoreDirectory {
 
   get known(): readonly KnownVolume[] {
     return this.#file.volumes;
+  }
+
+  /** The known volumes, without those that this process has added or is about to add to the catalog. */
+  get knownAtStart(): readonly KnownVolume[] {
+    return this.known.filter(({ id }) => this.#idsAtStart.has(id));
+  }
+
+  /** The volumes that are being opened, or that were opened so recently that they may still count as offline. */
+  get opening(): readonly VolumeId[] {
+    const sinceMs = this.#shared.clock.monotonicMs() - firstCheckMs;
+    return this.held.filter((id) => this.#opening.has(id) || (this.#opened.get(id) ?? sinceMs) > sinceMs);
   }
 
   /** The volumes that are open or being opened. */
@@ -254,7 +270,7 @@ export class StoreDirectory {
     const volume = await openVolume(known, this.storeId, this.#shared);
     if (volume !== undefined) {
       this.#volumes.set(known.id, volume);
-      this.#opened.add(known.id);
+      this.#opened.set(known.id, this.#shared.clock.monotonicMs());
     }
     if (this.#isClosed) await this.release(known.id);
     return volume;

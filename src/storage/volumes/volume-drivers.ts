@@ -1,5 +1,6 @@
 /** The drivers for volumes. To add one, write it below src/volume/ and add it to `drivers`. */
 
+import type { CallOptions } from '../../base/async/abort.ts';
 import { gatherWhileBusy } from '../../base/async/gather.ts';
 import type { BlockAddress } from '../../base/block-address.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -17,7 +18,7 @@ import { hdfsMark } from '../../volume/hdfs/hdfs-mark.ts';
 import { createHdfsVolume, openHdfsVolume, readHdfsIdentity } from '../../volume/hdfs/open-hdfs-volume.ts';
 import type { HdfsPlace } from '../../volume/hdfs/place.ts';
 import type { VolumeIdentity } from '../../volume/identity.ts';
-import type { MarkFile } from '../../volume/mark-file.ts';
+import { claimFileName, type MarkFile, markFileName } from '../../volume/mark-file.ts';
 import { createS3Volume, openS3Volume, readS3Identity } from '../../volume/s3/open-s3-volume.ts';
 import { s3DirectReader } from '../../volume/s3/s3-direct-reader.ts';
 import { s3Mark } from '../../volume/s3/s3-mark.ts';
@@ -26,6 +27,7 @@ import { makeDirectory } from '../directory/make-directory.ts';
 import type { Located, Place } from './engine-location.ts';
 import { openHdfsPlace } from './hdfs-location.ts';
 import { checkS3Location, openS3Location } from './s3-location.ts';
+import type { VolumeClaims } from './volume-claims.ts';
 
 export type NewVolume = {
   readonly storeId: StoreId;
@@ -44,6 +46,8 @@ export type ExistingVolume = NewVolume & {
    * crashed.
    */
   readonly run?: RunId | undefined;
+  /** Decides whether a volume in a storage engine may be taken. */
+  readonly claims?: VolumeClaims | undefined;
   readonly onDamage: (address: BlockAddress) => void;
   /** Called when background work fails. */
   readonly onProblem: (error: CopysetError) => void;
@@ -58,8 +62,8 @@ export type VolumeDriver = {
   openReader?(url: string, memory: ReadBufferPool | undefined): Promise<DirectReader>;
 };
 
-type EngineVolume<P extends Place> = Omit<ExistingVolume, 'leaseTtlMs'> &
-  Located<P> & { readonly limits: Pick<ExistingVolume, 'leaseTtlMs'> };
+type EngineVolume<P extends Place> = Omit<ExistingVolume, 'leaseTtlMs' | 'claims'> &
+  Located<P> & { readonly limits: Pick<ExistingVolume, 'leaseTtlMs'>; admit(options: CallOptions): Promise<void> };
 
 /** A driver for volumes in a storage engine. `locate` opens a client, which is closed after use or with the volume. */
 function inEngine<P extends Place>(engine: {
@@ -68,7 +72,7 @@ function inEngine<P extends Place>(engine: {
   create(volume: NewVolume & { readonly place: P }): Promise<unknown>;
   identify(place: P): Promise<VolumeIdentity>;
   open(volume: EngineVolume<P>): Promise<Volume>;
-  mark(place: P): MarkFile;
+  mark(place: P, fileName: string): MarkFile;
   reader(place: P, memory: ReadBufferPool | undefined): DirectReader;
 }): VolumeDriver {
   const withPlace = async <T>(url: string, work: (place: P) => Promise<T>): Promise<T> => {
@@ -86,12 +90,15 @@ function inEngine<P extends Place>(engine: {
     },
     identify: (url) => withPlace(url, (place) => engine.identify(place)),
     openReader: async (url, memory) => engine.reader((await engine.locate(url)).place, memory),
-    open: async (url, { leaseTtlMs, ...volume }) => {
+    open: async (url, { leaseTtlMs, claims, ...volume }) => {
       const located = await engine.locate(url);
       try {
         const limits = leaseTtlMs === undefined ? {} : { leaseTtlMs };
-        const opened = await engine.open({ ...volume, ...located, limits });
-        return Object.assign(opened, { markFile: engine.mark(located.place) });
+        const markFile = engine.mark(located.place, markFileName);
+        const claimFile = engine.mark(located.place, claimFileName);
+        const admit = async (call: CallOptions) => claims?.admit(volume.volumeId, { claimFile, markFile }, call);
+        const opened = Object.assign(await engine.open({ ...volume, ...located, limits, admit }), { markFile });
+        return (await claims?.hold(opened, claimFile)) ?? opened;
       } catch (error) {
         located.place.client.close();
         throw error;

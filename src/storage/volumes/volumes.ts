@@ -16,6 +16,7 @@ import type { Log } from '../../observe/log.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
 import type { BadCopy } from '../notices.ts';
+import { isWithheld, type VolumeClaims } from './volume-claims.ts';
 import { driverOf, type VolumeDrivers } from './volume-drivers.ts';
 
 export type VolumeContext = {
@@ -30,6 +31,8 @@ export type VolumeContext = {
   readonly isShared?: boolean;
   /** The current run; see directory/run.ts. */
   readonly run?: RunId | undefined;
+  /** Keeps a copy of the catalog from taking the volumes in storage engines. */
+  readonly claims?: VolumeClaims | undefined;
   /** Wraps each opened volume to measure it. */
   readonly meter?: (volume: Volume) => Volume;
   /** Replaces the drivers, so that a simulation can provide the disks and storage engines. */
@@ -93,8 +96,9 @@ export function placesAbove(path: string): string[] {
 export async function openVolume(
   known: KnownVolume,
   storeId: StoreId,
-  { clock, random, log, memory, run, onDamage, drivers, isShared = false, meter = (volume) => volume }: VolumeContext,
+  { isShared = false, meter = (volume) => volume, ...context }: VolumeContext,
 ): Promise<Volume | undefined> {
+  const { clock, random, log, memory, run, claims, onDamage, drivers } = context;
   const volume = known.id;
   let metered: Volume | undefined;
   try {
@@ -104,6 +108,7 @@ export async function openVolume(
       clock,
       random,
       run,
+      claims,
       ...(memory && { memory }),
       ...(isShared && { leaseTtlMs: sharedLeaseMs }),
       onDamage: (address) => {
@@ -117,7 +122,8 @@ export async function openVolume(
   } catch (error) {
     if (isCopysetError(error, 'format.unknown_version', 'bug')) throw error;
     if (isCopysetError(error, 'volume.locked') && !isShared) throw error;
-    log.error('Volume cannot be opened.', { volume, path: known.path, error });
+    // A withheld volume is tried every second, but logged only once.
+    if (!isWithheld(error)) log.error('Volume cannot be opened.', { volume, path: known.path, error });
     return undefined;
   }
 }

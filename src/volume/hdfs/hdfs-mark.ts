@@ -1,16 +1,16 @@
-/** The mark file of an HDFS volume. Implements mark-file.ts. */
+/** The mark files of an HDFS volume. Implements mark-file.ts. */
 import { concatBytes } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type MarkFile, markFileName } from '../mark-file.ts';
+import type { MarkFile } from '../mark-file.ts';
 import { type HdfsPlace, uploadsPath } from './place.ts';
 
 const maxBytes = 4096;
 /** A quota must have room for a whole HDFS block, even if the file is small. */
 const blockBytes = 2 ** 20;
 
-export function hdfsMark(place: HdfsPlace): MarkFile {
+export function hdfsMark(place: HdfsPlace, name: string): MarkFile {
   const { client, root, replication } = place;
-  const path = `${root}/${markFileName}`;
+  const path = `${root}/${name}`;
   const settings = { replication, blockBytes, replace: true, temporaryDirectory: uploadsPath(place) };
   return {
     read: async (options) => {

@@ -66,6 +66,8 @@ export type OpenHdfsVolume = {
   readonly volumeId?: VolumeId;
   /** The id of this server run. An owner with the same id must have crashed, so the volume is taken over at once. */
   readonly run?: RunId | undefined;
+  /** Rejects if the volume must not be taken. It is called first, and again when the previous owner has ended. */
+  readonly admit?: ((options: CallOptions) => Promise<void>) | undefined;
   /** The maximum size of the volume, which matters if other applications use the same HDFS cluster. */
   readonly capacityBytes: number;
   readonly clock: Clock;
@@ -94,11 +96,12 @@ export async function openHdfsVolume(open: OpenHdfsVolume, options: CallOptions 
 }
 
 async function openVolume(open: OpenHdfsVolume, options: CallOptions): Promise<PackedVolume> {
-  const { place, clock, run, capacityBytes, limits, ...others } = open;
+  const { place, clock, run, admit, capacityBytes, limits, ...others } = open;
   const { maxCalls, leaseTtlMs } = { ...defaultLimits, ...limits };
   const identity = await readHdfsIdentity(place, options);
   assertIdentity(identity, open, placeText(place));
-  const owner = await Owner.take({ place, clock, leaseTtlMs, run }, options);
+  await admit?.(options);
+  const owner = await Owner.take({ place, clock, leaseTtlMs, run, admit }, options);
   const release = async () => {
     await owner.release();
     place.client.close();

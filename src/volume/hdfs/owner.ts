@@ -20,6 +20,8 @@ export type OwnerOptions = {
   readonly leaseTtlMs: number;
   /** The id of this server run. A previous owner with the same id must have crashed. */
   readonly run?: RunId | undefined;
+  /** Called when the previous owner has ended. If it rejects, the volume is not taken. */
+  readonly admit?: ((options: CallOptions) => Promise<void>) | undefined;
 };
 
 type OwnerRecord = { readonly leaseTtlMs: number; readonly run?: RunId };
@@ -51,6 +53,7 @@ export class Owner {
     const { place, leaseTtlMs, run } = options;
     const token = await findToken(place, call);
     await waitUntilReleased(options, dataPath(place, token), call);
+    await options.admit?.(call);
     const owner = new Owner(options, token + 1);
     try {
       await place.client.rename(dataPath(place, token), owner.folder, call);

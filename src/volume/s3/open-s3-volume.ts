@@ -98,6 +98,8 @@ export type OpenS3Volume = {
   readonly volumeId?: VolumeId;
   /** The id of this server run. An owner with the same id must have crashed, so the volume is taken over sooner. */
   readonly run?: RunId | undefined;
+  /** Rejects if the volume must not be taken. It is called first, and again when the previous owner has ended. */
+  readonly admit?: ((options: CallOptions) => Promise<void>) | undefined;
   /** The maximum size of the volume. It is required because S3 does not report free space. */
   readonly capacityBytes: number;
   /** The pool of read buffers. */
@@ -138,12 +140,12 @@ export async function openS3Volume(open: OpenS3Volume, options: CallOptions = {}
 }
 
 async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3Volume> {
-  const { place, clock, random, capacityBytes, memory, run, onDamage, onProblem } = open;
+  const { place, clock, random, capacityBytes, memory, run, admit, onDamage, onProblem } = open;
   const limits = { ...defaultLimits, ...open.limits };
   const identity = await readS3Identity(place, options);
   assertIdentity(identity, open, placeText(place));
-  const previous = await seeOwner(place, clock, options);
   // The owner is read before the probe, so that a crashed owner's lease runs out while the probe runs.
+  const [, previous] = await allDone([Promise.resolve(admit?.(options)), seeOwner(place, clock, options)]);
   const probe = () => probeTarget(place, random, options);
   const target = await probe().catch(async (error: unknown) => {
     if (!isCopysetError(error, 'disk.full')) throw error;
@@ -156,7 +158,11 @@ async function openVolume(open: OpenS3Volume, options: CallOptions): Promise<S3V
     throw new CopysetError('unsupported', `${placeText(place)}: ${why}`);
   }
   const lastToken = hasPacks ? (call: CallOptions) => lastPackToken(place, call) : undefined;
-  const owner = await Owner.take({ place, clock, random, run, lastToken, ...target, ...limits }, previous, options);
+  const owner = await Owner.take(
+    { place, clock, random, run, admit, lastToken, ...target, ...limits },
+    previous,
+    options,
+  );
   try {
     const where = `volume ${identity.volumeId} at ${placeText(place)}`;
     const capacity = new Capacity({ where, limitBytes: capacityBytes, clock });

@@ -11,8 +11,8 @@
  * An owner that was cut off for longer than the lease still holds it if nobody else has taken it. It renews the lease
  * as soon as a request reaches the endpoint again.
  *
- * A short lease allows a quick takeover, but a slow endpoint cannot renew it in time. So each renewal chooses a duration
- * that fits the recent answers, and writes it into the object. A successor waits for the duration that it finds there.
+ * A short lease allows a quick takeover, but a slow endpoint cannot renew it in time. So each renewal chooses a
+ * duration that fits the recent answers, and writes it into the object. A successor waits for the duration it finds.
  */
 import { type CallOptions, LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
 import { type Clock, deadline, settlesWithin } from '../../base/clock.ts';
@@ -52,6 +52,8 @@ export type OwnerOptions = {
   readonly leaseTtlMs: number;
   /** The id of this server run. A previous owner with the same id must have crashed. */
   readonly run?: RunId | undefined;
+  /** Called when the previous owner has ended. If it rejects, the volume is not taken. */
+  readonly admit?: ((options: CallOptions) => Promise<void>) | undefined;
   /** Returns the highest token that was ever used, for volumes that need one. Called after the lease was taken. */
   readonly lastToken?: ((call: CallOptions) => Promise<number>) | undefined;
 };
@@ -182,8 +184,10 @@ export class Owner {
       this.#token = seen?.record.token ?? 0;
       if (!isReleased && !this.#isStale(seen.record, untilMs)) {
         await clock.sleep(leaseTtlMs / pollsPerLease, call);
-      } else if (puts++ < maxPuts) await this.#tryPut(seen, call);
-      else throw this.#taken();
+      } else if (puts++ < maxPuts) {
+        await this.#options.admit?.(call);
+        await this.#tryPut(seen, call);
+      } else throw this.#taken();
     }
   }
 

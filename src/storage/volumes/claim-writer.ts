@@ -1,0 +1,108 @@
+/** Renews the claim on one open volume; see volume-claims.ts. A volume that hangs delays no other volume. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { type Clock, deadline } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
+import type { HistoryMark } from '../../catalog/records/history-mark.ts';
+import { addClaim } from '../../catalog/volume-claims.ts';
+import { BackgroundJob } from '../../jobs/background-job.ts';
+import type { Kv } from '../../kv/kv.ts';
+import type { Log } from '../../observe/log.ts';
+import { withVolumeTimeout } from '../../replica/volume-registry.ts';
+import { encodeMark, type MarkFile } from '../../volume/mark-file.ts';
+import type { Volume } from '../../volume/volume.ts';
+
+type ClaimWriterOptions = {
+  readonly kv: Kv;
+  readonly volume: Volume;
+  readonly file: MarkFile;
+  /** The pause between two claims while no blocks are written. */
+  readonly idlePauseMs: number;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+};
+
+const busyPauseMs = 1_000;
+/** After a quiet time, this many writes are followed by a claim at once, without a pause. */
+const claimsAtOnce = 10;
+/** A stop waits this long for the last claim, which is enough for two answers of a slow engine. */
+const lastClaimMs = 8_000;
+
+export class ClaimWriter {
+  /** Resolves when the first attempt has ended. A volume is used even if it fails, because reads must go on. */
+  readonly started: Promise<void>;
+  readonly #options: ClaimWriterOptions;
+  readonly #job: BackgroundJob;
+  readonly #turn = new Semaphore('claims on a volume', 1, 2);
+  /** The last claim, if the catalog certainly has it as the newest of its writer. */
+  #last: HistoryMark | undefined;
+  #dueMs = Number.NEGATIVE_INFINITY;
+  /** The time at which the claims made so far would have been made at their usual pace. */
+  #paidMs = 0;
+
+  constructor(options: ClaimWriterOptions) {
+    const { clock, log, volume } = options;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    [this.#options, this.started] = [options, promise];
+    const round = (signal: AbortSignal) => this.#round({ signal }).finally(resolve);
+    this.#job = new BackgroundJob({ name: `claim on volume ${volume.id}`, clock, log, pauseMs: busyPauseMs, round });
+  }
+
+  /** Makes the next claim follow soon, because a copy of the catalog from before this write must not get the volume. */
+  noteWrite(): void {
+    if (this.#dueMs === Number.NEGATIVE_INFINITY) return;
+    this.#dueMs = Number.NEGATIVE_INFINITY;
+    const nowMs = this.#options.clock.monotonicMs();
+    if (this.#paidMs > nowMs + claimsAtOnce * busyPauseMs) return;
+    this.#paidMs = Math.max(this.#paidMs, nowMs) + busyPauseMs;
+    this.#job.wake();
+  }
+
+  /** Leaves a last claim and stops. Without that claim, the stop is like a crash. */
+  async finish(): Promise<void> {
+    using limit = deadline(this.#options.clock, lastClaimMs, 'the last claim on a volume');
+    await this.#turn.use(1, () => this.#renew(limit), limit).catch(throwIfBug);
+    await this.stop();
+  }
+
+  stop(): Promise<void> {
+    return this.#job.stop();
+  }
+
+  async #round(call: CallOptions): Promise<void> {
+    const { clock, idlePauseMs } = this.#options;
+    if (clock.monotonicMs() < this.#dueMs) return;
+    this.#dueMs = clock.monotonicMs() + idlePauseMs;
+    try {
+      await withVolumeTimeout(clock, call, (limit) => this.#turn.use(1, () => this.#renew(limit), limit));
+    } catch (error) {
+      this.#dueMs = Number.NEGATIVE_INFINITY;
+      // The volume monitor reports volumes that are offline or full.
+      if (!isCopysetError(error, 'volume.gone', 'volume.locked', 'disk.full', 'timeout')) throw error;
+    }
+  }
+
+  /** The check keeps a process that has lost the volume from overwriting the claim of the next owner. */
+  async #renew(call: CallOptions): Promise<void> {
+    const { volume, file } = this.#options;
+    const [claim] = await allDone([this.#commitNext(call), volume.check(call)]);
+    await file.write(encodeMark(claim), call);
+  }
+
+  /** After an unknown outcome, a new writer id is used, so that a late commit cannot lower a count. */
+  async #commitNext(call: CallOptions): Promise<HistoryMark> {
+    const { kv, clock, random } = this.#options;
+    const previous = this.#last;
+    const { writer, count } = previous ?? { writer: newId<string>(random), count: 0 };
+    const claim = { writer, count: count + 1, atMs: Math.floor(clock.wallMs()) };
+    this.#last = undefined;
+    if (!(await addClaim(kv, { claim, previous }, call)))
+      throw new CopysetError('conflict', 'the catalog has lost the previous claim');
+    this.#last = claim;
+    return claim;
+  }
+}
