@@ -94,9 +94,9 @@ async function incompleteCopysets({ layouts, repair }: Storage, call: CallOption
   for await (const { record } of scanRepairQueue(repair.kv, call)) {
     const layout = await layouts.current(record.classId, call);
     const previous = layout.moving.get(partitionOf(record.name)) ?? [];
-    const isOld = record.volumes.some((id) => previous.includes(id));
-    const copyset = isOld ? previous : copysetOf(layout, record.name);
-    if (found.push(copyset.filter((id) => !record.volumes.includes(id))) === maxQueueEntries) break;
+    const copysets = [copysetOf(layout, record.name), ...(previous.length > 0 ? [previous] : [])];
+    const holders = copysets.map((copyset) => copyset.filter((id) => !record.volumes.includes(id)));
+    if (found.push(...holders) >= maxQueueEntries) break;
   }
   return found;
 }

@@ -94,8 +94,7 @@ export class Restore {
 
   #commitBatch(session: WriteSession, opened: Stored<BucketRecord>, batch: readonly Saved[]): Promise<void> {
     const { kv } = this.#context;
-    return session.commit(async (guard, repairs) => {
-      if (repairs.length > 0) await kv.commit({ put: repairs }, this.#call);
+    return session.commit(async (guard) => {
       let [bucket, left] = [opened, batch];
       for (let tries = 0; tries < maxAttempts; tries++) {
         requireSameRestore(opened.record, bucket.record);
@@ -203,8 +202,8 @@ export class Restore {
     const session = new WriteSession(this.#context, { classId, quorum: record.writeQuorum });
     const heal = async () => {
       if (!(await this.#copyBlocks(session, saved))) return;
-      const enqueue = (_: unknown, put: readonly Put[]) => this.#context.kv.commit({ put }, this.#call);
-      await session.commit(enqueue, this.#call);
+      // No record changes, but the session queues the copies that it could not write.
+      await session.commit(async () => undefined, this.#call);
       this.#count(saved);
     };
     return heal().finally(session.end);

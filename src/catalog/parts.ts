@@ -26,7 +26,6 @@ export type UploadChange = {
 export type PutPart = UploadChange & {
   readonly part: PartRecord;
   readonly guard: PlacementGuard;
-  readonly put: readonly Put[];
 };
 
 /**
@@ -46,7 +45,7 @@ export async function putPart(
     if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, stamps, options);
     const usage = await planPartUsage(kv, bucket.record, part, options);
     const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
-    const put = [partPut, ...request.put, ...reopenPut(upload), ...usage.put];
+    const put = [partPut, ...reopenPut(upload), ...usage.put];
     const result = await kv.commit({ expect, put }, options);
     if (result.committed) return 'committed';
     if (result.failed === 0) return 'layout-moved';

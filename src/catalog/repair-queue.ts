@@ -4,32 +4,52 @@ import type { BlockName } from '../base/block-name.ts';
 import type { VolumeId } from '../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
 import { allRepairs, type RepairRecord, repairCodec, repairKey } from './records/repair-entry.ts';
-import { readRecord, type Scanned, type Stored, scanRecords, unchanged } from './stored.ts';
+import { asRead, readRecord, type Scanned, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
 export type RepairEntry = { readonly name: BlockName; readonly classId: number; readonly volumes: readonly VolumeId[] };
 
-export function repairPut(entry: RepairEntry, nowMs: number): Put {
-  return {
-    key: repairKey(entry),
-    value: repairCodec.encode({ ...entry, sinceMs: nowMs }),
-  };
-}
-
-/** Adds entries in batches, outside of an object's commit. They are valid even if the object is never committed. */
+/**
+ * Adds entries in batches. They are valid even if no object ever refers to their blocks. If a block is in the queue
+ * already, its entry keeps the volumes that it has and gets the new ones, too.
+ */
 export async function enqueueRepairs(
   kv: Kv,
   entries: readonly RepairEntry[],
   nowMs: number,
   options: CallOptions = {},
 ): Promise<void> {
-  for (let at = 0; at < entries.length; at += kv.limits.maxOpsPerCommit) {
-    const batch = new Map(
-      entries
-        .slice(at, at + kv.limits.maxOpsPerCommit)
-        .map((entry) => [`${entry.classId} ${entry.name}`, repairPut(entry, nowMs)]),
-    );
-    await kv.commit({ put: [...batch.values()] }, options);
-  }
+  const byBlock = [...Map.groupBy(entries, ({ classId, name }) => `${classId} ${name}`).values()];
+  const records = byBlock.map((same): RepairRecord => {
+    const { name, classId } = same[0] as RepairEntry;
+    return { name, classId, volumes: [...new Set(same.flatMap(({ volumes }) => volumes))], sinceMs: nowMs };
+  });
+  const perCommit = Math.floor(kv.limits.maxOpsPerCommit / 2);
+  for (let at = 0; at < records.length; at += perCommit)
+    await enqueueBatch(kv, records.slice(at, at + perCommit), options);
+}
+
+async function enqueueBatch(kv: Kv, records: readonly RepairRecord[], options: CallOptions): Promise<void> {
+  let isFirst = true;
+  const attempt = async () => {
+    // Most blocks are not in the queue yet, so the first attempt saves the reads.
+    const read = (record: RepairRecord) => readRecord(kv, repairCodec, repairKey(record), options);
+    const stored = isFirst ? [] : await Promise.all(records.map(read));
+    isFirst = false;
+    const expect = records.map((record, at) => asRead(repairKey(record), stored[at]));
+    const put = records.map((record, at) => putOf(merge(stored[at]?.record, record)));
+    return { commit: { expect, put }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+}
+
+function merge(earlier: RepairRecord | undefined, later: RepairRecord): RepairRecord {
+  if (earlier === undefined) return later;
+  const volumes = [...new Set([...earlier.volumes, ...later.volumes])];
+  return { ...later, volumes, repeats: (earlier.repeats ?? 0) + 1 };
+}
+
+function putOf(record: RepairRecord): Put {
+  return { key: repairKey(record), value: repairCodec.encode(record) };
 }
 
 export function scanRepairQueue(kv: Kv, options: CallOptions = {}): AsyncGenerator<Scanned<RepairRecord>> {
@@ -50,6 +70,17 @@ export async function findRepair(
  */
 export async function dequeueRepair(kv: Kv, entry: Stored<RepairRecord>, options: CallOptions = {}): Promise<boolean> {
   return (await kv.commit({ expect: [unchanged(entry)], delete: [entry.key] }, options)).committed;
+}
+
+/** Records which volumes still lack a good copy after a repair. Does nothing if the entry has changed. */
+export async function updateRepair(
+  kv: Kv,
+  entry: Stored<RepairRecord>,
+  volumes: readonly VolumeId[],
+  options: CallOptions = {},
+): Promise<void> {
+  if (volumes.toSorted().join() === entry.record.volumes.toSorted().join()) return;
+  await kv.commit({ expect: [unchanged(entry)], put: [putOf({ ...entry.record, volumes })] }, options);
 }
 
 export async function countQueuedRepairs(kv: Kv, options: CallOptions = {}): Promise<number> {

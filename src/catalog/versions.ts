@@ -60,7 +60,7 @@ export type PutVersion = {
   readonly event?: EventCause | undefined;
   /** The stamp and the time of the version, if they are not to be the next ones. */
   readonly place?: Partial<Stamp> | undefined;
-  /** Other records that change in the same commit (repair queue, upload). */
+  /** Other records that change in the same commit (such as the upload). */
   readonly expect?: readonly Expectation[];
   readonly put?: readonly Put[];
   readonly putWith?: (version: VersionRecord) => readonly Put[];
@@ -362,18 +362,17 @@ export type ContentChange = {
   readonly content: Content;
   readonly guard: PlacementGuard;
   readonly expect?: readonly Expectation[];
-  readonly put: readonly Put[];
 };
 
 /** Makes a version reference other blocks with the same content. Returns false if an expected record has changed. */
 export async function changeContent(
   kv: Kv,
-  { version, content, guard, expect = [], put }: ContentChange,
+  { version, content, guard, expect = [] }: ContentChange,
   options: CallOptions = {},
 ): Promise<boolean | 'layout-moved'> {
   const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
   const value = versionCodec.encode({ ...version.record, manifest: undefined, manifestDepth: undefined, ...content });
-  const commit = { expect: [epoch, unchanged(version), ...expect], put: [...put, { key: version.key, value }] };
+  const commit = { expect: [epoch, unchanged(version), ...expect], put: [{ key: version.key, value }] };
   const result = await kv.commit(commit, options);
   return result.committed || (result.failed === 0 ? 'layout-moved' : false);
 }

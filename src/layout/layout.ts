@@ -41,6 +41,8 @@ export type ClassLayout = {
   /** The placement rule. Without a rule, copies can be on volumes of any kind. */
   readonly rule?: PlacementRule | undefined;
   readonly epoch: number;
+  /** The epoch in which the copysets were planned, if later epochs have only ended moves. See `planOf`. */
+  readonly plannedEpoch?: number | undefined;
   readonly copysets: readonly Copyset[];
   /** For each of the 1,024 partitions, the index of its copyset in `copysets`. */
   readonly partitions: readonly number[];
@@ -75,10 +77,15 @@ export function partitionsOn(layout: ClassLayout, volume: VolumeId): number[] {
   );
 }
 
+/** Identifies the plan behind a layout. Two layouts of a class with the same plan differ only in finished moves. */
+export function planOf({ epoch, plannedEpoch = epoch }: ClassLayout): number {
+  return plannedEpoch;
+}
+
 /** The layout after the move of these partitions is complete. */
 export function withoutMoving(layout: ClassLayout, partitions: ReadonlySet<number>): ClassLayout {
   const moving = new Map([...layout.moving].filter(([partition]) => !partitions.has(partition)));
-  return { ...layout, epoch: layout.epoch + 1, moving };
+  return { ...layout, epoch: layout.epoch + 1, plannedEpoch: planOf(layout), moving };
 }
 
 const anywhere = 'any';

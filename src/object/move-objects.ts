@@ -117,10 +117,7 @@ async function moveVersion(
   const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.copies });
   try {
     const content = await moveContent(context, session, { source: version.record, options });
-    return await session.commit(
-      (guard, put) => changeContent(context.kv, { version, content, guard, put }, options),
-      options,
-    );
+    return await session.commit((guard) => changeContent(context.kv, { version, content, guard }, options), options);
   } catch (error) {
     throwIfBug(error);
     if (isCopysetError(error, 'request.aborted', 'closed')) throw error;

@@ -165,9 +165,9 @@ export async function tryCommitVersion(
   options: CallOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { session, ...request } = commit;
-  return await session.commit(async (guard, put) => {
+  return await session.commit(async (guard) => {
     const { kv, stamps } = context;
-    const outcome = await putVersion(kv, { ...request, stamps, guard, put }, options);
+    const outcome = await putVersion(kv, { ...request, stamps, guard }, options);
     return outcome.kind === 'committed' ? newObjectInfo(outcome.bucket, outcome.version) : outcome.kind;
   }, options);
 }

@@ -163,7 +163,7 @@ export async function recordPart(
       const { kv, stamps } = context;
       const { modifiedAtMs } = stamps.next();
       const part: PartRecord = { ...identity, bytes, etag, checksum, modifiedAtMs, ...content };
-      await session.commit((guard, put) => putPart(kv, { bucket, upload, stamps, part, guard, put }, call), call);
+      await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), call);
       return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
     },
     options,

@@ -2,7 +2,8 @@
  * Moves data after a layout change. Each node fills its own volumes, all at the same time (core/move-plan.ts). For each
  * moving partition:
  *
- * 1. The block lists of its old and new volumes are compared, and missing copies are created.
+ * 1. The block lists of its old and new volumes are compared, and missing copies are created. Copies that exist
+ *    already are fenced, because a delete may have been decided while their volume was outside the copyset.
  * 2. When no copy is missing, the end of the move is committed as a new epoch, and reads stop using the old copyset.
  *
  * A concurrent write that used the old layout notices the new epoch when it commits, and checks its placement again.
@@ -18,7 +19,7 @@ import { changePlacement, readClasses } from '../catalog/placement.ts';
 import { allLayouts, layoutCodec } from '../catalog/records/layout-entry.ts';
 import { maxAttempts, scanRecords } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { type ClassLayout, copysetOfPartition, withoutMoving } from '../layout/layout.ts';
+import { type ClassLayout, copysetOfPartition, planOf, withoutMoving } from '../layout/layout.ts';
 import type { Volume } from '../volume/volume.ts';
 import { type PartitionMove, planMoves } from './core/move-plan.ts';
 import type { BlockInventory, InventoryItem } from './inventory.ts';
@@ -54,7 +55,8 @@ export async function hasOwnMoves(context: MoveContext, options: MoveOptions = {
 
 /**
  * Makes one pass over this process's moving partitions. A partition keeps moving if one of its blocks cannot be copied
- * now. The pass ends early if a volume comes or goes, because other partitions may be more urgent then.
+ * now. The pass ends early if a volume comes or goes, because other partitions may be more urgent then, and if the
+ * layouts are planned anew.
  */
 export async function movePartitions(
   context: MoveContext,
@@ -124,6 +126,8 @@ class MovePass {
 
   async #move(move: PartitionMove, share: Semaphore): Promise<void> {
     if (this.#hasFailed || this.#describeVolumes() !== this.#volumesAtStart) return;
+    if (move.layouts.some((layout) => planOf(layout) !== planOf(this.#context.layouts.known(layout.classId) ?? layout)))
+      return;
     const finished = await this.#fill(move, share).catch((error: unknown) => {
       if (isCopysetError(error, 'timeout', 'volume.gone', 'node.unreachable', 'closed') && !this.#call.signal?.aborted)
         return [];
@@ -151,8 +155,10 @@ class MovePass {
     );
     const copy = async (item: InventoryItem) => {
       const layout = layouts.find(({ classId }) => classId === item.address.classId);
-      const lacking = layout && copysetOfPartition(layout, partition).filter((id) => !item.holders.includes(id));
-      if (layout === undefined || !lacking?.some((id) => listed.includes(id))) return;
+      if (layout === undefined) return;
+      const lacking = copysetOfPartition(layout, partition).filter((id) => !item.holders.includes(id));
+      // Only the pass that ends a move has to fence the blocks that need no new copy.
+      if (!complete.has(layout) && !lacking.some((id) => listed.includes(id))) return;
       if (!(await this.#copy(item, target, share))) complete.delete(layout);
     };
     const volumes = listed.flatMap((id) => registry.volume(id) ?? []);
@@ -175,6 +181,7 @@ class MovePass {
         if (!cannotRepairNow(error)) throw error;
       });
     const ok = result?.unrepaired.length === 0;
+    if (ok && result.written.length === 0) return true;
     await this.#onUnit({ bytes: result?.bytes ?? 0, ok, volume, tookMs: clock.monotonicMs() - startedMs });
     return ok;
   }
@@ -208,8 +215,9 @@ class MovePass {
 }
 
 /**
- * Commits the finished partitions of all classes together, and returns their number. A partition whose copyset has
- * changed in the meantime is left to the next pass.
+ * Commits the finished partitions of all classes together, and returns their number. If the layout was planned anew in
+ * the meantime, they are left to the next pass. Comparing the copysets would not be enough: a partition may have moved
+ * away and back, and the blocks that were written in between are then on other volumes.
  */
 async function commitArrivals(context: MoveContext, arrivals: readonly Arrival[], call: CallOptions): Promise<number> {
   for (let tries = 0; tries < maxAttempts; tries++) {
@@ -217,7 +225,8 @@ async function commitArrivals(context: MoveContext, arrivals: readonly Arrival[]
     const layouts = stored.flatMap((before) => {
       const isSame = ({ layout, partition }: Arrival) =>
         layout.classId === before.record.classId &&
-        describeMove(layout, partition) === describeMove(before.record, partition);
+        planOf(layout) === planOf(before.record) &&
+        before.record.moving.has(partition);
       const partitions = new Set(arrivals.filter(isSame).map(({ partition }) => partition));
       return partitions.size === 0 ? [] : { before, after: withoutMoving(before.record, partitions), partitions };
     });
@@ -226,12 +235,4 @@ async function commitArrivals(context: MoveContext, arrivals: readonly Arrival[]
     return layouts.reduce((sum, { partitions }) => sum + partitions.size, 0);
   }
   return 0;
-}
-
-/**
- * Identifies a move by its old and new copysets. The new copyset alone is not enough, because a partition that moved
- * away and back again has different source volumes.
- */
-function describeMove(layout: ClassLayout, partition: number): string {
-  return `${layout.moving.get(partition)?.join()} to ${copysetOfPartition(layout, partition).join()}`;
 }

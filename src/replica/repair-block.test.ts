@@ -29,7 +29,7 @@ const gone = new CopysetError('volume.gone', 'the path leads nowhere');
 
 describe('a repair', () => {
   test('does nothing if all copies are good', async () => {
-    expect(await repair()).toEqual({ written: [], unrepaired: [], bytes: 0 });
+    expect(await repair()).toEqual({ written: [], unrepaired: [], unchecked: [], bytes: 0 });
   });
 
   test('replaces missing and damaged copies from the last good one', async () => {

@@ -1,7 +1,8 @@
 /**
  * Restores M good copies of a block, for the repair queue, moves, scrubs and drains. Only verified data is copied. An
  * existing copy normally counts as good only after verification. A move only adds missing copies, so it trusts every
- * copy that a volume lists.
+ * copy that a volume has. Every copy that counts is fenced as a put would fence it, so that no delete that was decided
+ * earlier can remove it afterwards.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BlockAddress } from '../base/block-address.ts';
@@ -25,7 +26,7 @@ export type RepairContext = {
 export const repairBounds = { atOnce: 8, maxBytes: 64 * 2 ** 20 };
 
 export type RepairOptions = CallOptions & {
-  /** Verify existing copies, and fence them as a put does. Otherwise a copy counts if the volume lists it. */
+  /** Read and verify existing copies. Otherwise a copy counts if the volume has it. */
   readonly verify: boolean;
 };
 
@@ -33,6 +34,8 @@ export type RepairResult = {
   readonly written: readonly VolumeId[];
   /** Members of the copyset that still have no good copy, and slots without a volume. */
   readonly unrepaired: readonly VolumeId[];
+  /** Those of `unrepaired` that did not answer. They may or may not have a good copy. */
+  readonly unchecked: readonly VolumeId[];
   readonly bytes: number;
 };
 
@@ -66,7 +69,7 @@ export async function repairBlock(
   );
   const bad = checks.filter(({ state }) => state === 'damaged' || state === 'missing');
   const unreachable = checks.filter(({ state }) => state === 'unreachable').map(({ id }) => id);
-  if (bad.length === 0) return { written: [], unrepaired: unreachable, bytes: 0 };
+  if (bad.length === 0) return { written: [], unrepaired: unreachable, unchecked: unreachable, bytes: 0 };
   const request = { signal: options.signal, byName: true, ...sourcesFor(context, layout, { address, bad }) };
   const bytes = checks.find((check) => check.bytes)?.bytes ?? (await readCopies(context.read, address, request));
   const block = sealNamed(address.name, [bytes], address.classId);
@@ -83,7 +86,12 @@ export async function repairBlock(
   );
   const written = outcomes.filter(({ done }) => done).map(({ id }) => id);
   const failed = outcomes.filter(({ done }) => !done).map(({ id }) => id);
-  return { written, unrepaired: [...unreachable, ...failed], bytes: bytes.byteLength * written.length };
+  return {
+    written,
+    unrepaired: [...unreachable, ...failed],
+    unchecked: unreachable,
+    bytes: bytes.byteLength * written.length,
+  };
 }
 
 /** Handles a failed write: the copy stays in the repair queue, and the failure is reported. */
@@ -103,8 +111,8 @@ async function checkCopy(
   const volume = context.registry.volume(id);
   if (volume === undefined || context.registry.isOffline(id)) return { id, state: 'unreachable' };
   const ask = async (call: CallOptions): Promise<CopyCheck> => {
-    // A volume that missed a write may have an old copy of the block, whose delete by the collector is on its way.
-    const found = await volume.stat(address, { ...call, keep: verify });
+    // A volume that missed a write, or was outside the copyset, may have an old copy whose delete is on its way.
+    const found = await volume.stat(address, { ...call, keep: true });
     if (found === undefined) return { id, state: 'missing' };
     return { id, state: 'good', ...(verify && { bytes: await readWholeBlock(volume, address, call) }) };
   };

@@ -7,10 +7,10 @@ import { eachBounded } from '../base/async/promises.ts';
 import { isCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import type { RepairRecord } from '../catalog/records/repair-entry.ts';
-import { dequeueRepair, scanRepairQueue } from '../catalog/repair-queue.ts';
+import { dequeueRepair, scanRepairQueue, updateRepair } from '../catalog/repair-queue.ts';
 import type { Stored } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
-import { copysetOf } from '../layout/layout.ts';
+import { copysetOf, holdersOf } from '../layout/layout.ts';
 import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
 
 export type RepairQueueContext = RepairContext & { readonly kv: Kv };
@@ -99,8 +99,17 @@ async function repairEntry(
 ): Promise<number | 'unreadable' | undefined> {
   const address = { name: entry.record.name, classId: entry.record.classId, fragment: 0 };
   try {
-    const { unrepaired, bytes } = await repairBlock(context, address, { ...options, verify: true });
-    return unrepaired.length === 0 && (await dequeueRepair(context.kv, entry, options)) ? bytes : undefined;
+    // The entry may be about a newer copyset than the cached one, and the move to it may have passed the block already.
+    const layout = await context.layouts.refresh(address.classId, options);
+    const { unrepaired, unchecked, bytes } = await repairBlock(context, address, { ...options, verify: true });
+    if (unrepaired.length === 0) return (await dequeueRepair(context.kv, entry, options)) ? bytes : undefined;
+    const copyset = copysetOf(layout, address.name);
+    const isLacking = (id: VolumeId) =>
+      copyset.includes(id) && !unchecked.includes(id) ? unrepaired.includes(id) : entry.record.volumes.includes(id);
+    // If the layout has changed during the repair, the result is about other volumes.
+    if (context.layouts.known(address.classId) === layout)
+      await updateRepair(context.kv, entry, holdersOf(layout, address.name).filter(isLacking), options);
+    return undefined;
   } catch (error) {
     if (isCopysetError(error, 'block.unavailable')) return 'unreadable';
     if (cannotRepairNow(error)) return undefined;

@@ -72,6 +72,7 @@ const fields = {
   partitions: required(5, partitionsField),
   moving: required(6, movingField),
   rule: optional(7, ruleField),
+  plannedEpoch: optional(8, uintField),
 };
 
 export const layoutCodec = defineRecord('layout', 1, fields);

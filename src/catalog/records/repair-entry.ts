@@ -3,7 +3,7 @@ import { type BlockName, decodeBlockName, encodeBlockName } from '../../base/blo
 import type { VolumeId } from '../../base/ids.ts';
 import { blockNameField, idField, listField, uintField } from '../codec/fields.ts';
 import { keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
   name: required(1, blockNameField),
@@ -11,6 +11,8 @@ const fields = {
   /** The volumes that are known to lack a good copy. Repair checks the whole current copyset anyway. */
   volumes: required(3, listField(idField<VolumeId>())),
   sinceMs: required(4, uintField),
+  /** How often the block was queued again. It changes the record, so that a repair that began earlier cannot end it. */
+  repeats: optional(5, uintField),
 };
 
 export type RepairRecord = RecordOf<typeof fields>;

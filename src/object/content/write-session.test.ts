@@ -84,12 +84,10 @@ describe('its commit', () => {
     volumeOf(storage, late).fail(gone);
     const session = begin();
     await session.write([bytes]);
-    const puts = await session.commit(async (_, debtPuts) => debtPuts);
-    expect(puts).toHaveLength(1);
-    expect(await repairQueue()).toEqual([]);
+    expect(await session.commit(repairQueue)).toMatchObject([{ volumes: [late] }]);
   });
 
-  test('with many missing copies, queues most repairs in advance and loses none', async () => {
+  test('with many missing copies, queues all repairs in advance', async () => {
     const id = storage.registry.all()[0]?.entry.id as VolumeId;
     volumeOf(storage, id).fail(gone);
     const session = begin();
@@ -98,9 +96,7 @@ describe('its commit', () => {
       const written = await session.write([seededRandom(index).bytes(50)]);
       if (written.missing().length > 0) missing.add(written.ref.name);
     }
-    const inCommit = await session.commit(async (_, debtPuts) => debtPuts.length);
-    expect(inCommit).toBe(32);
-    expect(await repairQueue()).toHaveLength(missing.size - 32);
+    expect(await session.commit(repairQueue)).toHaveLength(missing.size);
   });
 
   test('is repeated after a layout change, with the blocks at their new places', async () => {

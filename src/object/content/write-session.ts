@@ -1,24 +1,21 @@
 /**
- * Tracks one request that writes content. Until the commit, the session remembers which copies are missing, and the
- * commit adds those to the repair queue. It also remembers each block's copyset. If the layout changes, the blocks are
- * copied to their new copysets before anything is acknowledged. Garbage collection treats the session as a running
- * write until `end` is called.
+ * Tracks one request that writes content. The session remembers which copies are missing, and adds those to the repair
+ * queue before the commit. It also remembers each block's copyset. If the layout changes, the blocks are copied to
+ * their new copysets before anything is acknowledged. Garbage collection treats the session as a running write until
+ * `end` is called.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { BlockRef } from '../../catalog/codec/fields.ts';
-import { enqueueRepairs, findRepair, type RepairEntry, repairPut } from '../../catalog/repair-queue.ts';
+import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
 import { claimBlock } from '../../catalog/trash.ts';
 import type { PlacementGuard } from '../../catalog/versions.ts';
-import type { Put } from '../../kv/kv.ts';
 import type { BlockStore, WrittenBlock } from '../../replica/block-store.ts';
 import type { ObjectContext } from '../context.ts';
 
 type WritePolicy = { readonly classId: number; readonly quorum: number };
 
-/** How many repair queue entries fit into the final commit. Any further entries are committed before it. */
-const maxRepairsInCommit = 32;
 const maxPlacements = 16;
 
 export class WriteSession {
@@ -97,17 +94,18 @@ export class WriteSession {
   }
 
   /**
-   * Calls `attempt` to commit, passing it a guard on the layout and the entries for the repair queue. If `attempt`
+   * Queues the missing copies for repair, and calls `attempt` to commit, passing it a guard on the layout. If `attempt`
    * returns `layout-moved`, the affected blocks are copied to their new copysets and the commit is retried.
    */
   async commit<T>(
-    attempt: (guard: PlacementGuard, repairs: readonly Put[]) => Promise<T | 'layout-moved'>,
+    attempt: (guard: PlacementGuard) => Promise<T | 'layout-moved'>,
     options: CallOptions = {},
   ): Promise<T> {
     for (let placements = 0; placements < maxPlacements; placements++) {
       const guard = await this.#context.blocks.guard(this.#placing.classId, { ...options, isOutdated: placements > 0 });
       await this.#placeAgain(options);
-      const outcome = await attempt(guard, await this.#enqueueRepairs(options));
+      await this.#enqueueRepairs(options);
+      const outcome = await attempt(guard);
       if (outcome !== 'layout-moved') return outcome as T;
     }
     throw new CopysetError('busy', `the layout changed ${maxPlacements} times during one request`);
@@ -122,13 +120,11 @@ export class WriteSession {
     }
   }
 
-  async #enqueueRepairs(options: CallOptions): Promise<Put[]> {
+  async #enqueueRepairs(options: CallOptions): Promise<void> {
     const { kv, clock } = this.#context;
     const repairs: RepairEntry[] = [...this.#written.values()]
       .map((block) => ({ name: block.ref.name, classId: block.classId, volumes: block.missing() }))
       .filter((repair) => repair.volumes.length > 0);
-    if (repairs.length > maxRepairsInCommit)
-      await enqueueRepairs(kv, repairs.slice(maxRepairsInCommit), clock.wallMs(), options);
-    return repairs.slice(0, maxRepairsInCommit).map((repair) => repairPut(repair, clock.wallMs()));
+    await enqueueRepairs(kv, repairs, clock.wallMs(), options);
   }
 }

@@ -40,10 +40,9 @@ export async function cutVersion(
     if (now === undefined) return false;
     if (!haveSameBlocks(now.version.record, found.version.record)) break;
     const change = { version: now.version, content, expect: [unchanged(now.bucket)] };
-    const isChanged = await session.commit(
-      (guard, put) => changeContent(context.kv, { ...change, guard, put }, { signal }),
-      { signal },
-    );
+    const isChanged = await session.commit((guard) => changeContent(context.kv, { ...change, guard }, { signal }), {
+      signal,
+    });
     if (isChanged) return true;
   }
   throw new CopysetError('conflict', 'the object was changed while it was being cut');

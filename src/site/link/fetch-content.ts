@@ -103,9 +103,9 @@ export class ContentFetcher {
     const session = this.newSession();
     try {
       await this.store(session, version, block);
-      await session.commit(async (guard, repairs) => {
+      await session.commit(async (guard) => {
         const expect = [{ kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const];
-        const put = [{ key, value: stagedBlockCodec.encode(record) }, ...repairs];
+        const put = [{ key, value: stagedBlockCodec.encode(record) }];
         return (await kv.commit({ expect, put }, this.#call)).committed || 'layout-moved';
       }, this.#call);
     } finally {

@@ -201,13 +201,10 @@ class Pipeline {
   #commit({ fetched, session }: Unit, steps: readonly Step[]): Promise<void> {
     const run = this.#run;
     const { classId } = this.#fetcher;
-    const { kv } = run.parts.context;
     const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
     const { link } = steps.at(-1) as Step;
     const { quotaBytes } = run.bucket;
-    return present(session, 'the session of the unit').commit(async (guard, repairs) => {
-      // Entries of the repair queue may precede the commit that needs them, and would not fit into it.
-      if (repairs.length > 0) await kv.commit({ put: repairs }, run.call);
+    return present(session, 'the session of the unit').commit(async (guard) => {
       const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
       for (let tries = 0; tries < maxTries; tries++) {
         if (classOf(run.bucket) !== classId || run.bucket.quotaBytes !== quotaBytes)

@@ -138,11 +138,11 @@ export class Restorer {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);
       await recordKeyUse(context.kv, [task.version], options);
-      return await session.commit<Result>(async (guard, put) => {
+      return await session.commit<Result>(async (guard) => {
         const write = await this.#planWrite(task, options);
         if (write === undefined) return { outcome: 'changed' };
         const version = { ...write.version, classId: session.classId };
-        const { kind } = await putVersion(context.kv, { ...write, version, guard, put }, options);
+        const { kind } = await putVersion(context.kv, { ...write, version, guard }, options);
         return kind === 'layout-moved' ? kind : { outcome: kind === 'committed' ? 'restored' : 'changed' };
       }, options);
     } finally {

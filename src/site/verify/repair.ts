@@ -140,9 +140,9 @@ export async function restoreBlocks(run: LinkRun, own: VersionRecord, other: Ver
     const session = new WriteSession(context, { classId, quorum: bucket.writeQuorum });
     try {
       await fetcher.store(session, other, { name, bytes });
-      await session.commit(async (guard, repairs) => {
+      await session.commit(async (guard) => {
         const expect = [{ kind: 'value', key: epochKey(classId), value: guard.epoch } as const];
-        return (await context.kv.commit({ expect, put: repairs }, call)).committed || 'layout-moved';
+        return (await context.kv.commit({ expect }, call)).committed || 'layout-moved';
       }, call);
     } finally {
       session.end();

@@ -316,7 +316,7 @@ test('a version whose old copies were lost after a move to another class is repl
     const { ref } = await context.blocks.write(context.blocks.seal([contentOf('moved')], classId), { quorum: 1 });
     const version = present((await findCurrent(kv, (await findBucket(kv, bucket)).record, 'moved')).current, 'it');
     const guard = await context.blocks.guard(classId);
-    await changeContent(kv, { version, content: { classId, blocks: [ref] }, guard, put: [] });
+    await changeContent(kv, { version, content: { classId, blocks: [ref] }, guard });
     sites.network.isolated.clear();
     await sites.inSync('b');
     expect(await sites.read('b', 'moved')).toEqual(contentOf('moved'));

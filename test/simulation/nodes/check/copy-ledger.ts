@@ -31,13 +31,6 @@ export type Block = {
   /** The number of records that refer to the block. */
   references: number;
   isInRepairQueue: boolean;
-  /**
-   * The volumes that have entered the block's copyset and have not been asked to put or keep it since. A move trusts a
-   * copy that such a volume lists, so a delete that was decided before can still remove it. The next scrub restores it.
-   */
-  readonly unfenced: Set<VolumeId>;
-  /** The volumes on which that has happened. */
-  readonly excused: Set<VolumeId>;
 };
 
 export type IndexedVolume = Volume & { has(address: BlockAddress): boolean };
@@ -134,10 +127,7 @@ export class CopyLedger {
     this.#layouts.set(layout.classId, layout);
     for (const block of blocks) {
       const old = before === undefined ? [] : copysetOf(before, block.address.name);
-      for (const id of this.copysetOf(block).filter((each) => !old.includes(each))) {
-        block.unfenced.add(id);
-        this.#note(block, `moves to ${id}`);
-      }
+      for (const id of this.copysetOf(block).filter((each) => !old.includes(each))) this.#note(block, `moves to ${id}`);
     }
     return blocks;
   }
@@ -150,14 +140,11 @@ export class CopyLedger {
 
   #fenced(address: BlockAddress, id: VolumeId, how: string): void {
     const block = this.#block(address);
-    block.unfenced.delete(id);
-    block.excused.delete(id);
     this.#note(block, `${id} ${how}`);
   }
 
   #deleted(address: BlockAddress, { volume, host }: Store): void {
     const block = this.#block(address);
-    if (block.unfenced.has(volume.id)) block.excused.add(volume.id);
     this.#world.tally.operated(block.references > 0 ? 'extra copy deleted' : 'garbage deleted');
     this.#note(block, `${volume.id} deleted on ${host}`);
     this.#check([block], `a delete on ${host}`);
@@ -171,12 +158,12 @@ export class CopyLedger {
   }
 
   #problemOf(block: Block): string | undefined {
-    const { address, isInRepairQueue, excused } = block;
+    const { address, isInRepairQueue } = block;
     const holders = this.holdersOf(block);
     const hosts = new Set(holders.map((id) => this.#stores.get(id)?.host));
     if (hosts.size < writeQuorum) return `is in use, but has copies only on [${[...hosts].join(', ')}]`;
     if (isInRepairQueue || this.#layoutOf(address).moving.has(partitionOf(address.name))) return undefined;
-    const missing = this.copysetOf(block).find((id) => !holders.includes(id) && !excused.has(id));
+    const missing = this.copysetOf(block).find((id) => !holders.includes(id));
     return missing && `is in use and is missing on volume ${missing}, but no repair is planned`;
   }
 
@@ -189,7 +176,7 @@ export class CopyLedger {
     const key = addressKey(address);
     const known = this.#blocks.get(key);
     if (known !== undefined) return known;
-    const block: Block = { address, references: 0, isInRepairQueue: false, unfenced: new Set(), excused: new Set() };
+    const block: Block = { address, references: 0, isInRepairQueue: false };
     this.#blocks.set(key, block);
     return block;
   }
