@@ -264,6 +264,14 @@ groups:
           summary: "Volume {{ $labels.volume }} has {{ $value | humanizePercentage }} free space"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetvolumenearlyfull
 
+      - alert: CopysetVolumesUnbalanced
+        expr: max by (job) (copyset_volumes_unbalanced) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The data of {{ $labels.job }} is not spread in proportion to capacity"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetvolumesunbalanced
+
       - alert: CopysetSpaceRunsOut
         expr: min by (job) (copyset_space_left_seconds) < 14 * 86400
         for: 1h

@@ -48,6 +48,7 @@ import { siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
 import { blocksHeld, estimateOfflineBlocks, volumeStatus } from './volume-status.ts';
+import { unbalancedVolumes } from './volume-weights.ts';
 import { followRepair } from './wait-for-repair.ts';
 
 /** A scrub that an operator requests runs without pauses, because the operator is waiting for the result. */
@@ -141,12 +142,14 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
   const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
   const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
+  const isOneDisk = await sharesOneDisk(storage, volumes, site);
+  const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
   const status = {
     ...judgeSafety({
       ...facts,
       linkDegradation: sites.degradation,
       copies: (buckets.length > 0 ? buckets : [parts.identity]).map(({ copies }) => copies),
-      sharesOneDisk: await sharesOneDisk(storage, volumes, site),
+      sharesOneDisk: isOneDisk,
     }),
     ...parts.identity,
     accountId: parts.account().accountId,
@@ -170,7 +173,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...(await replacementProblems(parts, options)),
   ];
   const ofCaches = [...mirrorWarnings(mirror, buckets), ...cacheTiers.flatMap(tierWarnings)];
-  const issues = [...storeIssues, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches];
+  const issues = [...storeIssues, ...unbalanced, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
 }
 

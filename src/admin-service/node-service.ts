@@ -18,6 +18,7 @@ import type { ServiceParts } from './service-parts.ts';
 import { listBackends } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
+import { checkFreeSpace } from './volume-status.ts';
 import { waitForAllMoves, waitUntilEmpty } from './wait-for-repair.ts';
 
 /** A hard disk can receive about this much while it also serves clients. */
@@ -114,6 +115,7 @@ async function changeMaintenance(
     for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, options);
     await site.refresh(options);
   };
+  await checkFreeSpace(storage, options);
   // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
   await mark(isOn);
   const without = site.nodes.flatMap(({ name, isInMaintenance }) =>
@@ -128,7 +130,7 @@ async function changeMaintenance(
   throw new CopysetError(
     'precondition_failed',
     `Without node ${node}, ${survival.nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
-      'Wait until the other nodes are up and out of maintenance, and `copyset status` says that the data is ' +
-      'safe. To stop it anyway, run `copyset node maintenance on` for the whole site.',
+      'Wait until the other nodes are up and out of maintenance, no volume is full, and `copyset status` says that ' +
+      'the data is safe. To stop it anyway, run `copyset node maintenance on` for the whole site.',
   );
 }

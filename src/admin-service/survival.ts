@@ -54,7 +54,8 @@ export async function survivalOf(
     const layout = await layouts.current(classId, call);
     stored.push(...holdersOfAll(layout));
     for (const copyset of distinct(layout.copysets)) {
-      const spare = spareNodes(available(copyset), nodeOf, writesSucceed(registry, copyset, writeQuorum));
+      const writable = available(copyset).filter((id) => registry.get(id)?.isFull !== true);
+      const spare = spareNodes(writable, nodeOf, writesSucceed(registry, copyset, writeQuorum));
       nodesForWrites = Math.min(nodesForWrites, spare);
     }
   }

@@ -1,5 +1,6 @@
 /** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
-import type { AddedVolume, AdminService, JobKind, NewVolume, VolumeStatus } from '../admin/contract.ts';
+import type { JobKind } from '../admin/contract.ts';
+import type { AddedVolume, NewVolume, VolumeService, VolumeSettings, VolumeStatus } from '../admin/volume-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { parseId, type VolumeId } from '../base/ids.ts';
@@ -15,12 +16,8 @@ import { sharesDiskWith } from '../storage/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { volumeStatus } from './volume-status.ts';
+import { reweight } from './volume-weights.ts';
 import { waitUntilEmpty } from './wait-for-repair.ts';
-
-type VolumeService = Pick<
-  AdminService,
-  'addVolume' | 'setVolume' | 'drainVolume' | 'retireVolume' | 'replaceVolume' | 'forgetVolume'
->;
 
 export const operatorReason = 'asked for by an operator';
 
@@ -30,7 +27,8 @@ export function volumeService(parts: ServiceParts): VolumeService {
     jobs.follow(jobs.start({ kind, volume, unit: 'blocks' }, work), options);
   return {
     addVolume: (input, options = {}) => addVolume(parts, input, options),
-    setVolume: ({ volume, kind }, options = {}) => setKind(parts, { volume, kind }, options),
+    setVolume: (input, options = {}) => setVolume(parts, input, options),
+    reweightVolumes: ({ volume }, options = {}) => reweightVolumes(parts, volume, options),
     drainVolume: ({ volume }, options) =>
       follow('drain', volume, (job) => emptyVolume(parts, { volume, state: 'draining' }, job), options),
     retireVolume: ({ volume }, options) =>
@@ -64,21 +62,33 @@ async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOpt
   };
 }
 
-async function setKind(
+async function setVolume(
   parts: ServiceParts,
-  { volume, kind }: { readonly volume: string; readonly kind: string },
+  { volume, kind, weight }: VolumeSettings,
   options: CallOptions,
 ): Promise<VolumeStatus> {
+  if (kind === undefined && weight === undefined)
+    throw new CopysetError('request.invalid', 'nothing to change: give a weight or a kind');
   const registered = findRegistered(parts.storage, volume);
   const { id } = registered.entry;
+  const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
   await changeVolumes(
     parts.storage.repair.kv,
-    (volumes) => volumes.filter((entry) => entry.id === id).map((entry) => ({ ...entry, kind })),
+    (volumes) => volumes.filter((entry) => entry.id === id).map((entry) => ({ ...entry, ...to })),
     options,
   );
-  registered.entry = { ...registered.entry, kind };
+  registered.entry = { ...registered.entry, ...to };
   await refreshLayouts(parts, options);
   return volumeStatus(parts.storage, parts.volumeMonitor, registered);
+}
+
+async function reweightVolumes(parts: ServiceParts, volume: string | undefined, options: CallOptions) {
+  const { storage, volumeMonitor } = parts;
+  await parts.site?.refresh(options);
+  await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
+  await refreshLayouts(parts, options);
+  const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
+  return Promise.all(active.map((registered) => volumeStatus(storage, volumeMonitor, registered)));
 }
 
 async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {

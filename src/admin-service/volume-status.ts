@@ -4,6 +4,7 @@ import { volumeNames } from '../admin/volume-names.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { partitionCount } from '../base/block-name.ts';
 import { deadline } from '../base/clock.ts';
+import { throwIfBug } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { kindOf } from '../catalog/records/volume-entry.ts';
 import { engineCopiesOf, isUrl } from '../config/volume-location.ts';
@@ -41,6 +42,7 @@ export async function volumeStatus(
     ...(registered.node === undefined ? {} : { node: registered.node }),
     domain: entry.domain.join('/'),
     weight: entry.weight,
+    ...(entry.isWeightChosen && { isWeightChosen: true }),
     kind: kindOf(entry),
     state,
     isLost: isLost(entry),
@@ -48,6 +50,16 @@ export async function volumeStatus(
     ...usage,
     engineCopies: engineCopiesOf(entry.path),
   };
+}
+
+/** Asks the available volumes whether they are full, as `volumeStatus` does. */
+export async function checkFreeSpace({ registry, repair, context }: Storage, options: CallOptions): Promise<void> {
+  using limit = deadline(repair.clock, statusTimeoutMs, 'the free space of the volumes', options);
+  const check = async (registered: RegisteredVolume) => {
+    const usage = await registered.volume?.usage(limit).catch(throwIfBug);
+    if (usage !== undefined) registered.isFull = isFull(registered, usage, context.bucketDefaults.blockBytes);
+  };
+  await Promise.all(registry.all().flatMap((registered) => (registered.isOffline ? [] : check(registered))));
 }
 
 /** In a site, the name of a disk begins with its node, as in `node2/disk1`. */

@@ -53,6 +53,7 @@ const path = v.pipe(
 );
 const policy = v.pipe(text, v.description('A policy document, as JSON text.'));
 const copies = whole(1, 5);
+const weight = v.optional(v.pipe(v.number(), v.minValue(0.001), v.maxValue(1e6)));
 
 const version = { bucket, key: text, versionId: maybeText };
 const bucketSettings = { writeQuorum: copies, blockBytes: whole(1), md5Etags: flag };
@@ -79,10 +80,19 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   addVolume: {
     ...change,
     summary: 'Add a volume',
-    input: { path, weight: whole(1, 1e6), domain: v.optional(domain), kind: v.optional(kind), allowUnbalanced: flag },
+    input: { path, weight, domain: v.optional(domain), kind: v.optional(kind), allowUnbalanced: flag },
     needsAdministrator: true,
   },
-  setVolume: { ...change, summary: 'Change the kind of storage of a volume', input: { volume, kind } },
+  setVolume: {
+    ...change,
+    summary: 'Change the weight or the kind of storage of a volume',
+    input: { volume, kind: v.optional(kind), weight },
+  },
+  reweightVolumes: {
+    ...change,
+    summary: 'Make the weights of the volumes proportional to their capacities',
+    input: { volume: v.optional(volume) },
+  },
   drainVolume: { ...job, summary: 'Move all blocks of a volume to other volumes', input: { volume } },
   retireVolume: { ...job, summary: 'Stop using a volume, and restore its blocks from other copies', input: { volume } },
   replaceVolume: {

@@ -47,7 +47,7 @@ function farEnd(): FarEnd {
       calls.push(input);
       throw new CopysetError('volume.foreign', 'another store', { details: { path: '/x' } });
     },
-    setVolume: refuse,
+    ...{ setVolume: refuse, reweightVolumes: refuse },
     drainVolume: jobs,
     retireVolume: jobs,
     replaceVolume: jobs,

@@ -50,6 +50,7 @@ const service: AdminService = {
   },
   ...({} as EdgeService),
   setVolume: recorded(volume('a')),
+  reweightVolumes: recorded([volume('a')]),
   drainVolume: recordedJob(draining),
   retireVolume: () => each([progress({ kind: 'retire', state: 'failed', error: 'no room elsewhere' })]),
   replaceVolume: () => each([progress({ kind: 'replace', state: 'done' })]),
@@ -187,7 +188,7 @@ describe('status', () => {
 describe('volume', () => {
   test('ls prints a table, or JSON lines', async () => {
     expect((await run('volume ls')).out.split('\n')[0]).toMatch(
-      /^VOLUME +STATE +KIND +BLOCKS +LIVE +USED +FREE +DOMAIN +ID +PATH$/,
+      /^VOLUME +STATE +KIND +BLOCKS +LIVE +USED +FREE +WEIGHT +DOMAIN +ID +PATH$/,
     );
     expect(jsonLines((await run('volume ls', false)).out)).toEqual(status.volumes);
   });

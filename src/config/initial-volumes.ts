@@ -1,6 +1,6 @@
 /** The `volumes` option: how many volumes to create in the data directory, or a list of paths. */
 
-import { domain, integer, path, storageKind, type ValueType } from './value.ts';
+import { domain, integer, path, storageKind, type ValueType, volumeWeight as weight } from './value.ts';
 import { isUrl } from './volume-location.ts';
 
 /**
@@ -24,7 +24,6 @@ export function placesOf(volumes: InitialVolumes): readonly VolumeSpec[] {
 
 const maxVolumes = 256;
 const volumeCount = integer(0, maxVolumes);
-const weight = integer(1, 1_000_000);
 
 export const initialVolumes: ValueType<InitialVolumes> = {
   form: `0..${maxVolumes}|PATH,...`,

@@ -27,7 +27,6 @@ import {
   bytes,
   cacheUrls,
   catalogUrl,
-  domain,
   duration,
   hostName,
   integer,
@@ -39,10 +38,10 @@ import {
   patterns,
   regionName,
   secretKey,
-  storageKind,
   switchValue,
   type ValueType,
 } from './value.ts';
+import { volumeOptions } from './volume-options.ts';
 
 const day = 86_400_000;
 
@@ -213,12 +212,7 @@ export const options = {
     20_000,
     'how long running requests may take to finish after the server was told to stop; new requests are refused',
   ),
-  weight: optional(integer(1, 1_000_000), 'capacity of the new volume relative to the others; 1 by default'),
-  domain: optional(domain, 'location of the new volume; volumes that share leading names can fail together'),
-  kind: optional(
-    storageKind,
-    'kind of storage for placement rules, such as `nvme`; by default `disk`, or the scheme of the URL',
-  ),
+  ...volumeOptions,
   allowUnbalanced: option(switchValue, false, 'accept that the new volume stores much more than its share'),
   config: optional(path, 'configuration file of the server (YAML); other commands find its store with it'),
   data: optional(anyText('SIZE'), 'data to plan for, without replicas: `3PB`'),

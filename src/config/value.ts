@@ -182,6 +182,12 @@ export function integer(min: number, max: number): ValueType<number> {
   };
 }
 
+export const volumeWeight: ValueType<number> = {
+  form: '0.001..1000000',
+  read: (text) => (/^\d{1,7}(\.\d{1,9})?$/.test(text) ? within(Number(text), 0.001, 1_000_000) : undefined),
+  print: String,
+};
+
 export function bytes(min: number, max: number): ValueType<number> {
   return inUnits(byteUnits, { min, max }, decimalByteUnits);
 }

@@ -1,6 +1,7 @@
 /** The location of a volume is either a directory or the URL of a storage engine, such as S3 or HDFS. */
 import { resolve } from 'node:path';
 import { CopysetError } from '../base/errors.ts';
+import { GiB } from '../base/units.ts';
 
 export function isUrl(location: string): boolean {
   return /^[a-z0-9]+:\/\//.test(location);
@@ -23,6 +24,13 @@ function serversOf(location: string): readonly string[] {
 export function shareEngine(left: string, right: string): boolean {
   const servers = serversOf(right);
   return serversOf(left).some((server) => servers.includes(server));
+}
+
+/** The bytes that the parameter `capacity` allows a volume in a storage engine to use. Undefined if it has none. */
+export function configuredCapacityOf(location: string): number | undefined {
+  const given = isUrl(location) ? new URLSearchParams(location.split('?')[1]).get('capacity') : null;
+  const bytes = Math.floor(Number(given) * GiB);
+  return Number.isSafeInteger(bytes) && bytes > 0 ? bytes : undefined;
 }
 
 const maxEngineCopies = 10;

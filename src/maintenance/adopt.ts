@@ -1,6 +1,6 @@
 /** Adds a volume to the store: an empty directory, a volume that was removed, or a known one that was offline. */
 
-import type { NewVolume } from '../admin/contract.ts';
+import type { NewVolume } from '../admin/volume-service.ts';
 import { type CallOptions, throwIfAborted } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -18,6 +18,7 @@ import { domainInSite, refuseOverload } from '../storage/failure-domain.ts';
 import { entryOf } from '../storage/prepare-store.ts';
 import type { Storage } from '../storage/storage.ts';
 import { refuseMissingDisk, volumeAnswerTimeoutMs } from '../storage/volumes/volumes.ts';
+import { measureVolumes, weighNewVolumes } from '../storage/weights.ts';
 import type { Duties } from './duties.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
@@ -39,7 +40,7 @@ export type AdoptContext = {
   readonly node?: string | undefined;
 };
 
-/** A volume to add. If it `replaces` another volume, it inherits that volume's weight and failure domain. */
+/** A volume to add. If it `replaces` another volume, it inherits that volume's failure domain and a chosen weight. */
 export type AdoptedVolume = NewVolume & { readonly replaces?: VolumeId };
 
 /** Creates or opens the volume and builds its catalog entry. The volume is not added to any layout yet. */
@@ -79,7 +80,7 @@ export async function adoptVolume(
     );
   }
   try {
-    const entry = newEntry(adoptContext, known, input);
+    const entry = await weigh(adoptContext, { entry: newEntry(adoptContext, known, input), volume }, options);
     // A volume that was not active needs no position, because its blocks are compared when partitions move to it.
     if (before?.state === 'active') await positions.opened([volume], options);
     else await positions.forget(known.id, options);
@@ -126,7 +127,7 @@ function newEntry(
   const replaced = input.replaces && registry.get(input.replaces)?.entry;
   const previous = replaced ?? registry.get(known.id)?.entry;
   const configured = places.find(({ path }) => absoluteLocation(path) === known.path);
-  const weight = input.weight ?? previous?.weight ?? configured?.weight;
+  const weight = input.weight ?? (previous === undefined ? configured?.weight : chosenWeightOf(previous));
   const previousDomain = previous?.domain.join('/').replace(previous.id, known.id);
   const domain = input.domain ?? previousDomain ?? configured?.domain ?? domainOfEngine(known.path, registry.all());
   const kind = input.kind ?? previous?.kind ?? configured?.kind;
@@ -137,9 +138,31 @@ function newEntry(
   const site = node === undefined ? undefined : { node, own: directory.local, others };
   const place = { weight, kind, domain: site === undefined ? domain : domainInSite(known, domain, site) };
   const entry = entryOf(known, repair.clock, place, domains);
-  if (previous === undefined && input.allowUnbalanced !== true)
-    refuseOverload(context.bucketDefaults.copies, [...others, entry], entry);
+  if (previous !== undefined) return { ...entry, weight: weight ?? previous.weight };
+  // The check counts volumes, not bytes. Otherwise it would refuse a second small disk for a node that has too little.
+  const counted = others.map((other) => (other.capacityBytes === undefined ? other : { ...other, weight: 1 }));
+  if (input.allowUnbalanced !== true) refuseOverload(context.bucketDefaults.copies, [...counted, entry], entry);
   return entry;
+}
+
+function chosenWeightOf({ weight, isWeightChosen }: VolumeEntry): number | undefined {
+  return isWeightChosen ? weight : undefined;
+}
+
+/** Derives the weight of the volume from its capacity, unless an operator has chosen one. */
+async function weigh(
+  { storage: { registry, repair }, node }: AdoptContext,
+  added: OpenVolume,
+  options: CallOptions,
+): Promise<VolumeEntry> {
+  const neighbors = registry
+    .all()
+    .filter(({ entry, isOffline, isOnOtherNode }) => entry.state === 'active' && !isOffline && !isOnOtherNode)
+    .filter(({ entry }) => entry.id !== added.entry.id);
+  const here = [added, ...neighbors].map(({ entry, volume }) => ({ entry, volume, node }));
+  const measured = await measureVolumes(here, repair.clock, options);
+  const existing = registry.all().map(({ entry }) => entry);
+  return weighNewVolumes(measured.slice(0, 1), existing, measured.slice(1))[0] as VolumeEntry;
 }
 
 /**

@@ -20,6 +20,7 @@ import { type AdoptedVolume, adoptVolume, removeVolume, reopenVolumes } from './
 import { Collection } from './collection.ts';
 import { cutRound } from './cut-tensors.ts';
 import type { Duties } from './duties.ts';
+import { freeSpaceRound } from './free-space.ts';
 import { maintainJournals } from './journal-monitor.ts';
 import { JournalScrubber } from './journal-scrubber.ts';
 import { moveRound } from './move-buckets.ts';
@@ -83,6 +84,7 @@ const memoryPauseMs = 2_000;
 const diskSpacePauseMs = 1_000;
 /** How often to check whether a scrub is due. */
 const scrubPauseMs = 1_000;
+const freeSpacePauseMs = 5_000;
 /** The change log retains this many revisions, plus any older ones that a reader still needs. */
 const retainedChanges = 100_000;
 const retainedChangesWhenFull = 1_000;
@@ -123,6 +125,7 @@ export async function startBackgroundJobs(options: BackgroundOptions, call: Call
   const collection = startCoordinatorJobs(options, startJob);
   startJob('journal monitor', journalPauseMs, (signal) => maintainJournals({ storage, catalog, log }, signal));
   const scrubbing = startScrubbing(options, startJob);
+  startJob('removal of moved copies', freeSpacePauseMs, (signal) => freeSpaceRound(storage, signal));
   const { metrics, scrubPeriodMs: periodMs } = options;
   const journalScrubber = new JournalScrubber({ catalog, jobs, clock, log, metrics, periodMs });
   startJob('journal scrubber', scrubPauseMs, (signal) => journalScrubber.round(signal));

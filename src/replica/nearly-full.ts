@@ -17,6 +17,6 @@ export async function isAnyVolumeNearlyFull({ clock, registry }: Volumes, option
   return usages.some((usage) => usage.status === 'fulfilled' && isNearlyFull(usage.value));
 }
 
-function isNearlyFull({ usedBytes, freeBytes }: VolumeUsage): boolean {
+export function isNearlyFull({ usedBytes, freeBytes }: VolumeUsage): boolean {
   return freeBytes < Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
 }

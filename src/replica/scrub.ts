@@ -19,7 +19,7 @@ import { isMisdated } from '../base/clock.ts';
 import { type CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
-import { copysetOf } from '../layout/layout.ts';
+import { copysetOf, holdersOf } from '../layout/layout.ts';
 import { readWholeBlock } from '../volume/read-block.ts';
 import type { BlockStat, Volume } from '../volume/volume.ts';
 import type { InventoryItem } from './inventory.ts';
@@ -121,6 +121,23 @@ export async function compareWithLayout(context: ScrubContext, options: CallOpti
     else if (extra.length > 0) await removeExtras(context, { item, extra }, options);
   }
   return missing;
+}
+
+/**
+ * Deletes the copies that have moved away from a volume whose space is needed, without waiting for a scrub or for the
+ * grace period. A request that still looks for such a copy finds the block in its new copyset.
+ */
+export async function removeMovedCopies(
+  context: ScrubContext,
+  volume: Volume,
+  options: CallOptions = {},
+): Promise<void> {
+  const hurried = { ...context, graceMs: Number.NEGATIVE_INFINITY };
+  for await (const item of context.inventory.scanOf([volume], { from: 0, to: partitionCount }, options)) {
+    const layout = await context.layouts.current(item.address.classId, options);
+    if (holdersOf(layout, item.address.name).includes(volume.id)) continue;
+    await removeExtras(hurried, { item, extra: [volume.id] }, options);
+  }
 }
 
 async function removeExtras(

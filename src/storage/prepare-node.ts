@@ -41,6 +41,7 @@ import {
   writeStoreEntry,
 } from './prepare-store.ts';
 import type { Storage } from './storage.ts';
+import { measureVolumes, weighNewVolumes } from './weights.ts';
 
 export type NodePreparation = StoreSettings & {
   readonly own: DirectoryOptions;
@@ -106,7 +107,9 @@ async function createEngineVolumes(kv: Kv, directory: StoreDirectory, { own, nod
   await makeFirstVolumes(directory, { ...own, initialVolumes: places.filter(({ path }) => isUrl(path)) });
   const disks = plannedVolumes(own.initialVolumes).filter(({ path }) => !isUrl(path));
   const engines = directory.known.filter(({ path }) => isUrl(path));
-  await writeFirstVolumes(kv, firstEntries(engines, places, own.clock, { node, own: disks, others: [] }));
+  const entries = firstEntries(engines, places, own.clock, { node, own: disks, others: [] });
+  const measured = entries.map((entry) => ({ entry }));
+  await writeFirstVolumes(kv, weighNewVolumes(measured, []));
 }
 
 /**
@@ -160,9 +163,15 @@ export async function addFirstVolumes(
   });
   const opened = await Promise.all(entries.map((entry) => directory.open(entry)));
   for (const [at, entry] of entries.entries()) registry.set(entry, opened[at]);
-  // Another node may have added the same volumes, if they are on a shared file system.
-  const add = () =>
-    changeManyVolumes(kv, (listed) => entries.filter(({ id }) => !listed.some((each) => each.id === id)));
+  const measured = await measureVolumes(
+    entries.map((entry, at) => ({ entry, node, volume: opened[at] })),
+    own.clock,
+  );
+  // The weights depend on those of the nodes that have joined by now. Another node may also have added the same
+  // volumes, if they are on a shared file system.
+  const missing = (listed: readonly VolumeEntry[]) =>
+    weighNewVolumes(measured, listed).filter(({ id }) => !listed.some((each) => each.id === id));
+  const add = () => changeManyVolumes(kv, missing);
   const isTransient = (error: unknown) => isCopysetError(error, 'conflict');
   await retry(add, { policy: whileOthersJoin, clock: own.clock, random: own.random, isTransient, isOver: () => false });
   await directory.markInitialised();

@@ -21,6 +21,7 @@ import type { StoreDirectory } from './directory/store-directory.ts';
 import type { KnownVolume } from './directory/store-file.ts';
 import { domainInSite, domainOf, refuseUnbalanced, type SitePlace } from './failure-domain.ts';
 import type { Storage } from './storage.ts';
+import { measureVolumes, weighNewVolumes } from './weights.ts';
 
 /** Settings of a new store. They cannot be changed later. */
 export type StoreSettings = {
@@ -82,7 +83,12 @@ export async function prepareStore(preparation: Preparation): Promise<StoreEntry
   const volumes = firstEntries(directory.known, places, clock);
   const storedCopies = copies ?? copiesFor(volumes);
   refuseUnbalanced(storedCopies, volumes);
-  await writeFirstVolumes(kv, volumes);
+  const open = async (entry: VolumeEntry) => ({
+    entry,
+    volume: isUrl(entry.path) ? undefined : await directory.open(entry),
+  });
+  const measured = await measureVolumes(await Promise.all(volumes.map(open)), clock);
+  await writeFirstVolumes(kv, weighNewVolumes(measured, []));
   const entry = await writeStoreEntry(kv, { id: directory.storeId, copies: storedCopies, nameHash }, clock);
   await directory.markInitialised();
   return entry;
@@ -180,16 +186,17 @@ export type VolumePlace = {
 
 /**
  * Builds the catalog entry of a volume. If no domain is given, the volume becomes its own disk-level failure domain, on
- * the same node as the other volumes.
+ * the same node as the other volumes. If no weight is given, it is 1 until `weighNewVolumes` derives it.
  */
 export function entryOf(
   { id, path }: KnownVolume,
   clock: Clock,
-  { weight = 1, domain = id, kind }: VolumePlace = {},
+  { weight, domain = id, kind }: VolumePlace = {},
   others: readonly DomainPath[] = [],
 ): VolumeEntry {
   const addedAtMs = Math.floor(clock.wallMs());
-  return { id, path, state: 'active', weight, domain: domainOf(domain, others), addedAtMs, kind };
+  const chosen = weight === undefined ? { weight: 1 } : { weight, isWeightChosen: true };
+  return { id, path, state: 'active', ...chosen, domain: domainOf(domain, others), addedAtMs, kind };
 }
 
 /** Loads the volumes that the catalog knows and opens them, except lost ones. */

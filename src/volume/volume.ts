@@ -55,6 +55,8 @@ export type VolumeUsage = {
   readonly freeBytes: number;
   /** Identifies the file system on this machine, if there is one. Volumes on one file system share its free space. */
   readonly device?: string | undefined;
+  /** The size of that file system. */
+  readonly totalBytes?: number | undefined;
 };
 
 /** Selects up to `limit` addresses that sort after `after`, optionally from a single partition. */

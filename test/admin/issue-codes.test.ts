@@ -13,7 +13,6 @@ const untested: readonly string[] = [
   'data.undo_incomplete',
   'data.lifecycle_behind',
   'volume.offline',
-  'volume.full',
   'volume.too_few',
   'volume.kind_missing',
   'volume.failing',

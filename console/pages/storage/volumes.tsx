@@ -5,7 +5,7 @@ import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '..
 import { withVolumeNames } from '../../../src/admin/volume-names.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { printBytes } from '../../../src/command/print.ts';
-import { type FollowedJob, streamAdmin } from '../../api/admin.ts';
+import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionMenu } from '../../ui/actions.tsx';
@@ -38,11 +38,17 @@ type Props = StorageProps & { readonly volumes: readonly VolumeStatus[]; readonl
 
 export function Volumes({ volumes, showsPaths, ...props }: Props) {
   const sorted = volumes.toSorted((left, right) => left.name.localeCompare(right.name, 'en', { numeric: true }));
+  const areEqual = props.store.volumes.every(({ weight }) => weight === volumes[0]?.weight);
   return (
     <ul className="volumes">
       {sorted.map((volume) => {
         const { id, name, path, kind, blocks, state, isLost, reason } = volume;
-        const details = [showsPaths && path, kind !== 'disk' && kind, counted(blocks, 'block')];
+        const details = [
+          showsPaths && path,
+          kind !== 'disk' && kind,
+          counted(blocks, 'block'),
+          !areEqual && `weight ${volume.weight}`,
+        ];
         // A node's card says once what concerns all its disks.
         const isUp = props.store.nodes?.find((node) => node.name === volume.node)?.state === 'up';
         const needsReason = state !== 'draining' && (showsPaths || (isUp && state !== 'drained'));
@@ -142,12 +148,49 @@ function actionsOn(volume: VolumeStatus, { store, job }: StorageProps): Action[]
       ),
     }),
   );
-  return simple.toSpliced(2, 0, {
+  const weigh: Action = {
+    id: `weight:${id}`,
+    label: 'Change weight',
+    needs: { action: 'admin:setVolume' },
+    applies: state === 'active' || state === 'full',
+    dialog: (onClose) => <WeightDialog volume={volume} onClose={onClose} />,
+  };
+  return [...simple, weigh].toSpliced(2, 0, {
     id: `replace:${id}`,
     label: 'Replace',
     needs: { action: 'admin:replaceVolume' },
     dialog: (onClose) => <ReplaceDialog volume={volume} store={store} job={job} onClose={onClose} />,
   });
+}
+
+function WeightDialog({ volume, onClose }: Pick<ReplaceProps, 'volume' | 'onClose'>) {
+  const { id, name, isWeightChosen } = volume;
+  const [weight, setWeight] = useInputState(isWeightChosen ? String(volume.weight) : '');
+  const run = () =>
+    weight === ''
+      ? callAdmin('reweightVolumes', { volume: id })
+      : callAdmin('setVolume', { volume: id, weight: Number(weight) });
+  return (
+    <ActionDialog
+      title={`Change the weight of volume ${name}`}
+      label="Change weight"
+      command={weight === '' ? sh`copyset volume reweight ${name}` : sh`copyset volume set ${name} --weight ${weight}`}
+      isDisabled={weight !== '' && !(Number(weight) > 0)}
+      run={run}
+      onClose={onClose}
+    >
+      <Text>
+        A volume stores data in proportion to its weight, which is {volume.weight} now. Data moves in the background.
+      </Text>
+      <TextInput
+        label="Weight"
+        description="If you leave it empty, all volumes without a weight of your choice get one by their capacity."
+        value={weight}
+        onChange={setWeight}
+        data-autofocus
+      />
+    </ActionDialog>
+  );
 }
 
 type ReplaceProps = StorageProps & { readonly volume: VolumeStatus; readonly onClose: () => void };
@@ -168,8 +211,8 @@ function ReplaceDialog({ volume, store, job, onClose }: ReplaceProps) {
       onClose={onClose}
     >
       <Text>
-        The new volume gets {describeContents(volume)}, and the failure domain and weight of the old one. The store then
-        forgets the old volume.
+        The new volume gets {describeContents(volume)}, and the failure domain of the old one. The store then forgets
+        the old volume.
       </Text>
       {isAdministrator && (
         <TextInput

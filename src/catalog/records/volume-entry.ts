@@ -1,7 +1,16 @@
 /** A volume: its location and its state. */
 import type { VolumeId } from '../../base/ids.ts';
 import type { DomainPath } from '../../layout/layout.ts';
-import { enumField, type FieldCodec, floatField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import {
+  enumField,
+  type FieldCodec,
+  flagField,
+  floatField,
+  idField,
+  listField,
+  textField,
+  uintField,
+} from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -29,6 +38,10 @@ const fields = {
   scrubbedAtMs: optional(8, uintField),
   /** The kind of storage, if an operator chose a name. */
   kind: optional(9, textField),
+  /** The capacity from which the weight was derived, if it was. */
+  capacityBytes: optional(10, uintField),
+  /** Whether an operator chose the weight. */
+  isWeightChosen: optional(11, flagField),
 };
 
 export type VolumeEntry = RecordOf<typeof fields>;

@@ -44,6 +44,7 @@ export const volumeColumns: readonly Column<VolumeStatus>[] = [
   { head: 'LIVE', cell: ({ liveBytes }) => printBytes(liveBytes), right: true },
   { head: 'USED', cell: ({ usedBytes }) => printBytes(usedBytes), right: true },
   { head: 'FREE', cell: ({ freeBytes }) => printBytes(freeBytes), right: true },
+  { head: 'WEIGHT', cell: ({ weight, isWeightChosen }) => `${weight}${isWeightChosen ? ' (set)' : ''}`, right: true },
   { head: 'DOMAIN', cell: ({ domain }) => domain },
   { head: 'ID', cell: ({ id }) => id },
   { head: 'PATH', cell: ({ path, reason }) => (reason === undefined ? path : `${path} (${reason})`) },

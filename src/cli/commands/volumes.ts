@@ -66,14 +66,31 @@ const volumeDrain = defineCommand({
 
 const volumeSet = defineCommand({
   name: 'volume set',
-  text: 'change the kind of a volume, which placement rules refer to',
+  text: 'change the weight of a volume, or its kind, which placement rules refer to',
   arguments: [{ name: 'volume', text: 'name from `volume ls`, path or id' }],
-  options: ['kind', 'dir', 'json'],
-  run: async ({ args: [volume = ''], options: { dir, kind } }, { connect, output }) => {
-    if (kind === undefined) throw new CopysetError('request.invalid', 'nothing to change: use --kind');
+  options: ['weight', 'kind', 'dir', 'json'],
+  run: async ({ args: [volume = ''], options: { dir, weight, kind } }, { connect, output }) => {
+    if (kind === undefined && weight === undefined)
+      throw new CopysetError('request.invalid', 'nothing to change: use --weight or --kind');
     const service = connect(dir);
     const { id } = await findVolume(service, volume);
-    output.rows([await service.setVolume({ volume: id, kind })], volumeColumns);
+    output.rows(
+      [await service.setVolume({ volume: id, ...(weight && { weight }), ...(kind && { kind }) })],
+      volumeColumns,
+    );
+    return exitCodes.ok;
+  },
+});
+
+const volumeReweight = defineCommand({
+  name: 'volume reweight',
+  text: 'spread the data in proportion to the capacities of the volumes; weights that you have set stay',
+  arguments: [{ name: 'volume', text: 'a volume whose weight should follow its capacity again', optional: true }],
+  options: ['dir', 'json'],
+  run: async ({ args: [volume], options }, { connect, output }) => {
+    const service = connect(options.dir);
+    const input = volume === undefined ? {} : { volume: (await findVolume(service, volume)).id };
+    output.rows(await service.reweightVolumes(input), volumeColumns);
     return exitCodes.ok;
   },
 });
@@ -161,6 +178,7 @@ export const volumeCommands: readonly Command[] = [
   volumeAdd,
   volumeDrain,
   volumeSet,
+  volumeReweight,
   volumeRetire,
   volumeReplace,
   volumeForget,

@@ -188,7 +188,11 @@ function defineVolumes(gauge: StatusGauge): void {
   each('used_bytes', 'Bytes that the volume uses, including deleted blocks.', ({ usedBytes }) => usedBytes);
   each('live_bytes', 'Bytes in blocks that are not deleted.', ({ liveBytes }) => liveBytes);
   each('capacity_bytes', 'Used and free bytes.', ({ usedBytes, freeBytes }) => usedBytes + freeBytes);
+  each('weight', 'Share of the data, relative to the other volumes.', ({ weight }) => weight);
   each('blocks', 'Number of blocks.', ({ blocks }) => blocks);
+  gauge('copyset_volumes_unbalanced', '1 if `copyset volume reweight` would gain space.', ({ issues = [] }) => [
+    { value: Number(issues.some(({ code }) => code === 'volume.unbalanced')) },
+  ]);
   gauge('copyset_volume_state', 'Always 1; the state is in the label.', ({ volumes }) =>
     volumes.map(({ id, state, node }) => ({ value: 1, labels: { volume: id, state, ...(node && { node }) } })),
   );
