@@ -46,7 +46,7 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     expect([about, message]).toEqual([{ node: 'wrong' }, expect.stringContaining('365 days ahead of the other nodes')]);
     expect(await Promise.all([wrong, b, c].map(readiness))).toEqual([503, 200, 200]);
     await expect.poll(() => coordinatorAt(b), waiting).toMatch(/^[bc]$/);
-    await runPass(b.client, b.status);
+    await runPass(b.client, () => b.status());
     expect((await sameError.ask({ method: 'DELETE', target: `/${bucket}/key` })).status).toBe(503);
     expect(await countDated(b.client)).toEqual(untouched);
     expect((await copyset('doctor', '--dir', b.directory, '--catalog', catalog)).out).toContain('clock of node wrong');
@@ -63,7 +63,7 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     expect((await untilReported('clock.ahead', alone.directory)).message).toContain('too few nodes');
     clock.set(365 * 24);
     using aloneClient = clientOf(alone);
-    await runPass(aloneClient, alone.status);
+    await runPass(aloneClient, () => alone.status());
     expect((await aloneClient.ask({ method: 'DELETE', target: retained })).status).toBe(403);
 
     const second = await site.start('b', { args });
