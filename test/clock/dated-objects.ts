@@ -8,7 +8,7 @@ import { versionIdIn } from './version-writer.ts';
 export const waiting = { timeout: 60_000, interval: 100 };
 export const bucket = 'dated';
 
-async function configure(client: S3Client, what: string, xml: string): Promise<void> {
+export async function configure(client: S3Client, what: string, xml: string): Promise<void> {
   const body = Buffer.from(xml);
   const headers = [['content-md5', createHash('md5').update(body).digest('base64')]] as const;
   const answer = await client.ask({ method: 'PUT', target: `/${bucket}?${what}=`, body, headers });

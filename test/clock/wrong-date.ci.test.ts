@@ -1,16 +1,22 @@
 /** A single server that starts with a date that is a year off. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { describeClient } from '../clients/support/presence.ts';
+import { hookArn } from '../events/receiver.ts';
 import { followAdvice, remedyByHand, untilReported } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
-import { bucket, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
+import { bucket, configure, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
 import { FakeClock, type FakeTime, findFakeTime } from './fake-clock.ts';
 
 const yearHours = 365 * 24;
+/** The receiver does not exist, so events keep waiting. */
+const webhook = ['--webhooks', 'hook=http://127.0.0.1:1'];
+const notification = `<NotificationConfiguration><QueueConfiguration><Queue>${hookArn}</Queue>
+  <Event>s3:ObjectCreated:*</Event></QueueConfiguration></NotificationConfiguration>`;
 
 async function newServer(fakeTime: FakeTime) {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-date-'));
@@ -24,7 +30,7 @@ async function newServer(fakeTime: FakeTime) {
   const startAt = async (aheadHours: number) => {
     await stop();
     clock.set(aheadHours);
-    const dev = await whenReady(launchDev(directory, [], { under: clock.under }));
+    const dev = await whenReady(launchDev(directory, webhook, { under: clock.under }));
     running = { dev, client: new S3Client({ ...dev.ready, wallMs: () => clock.wallMs() }) };
     return { client: running.client, status: () => dev.status(), metrics: dev.ready.metrics };
   };
@@ -36,6 +42,7 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     const { directory, clock, startAt } = await newServer(fakeTime);
     const first = await startAt(0);
     await createDatedBucket(first.client);
+    await configure(first.client, 'notification', notification);
     const retained = await writeDated(first.client, 'right');
 
     const back = await startAt(-yearHours);
@@ -51,7 +58,8 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     expect(await countDated(client)).toEqual({ objects: 2, versions: 4, uploads: 2 });
     expect((await client.ask({ method: 'DELETE', target: retained })).status).toBe(403);
     await client.put(bucket, 'ahead', Buffer.from('requests continue'));
-    expect([(await status()).problems, (await fetch(`${metrics}/readyz`)).status]).toEqual([[], 200]);
+    expect((await fetch(`${metrics}/readyz`)).status).toBe(200);
+    expect(await status()).toMatchObject({ safety: 'safe', webhooks: [{ dropped: 0 }] });
     expect(await (await fetch(`${metrics}/metrics`)).text()).toContain('\ncopyset_date_unconfirmed 1\n');
     const today = new Date().toISOString().slice(0, 10);
     expect(await copyset('clock', 'confirm', today, '--dir', directory)).toMatchObject({
