@@ -1,4 +1,5 @@
 /** The actions that policies allow or deny, and the condition keys that policies can test. */
+import type { StepBudget } from './step-budget.ts';
 import { type TagKey, type TagValues, tagKeyOf } from './tag-keys.ts';
 
 /** The action names of S3, as used in policies. */
@@ -129,9 +130,14 @@ export const unread = Symbol('unread');
 /** Returns the value of a condition key for one request, or undefined if the request has no such value. */
 export type RequestContext = {
   (key: ContextKey): string | readonly string[] | typeof unread | undefined;
-  /** Counts the work of comparisons, and throws if there is too much of it (see session-steps.ts). */
-  readonly spend?: (steps: number) => void;
+  /** All contexts of one request share one budget. Without it, each decision has a budget of its own. */
+  readonly steps?: StepBudget | undefined;
 };
+
+/** Returns a context of the same request that has other values. */
+export function withValues({ steps }: RequestContext, read: (key: ContextKey) => ReturnType<RequestContext>) {
+  return Object.assign((key: ContextKey) => read(key), { steps });
+}
 
 export const emptyContext: RequestContext = () => undefined;
 

@@ -14,6 +14,9 @@ export type Condition = { readonly key: ContextKey; readonly holds: (context: Re
 /** Prepares the comparison with one value of the policy. Undefined if the value is not valid for the operator. */
 type Comparison = (wanted: string) => ((given: string, context: RequestContext) => boolean) | undefined;
 
+/** What a comparison or a variable costs besides its characters. */
+const stepsPerCall = 10;
+
 const comparisons: Readonly<Record<string, Comparison>> = {
   StringEquals: (wanted) => (given, context) => substitute(wanted, context) === given,
   StringEqualsIgnoreCase: (wanted) => (given, context) =>
@@ -77,6 +80,7 @@ function arnLike(wanted: string): ReturnType<Comparison> {
   const patterns = arnParts(wanted);
   if (patterns.length !== 6) return undefined;
   return (given, context) => {
+    context.steps?.spend(stepsPerCall * given.length);
     const parts = arnParts(given);
     return parts.length === 6 && patterns.every((each, at) => matchesPattern(each, parts[at] as string, context));
   };
@@ -116,7 +120,7 @@ export function parseCondition(
     if (given === unread) return undefined;
     if (given === undefined) return ifMissing;
     const passes = (value: string) => {
-      context.spend?.(tests.length * value.length);
+      context.steps?.spend(tests.length * (stepsPerCall + value.length));
       return tests.some((matches) => matches(value, context)) !== isNegated;
     };
     if (typeof given === 'string') return passes(given);
@@ -141,12 +145,7 @@ function nullCondition(key: ContextKey, values: readonly string[], refuse: (reas
   return { key, holds };
 }
 
-const anyText = -1;
-const anyCharacter = -2;
-/** A compiled pattern: a list of Unicode code points, with negative numbers for wildcards. */
-type Pattern = readonly number[];
-
-const variables = /\$\{([^}]*)\}/;
+const variables = /\$\{([^{}]*)\}/;
 
 /** Returns the condition key of each variable in the text, with undefined for each unsupported variable. */
 export function variablesIn(text: string): readonly (ContextKey | undefined)[] {
@@ -170,53 +169,69 @@ export function substitute(text: string, context: RequestContext): string | unde
  * value of the request. Wildcards in the value of a variable have no special meaning.
  */
 export function matchesPattern(text: string, given: string, context: RequestContext): boolean {
-  const parts = text.includes('${') ? partsOf(text, context) : [{ value: text, isPattern: true }];
-  context.spend?.(text.length + given.length);
-  return parts !== undefined && matches(parts.flatMap(compile), codePoints(given), context);
+  if (!text.includes('${')) return matches({ text }, given, context);
+  const parts = partsOf(text, context);
+  return parts !== undefined && matches(joinParts(parts), given, context);
 }
 
 type Part = { readonly value: string; readonly isPattern: boolean };
 
 function partsOf(text: string, context: RequestContext): readonly Part[] | undefined {
   const parts: Part[] = [];
-  for (const [at, piece] of text.split(variables).entries()) {
+  const pieces = text.split(variables);
+  context.steps?.spend(stepsPerCall * pieces.length + text.length);
+  for (const [at, piece] of pieces.entries()) {
     const isPattern = at % 2 === 0; // names of variables are at odd positions
     const value = isPattern || escapedLiterals.includes(piece) ? piece : context(contextKeyOf(piece) as ContextKey);
     if (typeof value !== 'string') return undefined;
-    context.spend?.(value.length);
+    context.steps?.spend(value.length);
     parts.push({ value, isPattern });
   }
   return parts;
 }
 
-function compile({ value, isPattern }: Part): Pattern {
-  const points = codePoints(value);
-  if (!isPattern) return points;
-  return points.map((point) => (point === 0x2a ? anyText : point === 0x3f ? anyCharacter : point));
+/** `isLiteral` is 1 at the positions of `text` where `*` and `?` are no wildcards. */
+type Pattern = { readonly text: string; readonly isLiteral?: Uint8Array };
+
+function joinParts(parts: readonly Part[]): Pattern {
+  const text = parts.map(({ value }) => value).join('');
+  const isLiteral = new Uint8Array(text.length);
+  let at = 0;
+  for (const { value, isPattern } of parts) {
+    if (!isPattern) isLiteral.fill(1, at, at + value.length);
+    at += value.length;
+  }
+  return { text, isLiteral };
 }
 
-function codePoints(text: string): readonly number[] {
-  return Array.from(text, (character) => character.codePointAt(0) as number);
-}
+const [anyText, anyCharacter] = [0x2a, 0x3f];
+
+/** The number of UTF-16 units of a code point. */
+const widthOf = (point: number) => (point > 0xffff ? 2 : 1);
 
 /** Backtracks only to the last `*` on a mismatch, so the time is at most the product of the two lengths. */
-function matches(pattern: Pattern, text: readonly number[], { spend }: RequestContext): boolean {
-  let patternAt = 0;
-  let starAt = -1;
-  let resumeAt = 0;
-  for (let at = 0; at < text.length; ) {
-    const wanted = pattern[patternAt];
-    if (wanted === anyText) {
+function matches({ text: pattern, isLiteral }: Pattern, text: string, { steps }: RequestContext): boolean {
+  let [at, patternAt, starAt, resumeAt, unpaid] = [0, 0, -1, 0, stepsPerCall];
+  for (; ; unpaid++) {
+    const wanted = pattern.codePointAt(patternAt);
+    const found = text.codePointAt(at);
+    const mayBeWildcard = isLiteral?.[patternAt] !== 1;
+    if (wanted === anyText && mayBeWildcard) {
       starAt = patternAt++;
       resumeAt = at;
-    } else if (wanted === anyCharacter || (wanted !== undefined && wanted === text[at])) {
-      patternAt += 1;
-      at += 1;
+      if (patternAt === pattern.length) at = text.length;
+    } else if (found === undefined) break;
+    else if (wanted === found || (wanted === anyCharacter && mayBeWildcard)) {
+      patternAt += widthOf(wanted);
+      at += widthOf(found);
     } else if (starAt >= 0) {
-      spend?.(at - resumeAt);
+      steps?.spend(unpaid);
+      unpaid = 0;
       patternAt = starAt + 1;
-      at = ++resumeAt;
-    } else return false;
+      resumeAt += widthOf(text.codePointAt(resumeAt) as number);
+      at = resumeAt;
+    } else break;
   }
-  return pattern.slice(patternAt).every((each) => each === anyText);
+  steps?.spend(unpaid);
+  return at === text.length && patternAt === pattern.length;
 }

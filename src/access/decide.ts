@@ -2,7 +2,7 @@
 
 import { type CannedAcl, cannedAcls } from '../base/acl.ts';
 import { unreachable } from '../base/assert.ts';
-import type { Action, ContextKey, RequestContext, Resource } from './action.ts';
+import { type Action, type ContextKey, type RequestContext, type Resource, withValues } from './action.ts';
 import type { Identity, User } from './credentials.ts';
 import {
   type AnyAction,
@@ -12,7 +12,7 @@ import {
   type Policy,
   type Statement,
 } from './policy.ts';
-import { withStepLimit } from './session-steps.ts';
+import { StepBudget } from './step-budget.ts';
 
 export type Decision = 'allow' | 'deny';
 
@@ -29,15 +29,18 @@ export type Rules = {
  * - An anonymous request needs an `Allow` for everybody in the policy of the bucket.
  * - A role is treated like a user. Of several roles, one must be allowed.
  * - A session policy must allow the request by itself, whatever the policy of the bucket says.
+ *
+ * Throws `access.denied` if the policies take too long (step-budget.ts).
  */
 export function decide(
   identity: Identity,
   action: AnyAction,
-  { resource, policy, context }: Rules & { readonly resource: Resource },
+  { resource, policy, context: given }: Rules & { readonly resource: Resource },
 ): Decision {
+  const context = beginDecision(given);
   const { session } = identity;
   if (session?.policy) {
-    const request = { action, resource, principal: undefined, context: withStepLimit(context, session) };
+    const request = { action, resource, principal: undefined, context };
     if (effectOf(session.policy, request) !== 'Allow') return 'deny';
   }
   if (identity.kind === 'root') {
@@ -57,9 +60,10 @@ export function decide(
  * Whether the sender may make calls of the admin API that are worth as much as the root key. A key with any restriction
  * may not, because such a call would let it escape that restriction.
  */
-export function isFullAdministrator(identity: Identity, context: RequestContext): boolean {
+export function isFullAdministrator(identity: Identity, given: RequestContext): boolean {
+  const context = beginDecision(given);
   const { session } = identity;
-  if (session?.policy && !allowsAllAdministration(session.policy, withStepLimit(context, session))) return false;
+  if (session?.policy && !allowsAllAdministration(session.policy, context)) return false;
   if (identity.kind === 'root') return true;
   const isAllowed: IsAllowed = (user, own) => user !== undefined && allowsAllAdministration(user.policy, own);
   return allowIfAllUsers(identity, context, isAllowed) === 'allow';
@@ -74,7 +78,13 @@ export function mayAssumeRoles(identity: Identity, context: RequestContext): boo
   const isAllowed: IsAllowed = (user, own) =>
     user !== undefined &&
     effectOf(user.policy, { action: 'sts:AssumeRole', resource: {}, principal: user.arn, context: own }) !== 'Deny';
-  return allowIfAllUsers(identity, context, isAllowed) === 'allow';
+  return allowIfAllUsers(identity, beginDecision(context), isAllowed) === 'allow';
+}
+
+function beginDecision(context: RequestContext): RequestContext {
+  if (context.steps === undefined) return Object.assign(withValues(context, context), { steps: new StepBudget() });
+  context.steps.beginDecision();
+  return context;
 }
 
 /** Whether no bucket policy can deny this action to the root user. Source: "PutBucketPolicy", S3 API reference. */
@@ -134,15 +144,15 @@ function contextOf(
     ['aws:userid', user.accessKeyId],
     ['aws:PrincipalArn', user.arn],
   ]);
-  return (key) => own.get(key) ?? context(key);
+  return withValues(context, (key) => own.get(key) ?? context(key));
 }
 
 /** Each role of a session is checked as if it were the only one. */
 function contextOfRole(role: User, { session }: Identity, context: RequestContext): RequestContext {
-  return (key) => {
+  return withValues(context, (key) => {
     if (key === 'aws:PrincipalArn') return role.arn;
     return key === 'aws:userid' ? `${role.accessKeyId}:${session?.userId}` : context(key);
-  };
+  });
 }
 
 /** The access rules of a bucket, which apply to every request for that bucket. */

@@ -6,6 +6,7 @@
 
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
+import { parseJsonWithin } from '../base/json.ts';
 import { type Action, actions, emptyContext, type RequestContext, type Resource } from './action.ts';
 import { type AdminAction, adminActions, readOnlyActions, readOnlyGroup } from './admin-actions.ts';
 import { type Condition, matchesPattern, parseCondition, substitute, variablesIn } from './conditions.ts';
@@ -143,7 +144,7 @@ function actionsOf(statement: Fields, scope: Scope, isStored = false): ReadonlyS
   const ofKeys = scope.adminActions.length === 0 ? [] : [...scope.adminActions, 'sts:AssumeRole' as const];
   const implied: readonly AnyAction[] = statement.Effect === 'Deny' ? [...actions, ...ofKeys] : actions;
   const named = new Set(
-    texts(statement[name], name).flatMap((pattern) =>
+    [...new Set(texts(statement[name], name))].flatMap((pattern) =>
       /^admin:/i.test(pattern) ? expandAdminAction(pattern, scope, isStored) : expandAction(pattern, implied),
     ),
   );
@@ -269,7 +270,7 @@ function includesPrincipal({ principals, effect }: Statement, principal: string 
 
 function parseJson(text: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseJsonWithin(text, { maxDepth: 32, maxValues: maxPolicyBytes });
   } catch (cause) {
     throw malformed(`it is not valid JSON: ${(cause as Error).message}`);
   }

@@ -1,5 +1,5 @@
 /** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
-import type { Action, ConditionValues, RequestContext, Resource } from '../access/action.ts';
+import { type Action, type ConditionValues, type RequestContext, type Resource, withValues } from '../access/action.ts';
 import type { Identity } from '../access/credentials.ts';
 import { decide } from '../access/decide.ts';
 import type { AdminCall } from '../admin/caller.ts';
@@ -42,8 +42,10 @@ export async function missingPermission(
  * is reported without its name, so that nobody is told that nothing is lost.
  */
 export async function visibleReply(name: OperationName, reply: unknown, viewer: Viewer, options: CallOptions) {
-  const ignoreRemovedBucket = (error: unknown) => (isCopysetError(error, 'not_found') ? false : Promise.reject(error));
-  const isVisible = (path: ObjectPath) => mayList(viewer, path, options).catch(ignoreRemovedBucket);
+  // The bucket may be gone, or its policy may take too long. Neither must fail the whole reply.
+  const hideIfUndecided = (error: unknown) =>
+    isCopysetError(error, 'not_found', 'access.denied') ? false : Promise.reject(error);
+  const isVisible = (path: ObjectPath) => mayList(viewer, path, options).catch(hideIfUndecided);
   const hide = async (lost: LostObject) =>
     (await isVisible(lost)) ? lost : { ...lost, key: '(hidden)', versionId: undefined };
   if (name === 'listConflicts') return (await isVisible(reply as ObjectPath)) ? reply : undefined;
@@ -69,6 +71,6 @@ type Question = {
 
 async function may(viewer: Viewer, { action, resource, prefix }: Question, options: CallOptions): Promise<boolean> {
   const { policy, isRootOnly } = await viewer.accessOf(resource.bucket, options);
-  const context: RequestContext = (key) => (key === 's3:prefix' ? prefix : viewer.context(key));
+  const context = withValues(viewer.context, (key) => (key === 's3:prefix' ? prefix : viewer.context(key)));
   return !isRootOnly && decide(viewer.identity, action, { resource, policy, context }) === 'allow';
 }

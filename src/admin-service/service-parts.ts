@@ -65,6 +65,7 @@ export type ServiceParts = {
   readonly console: ConsoleService;
   readonly backups: Backups;
   readonly notifier: Notifier;
+  readonly hubBuckets?: readonly string[] | undefined;
   /** Undefined unless a bucket mirrors another hub. */
   readonly mirror?: { status(): MirrorStatus } | undefined;
   readonly targets: Targets;

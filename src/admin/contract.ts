@@ -168,6 +168,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly targets?: readonly TargetStatus[] | undefined;
   readonly webhooks?: readonly WebhookStatus[] | undefined;
   readonly mirror?: MirrorStatus | undefined;
+  /** Set if this server has the Hub API only for these buckets. */
+  readonly hubBuckets?: readonly string[] | undefined;
   readonly jobs: readonly JobProgress[];
 };
 

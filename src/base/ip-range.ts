@@ -24,3 +24,12 @@ export function plainAddress(text: string): string {
   const { address } = new SocketAddress({ address: text.replace(/%.*/, ''), family: 'ipv6' });
   return address.replace(/^::ffff:(?=\d+\.)/, '');
 }
+
+/** Returns the first 64 bits of an IPv6 address, and any other address as `plainAddress` does. */
+export function networkOf(text: string): string {
+  const address = plainAddress(text);
+  if (isIP(address) !== 6) return address;
+  const [before = [], after = []] = address.split('::').map((part) => (part === '' ? [] : part.split(':')));
+  const zeros = Array.from({ length: 8 - before.length - after.length }, () => '0');
+  return `${[...before, ...zeros, ...after].slice(0, 4).join(':')}::/64`;
+}

@@ -3,6 +3,7 @@ import type { SaxesParser } from 'saxes';
 
 export type XmlTree<E> = { readonly children: E[]; text: string };
 
+/** An attribute counts as an element. */
 export type XmlBounds = { readonly maxDepth: number; readonly maxElements: number };
 
 /** Callbacks for invalid documents. Each callback throws the error that the caller's protocol requires. */
@@ -23,6 +24,9 @@ export function buildXmlTree<E extends XmlTree<E>>(
   let elements = 0;
   parser.on('error', malformed);
   parser.on('doctype', doctype);
+  parser.on('attribute', () => {
+    if (++elements > maxElements) tooLarge();
+  });
   parser.on('opentag', ({ name }) => {
     if (open.length > maxDepth || ++elements > maxElements) tooLarge();
     const element = createElement(name);

@@ -1,6 +1,6 @@
-/** The part of the table of options (options.ts) for the mirror of the hub. */
+/** The part of the table of options (options.ts) for the Hub API and its mirror. */
 import { option, optional } from './option.ts';
-import { anyText, duration, list, path, type ValueType } from './value.ts';
+import { anyText, duration, list, oneOf, path, type ValueType } from './value.ts';
 
 /** `status` and clients see the URL, so it must not contain a password. */
 const hubUrl: ValueType<string> = {
@@ -18,6 +18,12 @@ const repositoryPattern: ValueType<string> = {
 };
 
 export const hubOptions = {
+  hubApi: option(oneOf('on', 'off'), 'on', 'serve the Hugging Face Hub API at `/_hf/BUCKET` on the S3 port'),
+  hubApiBuckets: option(
+    list(anyText('BUCKET')),
+    [],
+    'the only buckets for which the Hub API is served; by default all',
+  ),
   hubUpstream: optional(hubUrl, 'hub from which missing models and data sets are fetched: `https://huggingface.co`'),
   hubTokenFile: optional(path, 'file with the token for `hub-upstream`; private and gated repositories need one'),
   hubBucket: option(anyText('BUCKET'), 'hub', 'the bucket that mirrors `hub-upstream`'),

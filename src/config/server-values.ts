@@ -76,6 +76,8 @@ export const serverOptionNames = [
   'maxWaitingEvents',
   'hubUpstream',
   'hubTokenFile',
+  'hubApi',
+  'hubApiBuckets',
   'hubBucket',
   'hubRepositories',
   'hubRefreshMs',

@@ -46,7 +46,9 @@ export class Pages {
 
   /** Returns false if there is no such file. */
   async #sendFile({ url: { pathname }, request }: Visit, response: ServerResponse): Promise<boolean> {
-    const accepted = String(request.headers['accept-encoding']).split(/\s*,\s*/);
+    const accepted = String(request.headers['accept-encoding'])
+      .split(',')
+      .map((name) => name.trim());
     for (const { name, suffix } of [
       ...encodings.filter((it) => accepted.includes(it.name)),
       { name: '', suffix: '' },

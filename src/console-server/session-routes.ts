@@ -7,7 +7,8 @@ import { readBody } from '../admin/handle.ts';
 import { distrustBody } from '../admin/listener.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
-import { MiB } from '../base/units.ts';
+import { parseJsonWithin } from '../base/json.ts';
+import { KiB, MiB } from '../base/units.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import type { ConsoleParts } from './parts.ts';
@@ -41,7 +42,7 @@ export function sessionRoutes(
     },
     [`POST ${consolePaths.session}`]: async (visit, response, options) => {
       distrustBody(visit.request);
-      const given = await readJson(visit, signIn);
+      const given = await readJson(visit, signIn, 8 * KiB);
       // A link works only once, but people click it again.
       const current = 'link' in given ? await sessions.find(visit, options) : undefined;
       if (current?.sender.identity.kind === 'root') return describe(parts, current);
@@ -78,7 +79,9 @@ function describe(parts: ConsoleParts, user: User): Session {
 /** The error does not quote the body, which may contain a secret. */
 async function readJson<T>({ request }: Visit, schema: v.GenericSchema<T>, maxBytes?: number): Promise<T> {
   const body = (await readBody(request, maxBytes)).toString();
-  const result = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), body);
-  if (result.success) return result.output;
-  throw new CopysetError('request.invalid', `The body is not valid for ${request.url}`);
+  try {
+    return v.parse(schema, parseJsonWithin(body, { maxDepth: 2, maxValues: 1024 }), { abortEarly: true });
+  } catch {
+    throw new CopysetError('request.invalid', `The body is not valid for ${request.url}`);
+  }
 }

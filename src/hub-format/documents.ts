@@ -4,17 +4,26 @@
  */
 import * as v from 'valibot';
 import { CopysetError } from '../base/errors.ts';
+import { type JsonLimits, parseJsonWithin } from '../base/json.ts';
 import { isCommitId, isFilePath, isRepositoryId } from './layout.ts';
 
 /** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
 export const maxFiles = 100_000;
 export const maxDocumentBytes = 32 * 2 ** 20;
+/** This has room for all refs, and for 30,000 commits that are being removed. */
+export const maxRepositoryBytes = 4 * 2 ** 20;
+/** No key is as long, but a mirror also lists the files that it cannot store. */
+const maxPathLength = 4096;
+/** The limits leave room for the fields of newer versions. */
+const repositoryLimits = { maxDepth: 8, maxValues: 250_000, maxNamePairs: 64 };
+const commitLimits = { maxDepth: 8, maxValues: 8 * maxFiles, maxNamePairs: 64 };
 
 const commitId = v.pipe(v.string(), v.check(isCommitId));
+const text = (maxLength: number) => v.pipe(v.string(), v.maxLength(maxLength));
 const time = v.pipe(v.string(), v.isoTimestamp());
 
 const fileSchema = v.looseObject({
-  path: v.pipe(v.string(), v.check(isFilePath)),
+  path: v.pipe(v.string(), v.maxLength(maxPathLength), v.check(isFilePath)),
   size: v.pipe(v.number(), v.safeInteger(), v.minValue(0)),
   /** The id of the Git blob. For a large file, that blob is the Git LFS pointer. */
   oid: commitId,
@@ -27,9 +36,9 @@ const commitSchema = v.looseObject({
   id: commitId,
   /** Missing in a first commit and in the commits of a mirror. */
   parent: v.optional(commitId),
-  title: v.string(),
-  description: v.optional(v.string()),
-  author: v.optional(v.string()),
+  title: text(10_000),
+  description: v.optional(text(100_000)),
+  author: v.optional(text(10_000)),
   createdAt: time,
   /** A digest of the request that made the commit. It identifies a repetition of that request. */
   request: v.optional(v.string()),
@@ -85,19 +94,25 @@ export function commitOfRevision(document: RepositoryDocument, revision: string)
 
 /** Throws `format.damaged` with the `key` in its message if the text is not such a document. */
 export function parseRepository(text: string, key: string): RepositoryDocument {
-  return parse(repositorySchema, text, key);
+  return parse(repositorySchema, repositoryLimits, text, key);
 }
 
 /** Works like `parseRepository`. */
 export function parseCommit(text: string, key: string): Commit {
-  return parse(commitSchema, text, key);
+  return parse(commitSchema, commitLimits, text, key);
 }
 
-function parse<Schema extends v.GenericSchema>(schema: Schema, text: string, key: string): v.InferOutput<Schema> {
+function parse<Schema extends v.GenericSchema>(schema: Schema, limits: JsonLimits, text: string, key: string) {
   try {
-    return v.parse(schema, JSON.parse(text));
+    return v.parse(schema, parseJsonWithin(text, limits), { abortEarly: true });
   } catch (cause) {
-    const problem = `${key} is not a document of the hub. It was changed over S3, or written by a newer version`;
-    throw new CopysetError('format.damaged', `${problem}; restore it, or delete the repository`, { cause });
+    // The error of the schema contains the whole document, which must not stay in memory with a cached failure.
+    throw damagedDocument(key, (cause as Error).message.slice(0, 200));
   }
+}
+
+/** The error for an object that is not the document which its key promises. */
+export function damagedDocument(key: string, reason: string): CopysetError {
+  const problem = `${key} is not a document of the hub. It was changed over S3, or written by a newer version`;
+  return new CopysetError('format.damaged', `${problem}; restore it, or delete the repository`, { cause: reason });
 }

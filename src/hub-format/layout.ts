@@ -34,7 +34,7 @@ export function isCommitId(revision: string): boolean {
 /** Clients join these paths to a local folder, so a path must not be able to leave that folder. */
 export function isFilePath(path: string): boolean {
   if (!path.isWellFormed() || /[\p{Cc}\\]/u.test(path)) return false;
-  return path.split('/').every((each) => !['', '.', '..', '.git'].includes(each));
+  return !/\/(?:|\.|\.\.|\.git)\//.test(`/${path}/`);
 }
 
 /** The folder of names without an owner. No owner can have this name. */

@@ -1,17 +1,22 @@
 /** Reads and writes the documents of repositories. Nothing here checks permissions. */
 import type { Requester } from '../base/async/fair-shares.ts';
+import type { BodyMemory } from '../base/async/memory-budget.ts';
 import { utf8 } from '../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { WriteOrigin } from '../base/notifications.ts';
+import { KiB } from '../base/units.ts';
 import {
   type Commit,
+  damagedDocument,
   maxDocumentBytes,
+  maxRepositoryBytes,
   parseCommit,
   parseRepository,
   type RepositoryDocument,
 } from '../hub-format/documents.ts';
 import { commitKey, type RepositoryPlace, repositoryKey } from '../hub-format/layout.ts';
 import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../object/store.ts';
+import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
 import { hubError } from './errors.ts';
 
 export type Repository = RepositoryPlace & {
@@ -24,33 +29,53 @@ export type Repository = RepositoryPlace & {
 /** The options for all calls of the object API that belong to one request. */
 type StoreOptions = { readonly signal: AbortSignal; readonly requester?: Requester; readonly origin?: WriteOrigin };
 
-type Parts = { readonly store: ObjectStore; readonly name: string; readonly commits: CommitCache };
+type Parts = {
+  readonly store: ObjectStore;
+  readonly name: string;
+  readonly documents: DocumentCache;
+  /** The sender's share of the memory for documents that are being parsed. */
+  readonly memory?: BodyMemory;
+};
+
+/** A repository's document is rarely larger. Up to this size, it is read before any permission is checked. */
+const smallBytes = 16 * KiB;
 
 export class HubBucket {
   readonly store: ObjectStore;
   readonly name: string;
   readonly options: StoreOptions;
-  readonly #commits: CommitCache;
+  /** The total size of the documents that were asked for. A request that reads many must limit it. */
+  documentBytes = 0;
+  readonly #parts: Parts;
 
-  constructor({ store, name, commits }: Parts, options: StoreOptions) {
-    this.store = store;
-    this.name = name;
-    this.#commits = commits;
+  constructor(parts: Parts, options: StoreOptions) {
+    this.store = parts.store;
+    this.name = parts.name;
+    this.#parts = parts;
     this.options = options;
   }
 
   /** Returns the same bucket for work that must not end when the client disconnects. */
   withSignal(signal: AbortSignal): HubBucket {
-    return new HubBucket({ store: this.store, name: this.name, commits: this.#commits }, { ...this.options, signal });
+    return new HubBucket(this.#parts, { ...this.options, signal });
   }
 
-  async readRepository(place: RepositoryPlace): Promise<Repository | undefined> {
+  /** Calls `beforeLarge` before it reads more than a few KiB. That function rejects to prevent the read. */
+  async readRepository(place: RepositoryPlace, beforeLarge?: () => Promise<void>): Promise<Repository | undefined> {
     const key = repositoryKey(place);
-    const found = await orMissing(this.#readText(key));
-    if (found === undefined) return undefined;
+    const reader = await orMissing(this.store.get(this.name, key, this.options));
+    if (reader === undefined) return undefined;
     const { type, id, isPrivate } = place;
-    const { etag, modifiedAtMs } = found.info;
-    return { type, id, isPrivate, document: parseRepository(found.text, key), etag, modifiedAtMs };
+    const parse = (text: string, { etag, modifiedAtMs }: ObjectInfo): Repository => {
+      return { type, id, isPrivate, document: parseRepository(text, key), etag, modifiedAtMs };
+    };
+    if (reader.info.bytes <= smallBytes) {
+      this.documentBytes += reader.info.bytes;
+      return parse((await readBytes(reader.buffers, smallBytes, key)).toString(), reader.info);
+    }
+    await reader.buffers[Symbol.asyncIterator]().return?.();
+    await beforeLarge?.();
+    return await this.#readCached(reader.info, maxRepositoryBytes, parse);
   }
 
   /**
@@ -60,7 +85,7 @@ export class HubBucket {
   async writeRepository(place: RepositoryPlace & { readonly etag?: string }, document: RepositoryDocument) {
     const condition = place.etag === undefined ? ({ ifNoneMatch: '*' } as const) : { ifMatch: [place.etag] };
     try {
-      await this.#writeJson(repositoryKey(place), document, condition);
+      await this.#writeJson(repositoryKey(place), document, maxRepositoryBytes, condition);
       return true;
     } catch (error) {
       if (isCopysetError(error, 'precondition_failed') || isMissing(error)) return false;
@@ -71,68 +96,34 @@ export class HubBucket {
   async readCommit(place: RepositoryPlace, id: string): Promise<Commit | undefined> {
     const key = commitKey(place, id);
     const current = await orMissing(this.store.head(this.name, key, this.options));
-    return (
-      current &&
-      (await this.#commits.read({ bucket: this.name, info: current }, async () => {
-        const found = await orMissing(this.#readText(key));
-        return found && parseCommit(found.text, key);
-      }))
-    );
+    return current && (await this.#readCached(current, maxDocumentBytes, (text) => parseCommit(text, key)));
   }
 
   /** Outside a mirror, all files of the commit must be stored before this call. */
   async writeCommit(place: RepositoryPlace, commit: Commit): Promise<void> {
-    await this.#writeJson(commitKey(place, commit.id), commit, undefined);
+    await this.#writeJson(commitKey(place, commit.id), commit, maxDocumentBytes);
   }
 
-  async #readText(key: string): Promise<{ readonly text: string; readonly info: ObjectInfo }> {
-    const { info, buffers } = await this.store.get(this.name, key, this.options);
-    return { info, text: (await readBytes(buffers, maxDocumentBytes, key)).toString() };
+  async #readCached<T>(current: ObjectInfo, maxBytes: number, parse: (text: string, info: ObjectInfo) => T) {
+    const { key } = current;
+    if (current.bytes > maxBytes) throw damagedDocument(key, `it is larger than ${maxBytes} bytes`);
+    this.documentBytes += current.bytes;
+    const load = async () => {
+      using _ = await this.#parts.memory?.acquireMore(Math.max(1, current.bytes), this.options);
+      const reader = await orMissing(this.store.get(this.name, key, this.options));
+      if (reader === undefined) return undefined;
+      const text = (await readBytes(reader.buffers, maxBytes, key)).toString();
+      return { info: reader.info, parsed: parsedOrDamaged(() => parse(text, reader.info)) };
+    };
+    return await this.#parts.documents.read(this.name, current, load);
   }
 
-  async #writeJson(key: string, value: unknown, condition: WriteCondition | undefined): Promise<void> {
+  async #writeJson(key: string, value: unknown, maxBytes: number, condition?: WriteCondition): Promise<void> {
     const bytes = utf8(JSON.stringify(value));
-    if (bytes.byteLength > maxDocumentBytes)
-      throw hubError('TooLarge', `${key} would exceed ${maxDocumentBytes} bytes; use fewer files or shorter names`);
+    if (bytes.byteLength > maxBytes)
+      throw hubError('TooLarge', `${key} would exceed ${maxBytes} bytes; use fewer files or shorter names`);
     const object = { body: bodyOf(bytes), headers: { contentType: 'application/json', metadata: {} } };
     await this.store.put(this.name, key, object, { ...this.options, condition });
-  }
-}
-
-/** The size of the documents in the cache. It has room for the largest one. */
-const maxCachedBytes = maxDocumentBytes;
-
-/**
- * Keeps parsed commits, because a client asks for each file of a commit separately. An entry is used only while the
- * object has the same ETag, so it cannot be stale.
- */
-export class CommitCache {
-  /** The most recently used entry comes last. */
-  readonly #entries = new Map<string, { readonly commit: Commit; readonly bytes: number }>();
-  readonly #loading = new Map<string, Promise<Commit | undefined>>();
-  #bytes = 0;
-
-  async read({ bucket, info }: { bucket: string; info: ObjectInfo }, load: () => Promise<Commit | undefined>) {
-    const name = `${bucket}/${info.key} ${info.etag}`;
-    const commit = this.#entries.get(name)?.commit ?? (await this.#loadOnce(name, load));
-    if (commit === undefined) return undefined;
-    if (!this.#entries.delete(name)) this.#bytes += info.bytes;
-    this.#entries.set(name, { commit, bytes: info.bytes });
-    for (const [oldest, { bytes }] of this.#entries) {
-      if (this.#bytes <= maxCachedBytes) break;
-      this.#entries.delete(oldest);
-      this.#bytes -= bytes;
-    }
-    return commit;
-  }
-
-  /** Parallel requests share one copy of a large document. If the first one fails, the others read it again. */
-  async #loadOnce(name: string, load: () => Promise<Commit | undefined>): Promise<Commit | undefined> {
-    const running = this.#loading.get(name);
-    if (running !== undefined) return await running.catch(load);
-    const loading = load().finally(() => this.#loading.delete(name));
-    this.#loading.set(name, loading);
-    return await loading;
   }
 }
 

@@ -5,7 +5,6 @@
 import { anonymous } from '../access/credentials.ts';
 import { CredentialFinder } from '../access/temporary-credentials.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
-import type { BodyMemory } from '../base/async/memory-budget.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts';
 import { plainAddress } from '../base/ip-range.ts';
 import { systemRandom } from '../base/random.ts';
@@ -20,14 +19,17 @@ import type { Reply } from '../s3/operation.ts';
 import type { RequestHead } from '../s3/request.ts';
 import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
 import { joinTinyPieces } from '../s3/tiny-pieces.ts';
+import { charged } from '../s3/transfer-memory.ts';
 import { authenticate, claimedKeyOf, scopedToken } from './authenticate.ts';
+import { DocumentCache } from './document-cache.ts';
 import { errorReply, hubError, isHubError } from './errors.ts';
-import { CommitCache, HubBucket, readBytes } from './hub-bucket.ts';
+import { HubBucket, readBytes } from './hub-bucket.ts';
+import { type HubMemory, newHubMemory } from './memory.ts';
 import { type AskHome, questionOf } from './mirror/at-replica.ts';
 import type { MirrorSettings } from './mirror/contract.ts';
 import { MirroredReads } from './mirror/mirrored-reads.ts';
 import { Permissions } from './permissions.ts';
-import { newStreamBudget } from './request-lines.ts';
+import { bodyBytes } from './request-lines.ts';
 import type { HubCall, Route } from './route.ts';
 import { findRoute } from './routes.ts';
 
@@ -35,14 +37,14 @@ export class Hub implements HubApi {
   readonly #api: S3Api;
   readonly #options: S3ApiOptions;
   readonly #credentials: CredentialFinder;
-  readonly #memory: BodyMemory;
-  readonly #commits = new CommitCache();
+  readonly #memory: HubMemory;
+  readonly #documents = new DocumentCache();
   readonly #mirror: MirroredReads | undefined;
 
   constructor(api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings) {
     this.#mirror = mirror && new MirroredReads(mirror);
     this.#api = api;
-    this.#memory = newStreamBudget(options.clock, options.limits.maxHoldWaitMs);
+    this.#memory = newHubMemory(options.clock, options.limits.maxHoldWaitMs);
     this.#options = options;
     this.#credentials = new CredentialFinder(options);
   }
@@ -91,11 +93,17 @@ export class Hub implements HubApi {
         require: (action, ...keys) => permissions.require(action, keys),
         scopedToken: (scope, lifetimeMs) =>
           holder && scopedToken(holder, { bucket: name, scope, expiresAtMs: clock.wallMs() + lifetimeMs }),
-        readBody: () => this.#readBody({ ...request, source }, requester, held),
+        readBody: (maxBytes = limits.maxDocumentBytes) =>
+          this.#readBody({ ...request, source }, { requester, held, maxBytes }),
+        holdBody: (maxBytes) => this.#memory.bodies.hold({ requester, signal, link: request.link }, maxBytes),
+        steps: permissions.steps,
         random: systemRandom,
-        memory: this.#memory.forRequester(requester),
+        memory: this.#memory.fileLists.forRequester(requester),
         endpoint: endpointOf(request, name),
-        bucket: new HubBucket({ store, name, commits: this.#commits }, { signal, requester, origin }),
+        bucket: new HubBucket(
+          { store, name, documents: this.#documents, memory: this.#memory.parsing.forRequester(requester) },
+          { signal, requester, origin },
+        ),
       };
       const askHome: AskHome = (asked, { signal: own = signal }) =>
         isEdgesOwn ? undefined : this.#forward(questionOf(request, `/_hf/${name}${asked}`, own), forwarding);
@@ -132,14 +140,12 @@ export class Hub implements HubApi {
     return { name, path, query, route, params, holder, isEdgesOwn };
   }
 
-  async #readBody({ head, source, signal }: SideCall, requester: Requester, held: DisposableStack): Promise<Buffer> {
-    const { maxDocumentBytes } = this.#options.limits;
-    const bytes = head.headers.has('transfer-encoding')
-      ? maxDocumentBytes
-      : Number(head.headers.get('content-length') ?? 0);
-    if (bytes > maxDocumentBytes) throw hubError('TooLarge', `The body is larger than ${maxDocumentBytes} bytes`);
-    held.use(await this.#api.holdDocument(bytes, { requester, signal }));
-    return await readBytes(source, bytes, 'The body');
+  async #readBody({ head, source, signal, link }: SideCall, { requester, held, maxBytes }: BodyOptions) {
+    const bytes = bodyBytes(head, maxBytes);
+    if (Number(head.headers.get('content-length')) > maxBytes)
+      throw hubError('TooLarge', `The body is larger than ${maxBytes} bytes`);
+    const hold = held.use(this.#api.holdDocument(bytes, { requester, signal, link }));
+    return await readBytes(charged(source, hold), bytes, 'The body');
   }
 
   async #findSites(bucket: string, { head: { forwarded }, signal }: SideCall): Promise<BucketInfo> {
@@ -166,6 +172,8 @@ export class Hub implements HubApi {
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
 }
+
+type BodyOptions = { requester: Requester; held: DisposableStack; maxBytes: number };
 
 type Forwarding = { route: Route; name: string; sites: BucketSitesInfo; isEdgesOwn: boolean };
 

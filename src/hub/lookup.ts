@@ -15,20 +15,27 @@ export function nameOf({ params: { type, id = '' } }: Pick<HubCall, 'params'>): 
   return { type: type as RepositoryType, id };
 }
 
-/** A private repository comes first, so that nobody can hide it behind a public one of the same name. */
+/**
+ * A private repository comes first, so that nobody can hide it behind a public one of the same name. With `sender`, a
+ * large document is read only if that sender may read it.
+ */
 export async function readEither(
   { bucket }: Pick<HubCall, 'bucket'>,
   name: RepositoryName,
+  sender?: HubCall,
 ): Promise<Repository | undefined> {
-  return (
-    (await bucket.readRepository({ ...name, isPrivate: true })) ??
-    (await bucket.readRepository({ ...name, isPrivate: false }))
-  );
+  const read = (isPrivate: boolean) => {
+    const place = { ...name, isPrivate };
+    return bucket.readRepository(place, async () => {
+      if (sender && !(await sender.may('s3:GetObject', repositoryKey(place)))) throw unreadable(sender, name, false);
+    });
+  };
+  return (await read(true)) ?? (await read(false));
 }
 
 /** As on the Hub, a repository that the sender may not read looks like one that does not exist. */
 export async function findRepository(call: HubCall, name = nameOf(call)): Promise<Repository> {
-  const named = await readEither(call, name);
+  const named = await readEither(call, name, call);
   const repository = call.isWrite ? named : await followAlias(call, named);
   if (repository !== undefined && repository.document.isDeleted !== true && (await mayRead(call, repository)))
     return repository;
@@ -38,7 +45,7 @@ export async function findRepository(call: HubCall, name = nameOf(call)): Promis
 /** A mirror has an alias for each other name under which clients have asked for a repository. */
 export async function followAlias(call: HubCall, named: Repository | undefined): Promise<Repository | undefined> {
   const id = named?.document.aliasOf;
-  return named === undefined || id === undefined ? named : await readEither(call, { type: named.type, id });
+  return named === undefined || id === undefined ? named : await readEither(call, { type: named.type, id }, call);
 }
 
 /** The error for a repository that does not exist, or that the sender may not read. */

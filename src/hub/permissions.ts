@@ -1,5 +1,6 @@
 /** Decides what the sender of a request may do. These are the S3 permissions for the keys that the request uses. */
 import { anonymous } from '../access/credentials.ts';
+import type { StepBudget } from '../access/step-budget.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { BucketInfo } from '../object/store.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
@@ -7,7 +8,7 @@ import type { ScopedPermission } from '../s3/existing-tags.ts';
 import { encryptionValues } from '../s3/fields/encryption.ts';
 import { parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import { HeaderFields } from '../s3/request.ts';
-import type { Sender } from '../s3/sender-context.ts';
+import { type Sender, stepsOf } from '../s3/sender-context.ts';
 import { type TokenHolder, tokenAdvice } from './authenticate.ts';
 import { hubError } from './errors.ts';
 import type { HubAction } from './route.ts';
@@ -44,6 +45,10 @@ export class Permissions {
       ...{ head: { ...head, headers: new HeaderFields(visible) }, query: new Map(), client, nowMs, accountId },
       ...{ identity: holder?.credential.identity ?? anonymous, mode: { kind: 'unsigned' }, seed: undefined },
     };
+  }
+
+  get steps(): StepBudget {
+    return stepsOf(this.#sender);
   }
 
   /** See `HubCall.may`. */

@@ -1,16 +1,11 @@
-/** Reads long bodies line by line, within the sender's fair share of memory. */
-import { MemoryBudget } from '../base/async/memory-budget.ts';
-import type { Clock } from '../base/clock.ts';
-import { MiB } from '../base/units.ts';
+/** Reads long bodies line by line. */
+import { maxFiles } from '../hub-format/documents.ts';
 import type { BodySource } from '../object/store.ts';
 import { hubError } from './errors.ts';
 import type { HubCall } from './route.ts';
 
-/** Long bodies have their own memory, because they would keep the documents of S3 requests waiting. */
-export function newStreamBudget(clock: Clock, maxWaitMs: number): MemoryBudget {
-  const shares = { capacityBytes: 128 * MiB, smallBytes: MiB / 4, reservedForSmallBytes: 16 * MiB };
-  return new MemoryBudget({ ...shares, reservedForLargeBytes: 0, clock, maxWaitMs });
-}
+/** The caller limits the other lines. */
+const maxBlankLines = 2 * maxFiles;
 
 /** Returns the size of the body, or `maxBytes` if it is larger or unknown. */
 export function bodyBytes({ headers }: Pick<HubCall, 'headers'>, maxBytes: number): number {
@@ -20,7 +15,7 @@ export function bodyBytes({ headers }: Pick<HubCall, 'headers'>, maxBytes: numbe
 /** Yields the lines of a body that are not blank. The last line need not end with a line feed. */
 export async function* readLines(source: BodySource, maxLineBytes: number): AsyncGenerator<string> {
   let pieces: Buffer[] = [];
-  let lineBytes = 0;
+  let [lineBytes, blankLines] = [0, 0];
   for await (const buffer of source) {
     const bytes = Buffer.from(buffer.bytes);
     buffer.release();
@@ -35,6 +30,7 @@ export async function* readLines(source: BodySource, maxLineBytes: number): Asyn
       const line = Buffer.concat(pieces).toString().trim();
       [pieces, lineBytes] = [[], 0];
       if (line !== '') yield line;
+      else if (++blankLines > maxBlankLines) throw hubError('BadRequest', 'The body has too many blank lines');
     }
   }
   const last = Buffer.concat(pieces).toString().trim();

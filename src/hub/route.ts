@@ -3,6 +3,7 @@
  * the list at the end of that file. routes.ts joins these lists.
  */
 import type { Identity } from '../access/credentials.ts';
+import type { StepBudget } from '../access/step-budget.ts';
 import type { BodyMemory } from '../base/async/memory-budget.ts';
 import type { Clock } from '../base/clock.ts';
 import type { Random } from '../base/random.ts';
@@ -11,6 +12,7 @@ import type { SideCall } from '../s3/hub-api.ts';
 import type { S3Limits } from '../s3/limits.ts';
 import type { BuffersBody, Reply } from '../s3/operation.ts';
 import type { HeaderFields } from '../s3/request.ts';
+import type { Hold } from '../s3/transfer-memory.ts';
 import type { HubBucket } from './hub-bucket.ts';
 import type { MirroredFile } from './mirror/contract.ts';
 
@@ -51,14 +53,19 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   readonly sites: BucketSitesInfo;
   readonly clock: Clock;
   readonly random: Random;
-  /** The sender's share of the memory for bodies that are too large or too slow for `readBody`. */
+  /** The sender's share of the memory for lists of files. */
   readonly memory: BodyMemory;
   readonly limits: S3Limits;
+  /** The request's budget for policies and other patterns. */
+  readonly steps: StepBudget;
   /**
-   * Collects a body of at most 4 MiB, instead of `source`. It counts against the sender's share of the memory for
-   * documents until the handler returns. request-body.ts parses it.
+   * Collects a body of at most `maxBytes`, 4 MiB by default, instead of `source`. It counts against the sender's share
+   * of the memory for documents until the handler returns. request-body.ts parses it. Check a permission first, or
+   * allow only a few KiB.
    */
-  readBody(): Promise<Buffer>;
+  readBody(maxBytes?: number): Promise<Buffer>;
+  /** The memory for a body that is too large or too slow for `readBody`. The caller keeps at most `maxBytes` of it. */
+  holdBody(maxBytes: number): Hold;
   /**
    * Whether the sender may do this to all these keys of the bucket. For `s3:ListBucket`, the keys are prefixes.
    * Anonymous clients may do nothing below `private/`, even if a policy makes the whole bucket public.

@@ -29,7 +29,7 @@ export type ForwardedRequest = {
 export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: readonly string[] };
 
 export type ForwardOptions = CallOptions & {
-  /** The access key that is charged for the request. It is empty for an anonymous request. */
+  /** The verified access key that is charged for the request. Without one, the client's address is charged. */
   readonly key?: string | undefined;
   /** If the home may have changed this bucket, the reply waits until this site has the change. */
   readonly changes?: string | undefined;

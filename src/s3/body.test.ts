@@ -1,10 +1,8 @@
 import { createHash } from 'node:crypto';
 import { afterEach, describe, expect, test } from 'vitest';
 import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../test/support/s3-signer.ts';
-import { MemoryBudget } from '../base/async/memory-budget.ts';
 import { concatBytes, hex, utf8 } from '../base/bytes.ts';
 import { type ChecksumKind, startChecksum } from '../base/checksum.ts';
-import { systemClock } from '../base/clock.ts';
 import type { PooledBuffer } from '../object/store.ts';
 import { expectEmpty, Payload, readDocument, readExpectedBody } from './body.ts';
 import { toFailure } from './errors.ts';
@@ -24,15 +22,20 @@ type Sent = {
   readonly headers?: Readonly<Record<string, string>>;
 };
 
-const shares = { capacityBytes: 1000, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
-const budget = new MemoryBudget({ ...shares, clock: systemClock, maxWaitMs: 60_000 });
+const holds = new Set<object>();
+
+function holdChunk() {
+  const release = () => void holds.delete(hold);
+  const hold = { cover: () => undefined, release, [Symbol.dispose]: release };
+  holds.add(hold);
+  return hold;
+}
 
 function open({ payload, bytes, headers = {} }: Sent, maxBytes = 1000): Payload {
   const all = { 'content-length': String(bytes.byteLength), ...headers };
   const mode = parsePayloadMode(payload);
   const expected = readExpectedBody(new HeaderFields(Object.entries(all).flat()), mode);
-  const { signal } = new AbortController();
-  return new Payload({ source: cut(bytes), mode, seed, expected, maxBytes, maxHeldBytes: 500, budget, signal });
+  return new Payload({ source: cut(bytes), mode, seed, expected, maxBytes, maxHeldBytes: 500, holdChunk });
 }
 
 /** Every buffer must be released exactly once. */
@@ -148,10 +151,10 @@ describe('payload modes', () => {
     const headers = { 'x-amz-decoded-content-length': '10' };
     const bytes = signedChunks(seed, [hello, hello]);
     expect(await take(open({ payload, bytes, headers }))).toBe('hellohello');
-    expect(budget.inUse).toBe(0);
+    expect(holds.size).toBe(0);
     bytes[bytes.lastIndexOf('hello')] = 0;
     expect(await refusal({ payload, bytes, headers })).toBe('SignatureDoesNotMatch');
-    expect(budget.inUse).toBe(0);
+    expect(holds.size).toBe(0);
   });
 
   test('a body of unknown length is accepted up to the limit', async () => {

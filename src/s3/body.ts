@@ -4,7 +4,6 @@
  * counts and hashes its bytes, and `seal` verifies them. Operations with an XML document use `readDocument`.
  */
 import { assert } from '../base/assert.ts';
-import type { BodyMemory } from '../base/async/memory-budget.ts';
 import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../base/bytes.ts';
 import { type ChecksumHasher, type ChecksumKind, type ObjectChecksum, startChecksum } from '../base/checksum.ts';
 import { BodyHasher, startHash } from '../base/hash.ts';
@@ -17,6 +16,7 @@ import type { HeaderFields } from './request.ts';
 import { ChunkDecoder, ChunkSignatures, unwrapChunks } from './signature/aws-chunked.ts';
 import type { PayloadMode } from './signature/claims.ts';
 import { joinTinyPieces } from './tiny-pieces.ts';
+import type { Hold } from './transfer-memory.ts';
 
 export type PayloadOptions = {
   readonly source: BodySource;
@@ -28,9 +28,8 @@ export type PayloadOptions = {
   readonly tooLarge?: 'EntityTooLarge' | 'MaxMessageLengthExceeded';
   /** Maximum size of a signed chunk, which is kept in memory until it is verified. */
   readonly maxHeldBytes: number;
-  /** The memory budget for unverified chunks. It is undefined if memory for the whole body is already reserved. */
-  readonly budget: BodyMemory | undefined;
-  readonly signal: AbortSignal;
+  /** Provides the memory for an unverified chunk of this size. It is undefined if the whole body is charged anyway. */
+  readonly holdChunk: ((bytes: number) => Hold) | undefined;
 };
 
 /** A body up to this size cannot arrive in very many pieces, so its tiny pieces need not be joined. */
@@ -103,7 +102,7 @@ export class Payload implements Body {
     const isShort = (this.declaredBytes ?? Infinity) <= shortBodyBytes;
     const joined = (pieces: AsyncIterable<PooledBuffer>) => (isShort ? pieces : joinTinyPieces(pieces));
     if (this.#decoder === undefined) return joined(source);
-    return joined(unwrapChunks(joined(source), this.#decoder, this.#options));
+    return joined(unwrapChunks(joined(source), this.#decoder, this.#options.holdChunk));
   }
 
   #verifySha256(expected: string): void {

@@ -9,6 +9,7 @@ import { isHeaderName } from '../base/header-syntax.ts';
 import { checkBucketName } from '../object/names.ts';
 import { s3Error } from './errors.ts';
 import { isHubRequest, parseHubTarget } from './hub-api.ts';
+import { defaultS3Limits } from './limits.ts';
 import { emptyReply, type Reply } from './operation.ts';
 import { type HeaderFields, parseHead, type RequestHead } from './request.ts';
 import { readXml, type XmlElement } from './xml.ts';
@@ -28,6 +29,8 @@ export type CorsRule = {
 };
 
 const maxRules = 100;
+/** Each name is compared with all patterns of the bucket. A request cannot have more headers anyway. */
+const maxRequestedHeaders = defaultS3Limits.maxHeaders;
 const maxIdLength = 255;
 
 /** Parses a `<CORSConfiguration>` document. */
@@ -125,6 +128,8 @@ export function corsHeaders(rules: readonly CorsRule[] | undefined, method: stri
 function parseRequestedHeaders(value: string | undefined): readonly string[] {
   const names = (value ?? '').split(',').map((name) => name.trim().toLowerCase());
   const requested = names.filter((name) => name !== '');
+  if (requested.length > maxRequestedHeaders)
+    throw invalid(`Access-Control-Request-Headers may name at most ${maxRequestedHeaders} headers`);
   if (!requested.every((name) => isHeaderName(name))) throw invalid('Invalid Access-Control-Request-Headers');
   return requested;
 }

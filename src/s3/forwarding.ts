@@ -15,13 +15,16 @@ import { isHeaderName, isHeaderValue } from '../base/header-syntax.ts';
 import { KiB } from '../base/units.ts';
 import type { ForwardedRequest, ForwardOptions } from '../object/forwarded-request.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
-import type { BodySource, ObjectStore } from '../object/store.ts';
+import type { BodySource, ObjectStore, PooledBuffer } from '../object/store.ts';
 import type { Policies } from './bucket-policies.ts';
 import { s3Error } from './errors.ts';
 import { writeConditions } from './fields/conditions.ts';
 import { parseUploadId } from './fields/values.ts';
+import { hasFormBody } from './form/form.ts';
+import { maxFieldBytes } from './form/form-reader.ts';
 import type { AnyOperation, Reply } from './operation.ts';
 import type { HeaderFields, RequestHead } from './request.ts';
+import { joinTinyPieces } from './tiny-pieces.ts';
 
 export type Destination = {
   readonly site: string;
@@ -177,8 +180,11 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw() };
   try {
     if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
-    const options = { changes, key, signal, body: whenToSend(head.headers) };
-    const { status, headers, body } = await store.forward(request, source, options);
+    const when = whenToSend(head.headers);
+    // A stranger's request must not occupy the link while the other site waits for what its decision needs.
+    const readsAhead = !key && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
+    const sent = readsAhead ? await readAhead(source, maxFieldBytes) : source;
+    const { status, headers, body } = await store.forward(request, sent, { changes, key, signal, body: when });
     // A site that runs version 0.2.0 or older may send metadata whose name is not valid.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
     return { status, headers: Object.fromEntries(valid), body: { kind: 'stream', buffers: body } };
@@ -190,6 +196,24 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     const message = `${site}, which ${problem}; try again`;
     throw new CopysetError(cause.code, message, { cause, details: { s3: 'ServiceUnavailable' } });
   }
+}
+
+/** Resolves with the same body when `bytes` of it have arrived, or all of a shorter one. */
+async function readAhead(source: BodySource, bytes: number): Promise<AsyncIterable<PooledBuffer>> {
+  const rest = joinTinyPieces(source);
+  const first: PooledBuffer[] = [];
+  for (let missing = bytes; missing > 0; ) {
+    const next = await rest.next();
+    if (next.done === true) break;
+    // These are copies, because nothing would release the pieces of a request that is then refused.
+    first.push({ bytes: new Uint8Array(next.value.bytes), release: () => undefined });
+    missing -= next.value.bytes.byteLength;
+    next.value.release();
+  }
+  return (async function* () {
+    yield* first.splice(0);
+    yield* rest;
+  })();
 }
 
 function whenToSend(headers: HeaderFields): ForwardOptions['body'] {

@@ -10,6 +10,7 @@ import type { S3Failure } from './errors.ts';
 import type { Outcome } from './http/request-record.ts';
 import type { Reply } from './operation.ts';
 import { bucketOfHost, type RequestHead } from './request.ts';
+import type { Transfer } from './transfer-memory.ts';
 import type { Client } from './trusted-proxies.ts';
 
 /** A request to the S3 port that is not an S3 request. Nobody has authenticated it yet. */
@@ -17,6 +18,7 @@ export type SideCall = {
   readonly head: RequestHead;
   readonly client: Client;
   readonly source: BodySource;
+  readonly link: Transfer['link'];
   readonly requestId: string;
   /** Aborts when the client disconnects. */
   readonly signal: AbortSignal;

@@ -143,8 +143,6 @@ export type Reply = {
   readonly body: ReplyBody;
   /** The result for each object, if the request names its objects in the body. The audit log records these results. */
   readonly objects?: readonly ObjectResult[];
-  /** Set if a POST has changed nothing, so that its reply may be refused for lack of memory like that of a GET. */
-  readonly isRead?: boolean;
   /** If the request has failed after it changed some objects, the client gets this error instead of the reply. */
   readonly failure?: CopysetError | undefined;
 };

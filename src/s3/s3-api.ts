@@ -1,8 +1,6 @@
 /** Processes a request independently of the HTTP server: authorizes it, opens its body and runs the operation. */
 
 import { assert } from '../base/assert.ts';
-import type { Requester } from '../base/async/fair-shares.ts';
-import { MemoryBudget } from '../base/async/memory-budget.ts';
 import type { Permit } from '../base/async/semaphore.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
@@ -17,13 +15,14 @@ import { s3Error, toFailure } from './errors.ts';
 import { refuseChecksumWithoutBody } from './fields/checksums.ts';
 import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
-import { type HubApi, isHubRequest } from './hub-api.ts';
-import { minHeldBytes, type S3Limits } from './limits.ts';
+import { type HubApi, isHubRequest, parseHubTarget } from './hub-api.ts';
+import type { S3Limits } from './limits.ts';
 import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
 import { claimedAccessKeyId } from './signature/authenticate.ts';
 import type { StsCall, TokenService } from './sts/token-service.ts';
+import { charged, type Hold, type Transfer, TransferMemory } from './transfer-memory.ts';
 import { TrustedProxies } from './trusted-proxies.ts';
 
 export type S3ApiOptions = AuthorizerOptions &
@@ -36,20 +35,15 @@ export type S3ApiOptions = AuthorizerOptions &
     readonly trustedProxies?: readonly string[] | undefined;
     /** Set if this server is an edge. */
     readonly edge?: EdgeView | undefined;
+    /** The only buckets for which the Hub API is served. It is served for all if this is undefined. */
+    readonly hubBuckets?: readonly string[] | undefined;
     /** Creates the Hugging Face Hub API. It is called for the first request to that API. */
     readonly openHub?: ((api: S3Api, options: S3ApiOptions) => Promise<HubApi>) | undefined;
   };
 
 /** The body of a request, its sender, and a signal that aborts when the client disconnects. */
-export type IncomingBody = {
-  readonly source: BodySource;
-  readonly requester: Requester;
-  readonly requestId: string;
-  readonly signal: AbortSignal;
-};
+export type IncomingBody = Transfer & { readonly source: BodySource; readonly requestId: string };
 
-/** Chunks and documents up to this size do not have to wait for memory behind larger ones. */
-const smallBytes = 256 * 1024;
 /** The maximum number of body bytes to read if the operation takes no body. No memory is reserved for such a body. */
 const maxUnexpectedBytes = 16 * 1024;
 
@@ -64,8 +58,8 @@ export class S3Api {
   readonly #clock: Clock;
   readonly #region: string;
   readonly #domains: readonly string[];
-  readonly #chunks: MemoryBudget;
-  readonly #documents: MemoryBudget;
+  readonly #chunks: TransferMemory;
+  readonly #documents: TransferMemory;
   readonly #options: S3ApiOptions;
   #tokenService: Promise<TokenService> | undefined;
   #hub: Promise<HubApi> | undefined;
@@ -83,13 +77,11 @@ export class S3Api {
     this.authorizer = new Authorizer(options, operations);
     this.crossOrigin = new CrossOrigin(options);
     this.proxies = new TrustedProxies(options.trustedProxies ?? []);
-    const budget = (capacityBytes: number, forLargeBytes: number) => {
-      const reservedForSmallBytes = Math.floor(Math.max(0, Math.min(capacityBytes / 5, capacityBytes - forLargeBytes)));
-      const shares = { capacityBytes, smallBytes, reservedForSmallBytes, reservedForLargeBytes: 0 };
-      return new MemoryBudget({ ...shares, clock: options.clock, maxWaitMs: limits.maxHoldWaitMs });
-    };
-    this.#chunks = budget(limits.heldChunkBytes, limits.maxChunkBytes);
-    this.#documents = budget(limits.heldDocumentBytes, minHeldBytes(limits).documents);
+    const shared = { clock: options.clock, maxWaitMs: limits.maxHoldWaitMs };
+    const memory = (capacityBytes: number, largestBytes: number) =>
+      new TransferMemory({ ...shared, capacityBytes, largestBytes });
+    this.#chunks = memory(limits.heldChunkBytes, limits.maxChunkBytes);
+    this.#documents = memory(limits.heldDocumentBytes, limits.maxDocumentBytes);
   }
 
   /** Runs the operation of an authorized request. No part of the body is read before this call. */
@@ -97,7 +89,7 @@ export class S3Api {
     const { query, may, head, operation, identity, limits, target, ownSite } = authorized;
     const { requester, signal } = incoming;
     refuseExposedKey(head.headers, authorized.client);
-    const body = this.#openBody(authorized, incoming);
+    const { body, hold } = this.#openBody(authorized, incoming);
     const [store, region] = [limitedStore(this.#store, limits), this.#region];
     const url = () => urlOf(authorized);
     const { headers } = head;
@@ -119,7 +111,7 @@ export class S3Api {
       signal,
       now,
     };
-    if (operation.body === 'document') return await this.#serveDocument(authorized, call);
+    if (hold !== undefined) return await serveDocument(authorized, call, hold);
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
     const reply = await handle(authorized, call).catch(hideKey);
@@ -141,6 +133,17 @@ export class S3Api {
     return isHubRequest(head, this.#domains);
   }
 
+  /** Throws for a request to the Hub API of a bucket for which the operator has turned it off. */
+  checkHubIsOn(head: RequestHead): void {
+    const { hubBuckets } = this.#options;
+    if (hubBuckets === undefined || !this.isForHub(head)) return;
+    if (hubBuckets.includes(parseHubTarget(head.target).bucket)) return;
+    throw s3Error(
+      'AccessDenied',
+      'The Hub API is off for this bucket. The options hub-api and hub-api-buckets turn it on',
+    );
+  }
+
   /** Returns undefined unless the request is one for the Hugging Face Hub API. */
   hubFor(head: RequestHead): Promise<HubApi> | undefined {
     if (!this.isForHub(head)) return undefined;
@@ -156,28 +159,22 @@ export class S3Api {
     return forward(this.#store, head, { ...sending, domains: this.#domains });
   }
 
-  async #serveDocument(authorized: AuthorizedRequest, call: Call<Target>): Promise<Reply> {
-    using held = new DisposableStack();
-    held.use(await this.holdDocument(call.body.declaredBytes ?? this.#limits.maxDocumentBytes, call));
-    const reply = await handle(authorized, call);
-    return reply.body.kind === 'late' ? lateReply(releaseAfter(reply.body.reply, held.move())) : reply;
-  }
-
-  /** Charges a request body that is kept in memory to the requester's share. Rejects with `busy` after a wait. */
-  holdDocument(bytes: number, { requester, signal }: Pick<IncomingBody, 'requester' | 'signal'>): Promise<Permit> {
-    return this.#documents.forRequester(requester).acquire(Math.max(1, bytes), { signal });
+  /** The memory for a request body of up to `maxBytes` that is kept whole. `charged` connects the two. */
+  holdDocument(maxBytes: number, transfer: Transfer): Hold {
+    return this.#documents.hold(transfer, maxBytes);
   }
 
   /**
    * Charges a response to the requester's memory quota until the client has received it. Rejects with `busy` if the
    * quota has no room within `maxResponseWaitMs`. The wait is short, because the response is already in memory.
    */
-  holdResponse(bytes: number, { requester, signal }: Pick<IncomingBody, 'requester' | 'signal'>): Promise<Permit> {
-    const quota = this.#chunks.forRequester(requester);
-    return quota.acquire(Math.min(bytes, quota.maxBytes), { signal, maxWaitMs: this.#limits.maxResponseWaitMs });
+  async holdResponse(bytes: number, transfer: Transfer): Promise<Permit> {
+    const hold = this.#chunks.hold(transfer, bytes, this.#limits.maxResponseWaitMs);
+    await hold.cover(bytes);
+    return hold;
   }
 
-  #openBody({ head, mode, seed, operation }: AuthorizedRequest, incoming: IncomingBody): Payload {
+  #openBody({ head, mode, seed, operation }: AuthorizedRequest, incoming: IncomingBody) {
     const { headers } = head;
     const isObject = operation.body === 'object';
     if (isObject && !headers.has('content-length') && !headers.has('transfer-encoding')) {
@@ -187,18 +184,28 @@ export class S3Api {
       refuseChecksumWithoutBody(headers);
     const hasBodyChecksum = operation.body !== 'none' && operation.checksumIsOfObject !== true;
     const { maxBodyBytes, maxDocumentBytes } = this.#limits;
-    return new Payload({
-      source: incoming.source,
-      signal: incoming.signal,
+    const expected = readExpectedBody(headers, mode, hasBodyChecksum);
+    const documentBytes = expected.decodedBytes ?? maxDocumentBytes;
+    const hold = operation.body === 'document' ? this.holdDocument(documentBytes, incoming) : undefined;
+    const body = new Payload({
+      source: hold === undefined ? incoming.source : charged(incoming.source, hold),
       mode,
       seed,
-      expected: readExpectedBody(headers, mode, hasBodyChecksum),
+      expected,
       maxBytes: { object: maxBodyBytes, document: maxDocumentBytes, none: maxUnexpectedBytes }[operation.body],
       tooLarge: isObject ? 'EntityTooLarge' : 'MaxMessageLengthExceeded',
       maxHeldBytes: this.#limits.maxChunkBytes,
-      budget: isObject ? this.#chunks.forRequester(incoming.requester) : undefined,
+      holdChunk: isObject ? (bytes) => this.#chunks.hold(incoming, bytes) : undefined,
     });
+    return { body, hold };
   }
+}
+
+async function serveDocument(authorized: AuthorizedRequest, call: Call<Target>, hold: Hold): Promise<Reply> {
+  using held = new DisposableStack();
+  held.use(hold);
+  const reply = await handle(authorized, call);
+  return reply.body.kind === 'late' ? lateReply(releaseAfter(reply.body.reply, held.move())) : reply;
 }
 
 /** Runs the handler. The cast is safe, because the route table has matched the operation's level with the target's. */

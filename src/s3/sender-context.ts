@@ -5,8 +5,10 @@
 
 import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../access/action.ts';
 import { rootArn } from '../access/credentials.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import { isExistingTagKey, isTagKey, tagValue } from '../access/tag-keys.ts';
 import { plainAddress } from '../base/ip-range.ts';
+import { memoize } from '../base/memoize.ts';
 import { parseAmzDate } from '../sigv4/canonical.ts';
 import { headerText } from './request.ts';
 import type { Authenticated } from './signature/authenticate.ts';
@@ -23,12 +25,16 @@ export type Sender = Authenticated & {
  * the tags or the lock that the request sets are not known yet.
  */
 export function contextOf(sender: Sender, values: ConditionValues, awaitsBody = false): RequestContext {
-  return (key) => {
+  const read: RequestContext = (key) => {
     if (isSenderKey(key)) return readers[key](sender);
     if (awaitsBody && (isTagKey(key) ? !isExistingTagKey(key) : key.startsWith('s3:object-lock-'))) return unread;
     return isTagKey(key) ? tagValue(key, values) : values[key];
   };
+  return Object.assign(read, { steps: stepsOf(sender) });
 }
+
+/** Returns the budget for all policies and patterns of a request. Each request must have one `Sender` object. */
+export const stepsOf: (sender: Sender) => StepBudget = memoize(() => new StepBudget());
 
 function isSenderKey(key: string): key is SenderKey {
   return Object.hasOwn(readers, key);

@@ -10,6 +10,7 @@ import { HTTPException } from 'hono/http-exception';
 import * as v from 'valibot';
 import { listen, stopListening, urlOf } from '../admin/listener.ts';
 import { isCopysetError } from '../base/errors.ts';
+import { parseJsonWithin } from '../base/json.ts';
 import { KiB } from '../base/units.ts';
 import { type DataLocation, type DataSet, nodesByMachine } from './data-set.ts';
 import { type CacheParts, LocationCache } from './location-cache.ts';
@@ -19,6 +20,7 @@ const dataSetAnnotation = 'copyset.io/dataset';
 const maxScore = 10;
 /** Kubernetes supports 5,000 machines, and the description of one has about 10 KiB. */
 const maxBodyBytes = 5_000 * 13 * KiB;
+const bodyLimits = { maxDepth: 64, maxValues: 5_000 * 1000 };
 /** A scheduler uses one connection at a time. */
 const maxConnections = 8;
 
@@ -61,7 +63,8 @@ export async function startExtender({ listen: address, zoneLabel, ...parts }: Ex
   const cache = new LocationCache({ ...parts, signal: stopping.signal });
   const app = new Hono();
   app.post('/prioritize', bodyLimit({ maxSize: maxBodyBytes }), async (context) => {
-    const { Pod, Nodes, NodeNames } = validate(argsSchema, await context.req.json(), 'the body is not ExtenderArgs');
+    const body = parseJsonWithin(await context.req.text(), bodyLimits);
+    const { Pod, Nodes, NodeNames } = validate(argsSchema, body, 'the body is not ExtenderArgs');
     const machines =
       Nodes?.items?.map(({ metadata: { name, labels } }) => ({ name, zone: labels?.[zoneLabel] })) ??
       NodeNames?.map((name) => ({ name }));

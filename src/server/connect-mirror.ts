@@ -6,6 +6,7 @@ import { systemRandom } from '../base/random.ts';
 import { hubOptions } from '../config/hub-options.ts';
 import { checkBucketName } from '../object/names.ts';
 import type { ObjectStore } from '../object/store.ts';
+import { hubBucketsOf } from './hub-buckets.ts';
 import { mirrorMetrics } from './monitoring/mirror-metrics.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
@@ -21,6 +22,10 @@ export async function connectMirror(stack: AsyncDisposableStack, parts: Parts, s
   const counters = mirrorMetrics(metrics);
   if (url === undefined) return undefined;
   checkBucketName(bucket);
+  if (hubBucketsOf(parts.options)?.includes(bucket) === false) {
+    const advice = 'remove hub-upstream, or allow the bucket with hub-api and hub-api-buckets';
+    throw new CopysetError('request.invalid', `the Hub API is off for the mirror's bucket ${bucket}; ${advice}`);
+  }
   const token = hubTokenFile && (await readHubToken(hubTokenFile));
   const services = { store, log, counters, clock: systemClock, random: systemRandom };
   const { Mirror } = await import('../hub/mirror/mirror.ts');

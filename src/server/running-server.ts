@@ -109,6 +109,9 @@ type OwnOptions = {
   readonly webhooks?: readonly WebhookSpec[] | undefined;
   readonly webhookSecrets?: string | undefined;
   readonly maxWaitingEvents?: number | undefined;
+  /** Whether the Hub API is served, and for which buckets. By default it is on for all. */
+  readonly hubApi?: 'on' | 'off' | undefined;
+  readonly hubApiBuckets?: readonly string[] | undefined;
   /** The hub that `hubBucket` mirrors. config/hub-options.ts explains these options. */
   readonly hubUpstream?: string | undefined;
   readonly hubTokenFile?: string | undefined;

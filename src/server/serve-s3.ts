@@ -16,6 +16,7 @@ import { defaultS3Limits, minHeldBytes, type S3Limits } from '../s3/limits.ts';
 import { type ForwardedOptions, forwardedByEdges, forwardedS3 } from '../s3/server.ts';
 import type { Sites } from '../site/start-sites.ts';
 import type { Storage } from '../storage/storage.ts';
+import { hubBucketsOf } from './hub-buckets.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
 import { apiOnStore, type S3Settings, startOnStore } from './start-on-store.ts';
@@ -65,7 +66,15 @@ export async function serveS3(options: ServeS3Options): Promise<RunningS3Server>
 async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promise<ReloadableS3Server> {
   const { threads, s3Front: httpServer, hostDomains: domains, trustedProxies, region, signatureV2 } = parts.options;
   const { key, accountId, dataKey, console } = parts;
-  const front = { httpServer, domains, trustedProxies, region, signatureV2, tls };
+  const front = {
+    httpServer,
+    domains,
+    trustedProxies,
+    region,
+    signatureV2,
+    tls,
+    hubBuckets: hubBucketsOf(parts.options),
+  };
   const settings = { ...front, key, accountId, dataKey, console, mirror: parts.mirror?.settings };
   const wanted = threads === 'auto' ? defaultThreads({ cores: availableParallelism(), platform }) : threads;
   const server = await (wanted === 0 ? serveInMainThread(parts, settings) : serveInThreads(parts, settings, wanted));

@@ -31,6 +31,7 @@ import { type EdgeToken, parseToken } from '../site/edges/token.ts';
 import { databasePath, removeDatabase } from '../storage/catalog/database.ts';
 import { makeDirectory } from '../storage/directory/make-directory.ts';
 import { assembleStorage } from '../storage/storage.ts';
+import { hubBucketsOf } from './hub-buckets.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { defineAtEdge } from './monitoring/edge-metrics.ts';
 import { type Monitoring, startMonitoring } from './monitoring/monitoring.ts';
@@ -40,8 +41,9 @@ import { urlOf } from './url.ts';
 import { version } from './version.ts';
 
 type Shared = 'directory' | 'listen' | 'metricsListen' | 'tls' | 'hostDomains' | 'trustedProxies' | 'region';
+type Operating = 'memoryBytes' | 'logLevel' | 'drainTimeoutMs' | 'hubApi' | 'hubApiBuckets';
 
-export type EdgeServerOptions = Pick<ServerOptions, Shared | 'memoryBytes' | 'logLevel' | 'drainTimeoutMs'> & {
+export type EdgeServerOptions = Pick<ServerOptions, Shared | Operating> & {
   /** The next three are stored in the directory, so only the first start needs the token and the budget. */
   readonly token?: string | undefined;
   readonly budgetBytes?: number | undefined;
@@ -156,6 +158,7 @@ async function serveReads(
     ...{ credentials: { find }, accountId: () => view.accountId, clock: systemClock, random: systemRandom },
     edge: { accessKeyId, ageMsOf: (bucket) => view.ageMsOf(bucket) },
     openHub,
+    hubBuckets: hubBucketsOf(options),
     log: (record) => monitoring.record(record),
   });
   stack.defer(() => server.drain(options.drainTimeoutMs));

@@ -30,6 +30,7 @@ export type S3Settings = {
   readonly signatureV2: 'on' | 'off';
   readonly tls?: Certificate | undefined;
   readonly console?: S3Options['console'];
+  readonly hubBuckets?: S3Options['hubBuckets'];
   /** Set if a bucket mirrors another hub. */
   readonly mirror?: MirrorSettings | undefined;
 };

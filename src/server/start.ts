@@ -50,6 +50,7 @@ import { connectMirror } from './connect-mirror.ts';
 import { connectArbiter, connectSites, ServerAccount } from './connect-sites.ts';
 import { connectTargets } from './connect-targets.ts';
 import { connectWebhooks } from './connect-webhooks.ts';
+import { hubBucketsOf } from './hub-buckets.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
@@ -150,8 +151,7 @@ async function startInto(
     saveRootKey: rootKeySaver(options),
     repairRate: options.repairRate,
     identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
-    endpoint: () => endpoint,
-    front: () => s3.status(),
+    ...{ endpoint: () => endpoint, front: () => s3.status(), hubBuckets: hubBucketsOf(options) },
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
     ...{ sites, arbiter, backups, notifier, mirror, targets: connectTargets(stack, parts) },
   });

@@ -9,6 +9,7 @@
  *    then reads its write at the replica.
  */
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
+import { shareOf } from '../base/async/fair-shares.ts';
 import { concatBytes } from '../base/bytes.ts';
 import { type Clock, deadline, settlesWithin } from '../base/clock.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
@@ -45,7 +46,7 @@ const workingEveryMs = 5000;
 /** The home confirms a call at once. Without that confirmation, the client soon learns that the home is unreachable. */
 const reachMs = 5000;
 const catchUpMs = 10_000;
-/** The number of requests that one process forwards at a time. One access key can use only half of them. */
+/** The number of requests that one process forwards at a time. One key or address can use only half of them. */
 const maxRequests = 1024;
 
 export type ForwarderOptions = {
@@ -61,7 +62,7 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
   const slots = new Slots();
   return async (request, body, options = {}) => {
     using held = new DisposableStack();
-    held.defer(slots.take(options.key ?? ''));
+    held.defer(slots.take(shareOf({ key: options.key ?? '', address: request.clientAddress })));
     const call = held.use(new LinkedAbort(options.signal));
     held.defer(() => call.abort(undefined));
     // The home must know this site's earlier writes, such as the data files that a conditional commit names.

@@ -96,6 +96,12 @@ describe('a session', () => {
     expect(await root.json('/session/permissions', [{ action: 'admin:createConsoleLink' }])).toEqual([false]);
   });
 
+  test('reads little from a stranger, and refuses a body with very many values', async () => {
+    const stranger = new HttpBrowser(origin, from('192.0.2.9'));
+    expect((await stranger.post('/session', { link: 'a'.repeat(10_000) })).status).toBe(413);
+    expect((await root.post('/session/permissions', Array(100_000).fill(0))).status).toBe(400);
+  });
+
   test('is refused to an address that has guessed too often, and only to that address', async () => {
     const guesser = new HttpBrowser(origin, from('192.0.2.1'));
     const wrong = { accessKeyId: 'a-secret-in-the-wrong-field', secretAccessKey: '' };

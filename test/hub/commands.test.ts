@@ -202,3 +202,15 @@ test('cp stores nothing that does not match the hash of the hub', async () => {
   expect(await source.cp('-r', 'hf://team/model', target.path())).toMatchObject({ code: 3, last: { failed: 2 } });
   expect([await target.objects(), await target.files()]).toEqual([{}, { empty: '' }]);
 });
+
+test('hub-api-buckets reaches the S3 threads and status, and must not exclude a mirror', async () => {
+  await using site = await TestSite.start('limited', { hubApiBuckets: ['models'], threads: 1 });
+  const create = async (bucket: string) => {
+    await site.admin.createBucket({ bucket });
+    return (await new Uploader(`${site.server.endpoint}/_hf/${bucket}`, site.server.credentials).create()).status;
+  };
+  expect([await create('models'), await create('other')]).toEqual([200, 403]);
+  expect((await runWithText(['status', '--dir', site.directory])).out).toContain('The Hub API is on only for models');
+  const mirror = TestSite.start('mirror', { hubApi: 'off', hubUpstream: 'http://127.0.0.1:9' });
+  await expect(mirror).rejects.toThrow("the Hub API is off for the mirror's bucket");
+});

@@ -3,7 +3,8 @@ import { expect } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { graceMs, removeLeftovers } from '../../src/hub/changes/leftovers.ts';
-import { CommitCache, HubBucket, readBytes } from '../../src/hub/hub-bucket.ts';
+import { DocumentCache } from '../../src/hub/document-cache.ts';
+import { HubBucket, readBytes } from '../../src/hub/hub-bucket.ts';
 import { commitIds, objectsBelow, uploadsBelow } from '../../src/hub/listings.ts';
 import { commitOfRevision } from '../../src/hub-format/documents.ts';
 import { commitKey, repositoryKey, revisionPrefix } from '../../src/hub-format/layout.ts';
@@ -13,7 +14,7 @@ import { model } from './read-requests.ts';
 export type Files = Record<string, string>;
 
 export function bucketOf(store: ObjectStore, signal = new AbortController().signal): HubBucket {
-  return new HubBucket({ store, name: 'bucket', commits: new CommitCache() }, { signal });
+  return new HubBucket({ store, name: 'bucket', documents: new DocumentCache() }, { signal });
 }
 
 /** Runs the cleanup as it would run after the grace period, or after `laterMs`. */

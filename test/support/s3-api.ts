@@ -136,7 +136,7 @@ export class TestS3Api {
 
 export type TestS3ApiOptions = Pick<
   S3Options,
-  'limits' | 'domains' | 'accessOf' | 'corsOf' | 'httpServer' | 'signatureV2' | 'tls' | 'trustedProxies'
+  'limits' | 'domains' | 'accessOf' | 'corsOf' | 'httpServer' | 'signatureV2' | 'tls' | 'trustedProxies' | 'hubBuckets'
 > & {
   readonly port?: number;
   readonly kv?: Kv;
@@ -193,11 +193,11 @@ function servesByThreads({ accessOf, corsOf }: TestS3ApiChoices): boolean {
 
 function startByThreads(
   { log, ...parts }: TestS3ApiParts & { readonly listen: Address },
-  { httpServer = 'auto', domains = [], limits = {}, signatureV2 = 'on', tls, trustedProxies }: TestS3ApiChoices,
+  { httpServer = 'auto', domains = [], limits = {}, signatureV2 = 'on', ...more }: TestS3ApiChoices,
 ) {
   const silent = createLog({ level: 'error', clock: parts.clock, write: () => undefined });
   const identity = { key: testKey, accountId: testAccountId, dataKey: undefined, region: defaultRegion };
-  const settings = { ...identity, httpServer, domains, signatureV2, tls, trustedProxies };
+  const settings = { ...identity, httpServer, domains, signatureV2, ...more };
   return startS3Threads({ ...parts, settings, limits, threads: 1, record: log, log: silent });
 }
 

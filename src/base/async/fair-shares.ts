@@ -11,10 +11,19 @@
  * This file only does the accounting. The caller must wake up the granted requests that a method returns.
  */
 import { assert } from '../assert.ts';
+import { networkOf } from '../ip-range.ts';
 import { getOrCreate } from '../memoize.ts';
 
 /** One access key used from one network address. Anonymous requests have an empty key. */
 export type Requester = { readonly key: string; readonly address: string };
+
+/**
+ * Names the party that a limit per client applies to: the verified key, or else the address. One machine usually has a
+ * whole IPv6 network of 64 bits, so that counts as one address.
+ */
+export function shareOf({ key, address }: Requester): string {
+  return key === '' ? `at ${networkOf(address)}` : key;
+}
 
 export type ShareOptions = {
   readonly capacityBytes: number;

@@ -42,6 +42,7 @@ const add = defineCommand({
 const serverNames = [
   ...(['dir', 'token', 'budget', 'upstream', 'listen', 'metricsListen', 'tlsCert', 'tlsKey', 'tlsClientCa'] as const),
   ...(['hostDomains', 'trustedProxies', 'region', 'memoryBytes', 'drainTimeoutMs', 'logLevel'] as const),
+  ...(['hubApi', 'hubApiBuckets'] as const),
 ];
 
 const serve = defineCommand({

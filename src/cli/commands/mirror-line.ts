@@ -1,7 +1,12 @@
-/** The line of `status` about the hub's mirror. */
+/** The lines of `status` about the Hub API and its mirror. */
 import type { MirrorStatus } from '../../admin/mirror-status.ts';
 import { counted } from '../../base/counted.ts';
 import { printDuration } from '../../command/print.ts';
+
+export function printHubBuckets(buckets: readonly string[] | undefined): string {
+  if (buckets === undefined) return '';
+  return buckets.length === 0 ? 'The Hub API is off\n' : `The Hub API is on only for ${buckets.join(', ')}\n`;
+}
 
 export function printMirror(mirror: MirrorStatus | undefined, nowMs: number): string {
   if (mirror === undefined) return '';

@@ -13,7 +13,7 @@ import { describeEdges, isAtEdge, showEdge } from './edges.ts';
 import { describeEncryption } from './encryption.ts';
 import { describeLifecycle } from './lifecycle.ts';
 import { describeBuckets, describeLinks, describeSites } from './links.ts';
-import { printMirror } from './mirror-line.ts';
+import { printHubBuckets, printMirror } from './mirror-line.ts';
 import { printNodes } from './nodes.ts';
 import { describeLostObject } from './object.ts';
 import { describeCatalogCopies } from './old-catalog.ts';
@@ -84,6 +84,7 @@ function printStatus(store: StoreStatus, showsDetails: boolean): string {
     printEarlyWarnings(store),
     printBackups(store.backups, systemClock.wallMs()),
     printWebhooks(store.webhooks),
+    printHubBuckets(store.hubBuckets),
     printMirror(store.mirror, systemClock.wallMs()),
     describeUploads(store.openUploads),
     store.heldLocks ? `Applications hold ${counted(store.heldLocks, 'lock')}; see \`copyset lock ls\`\n` : '',

@@ -158,7 +158,9 @@ ${hubSteps(options)}`;
 }
 
 /** The line is separate from `shellSetup`, because it takes the user's Hugging Face clients away from their hub. */
-function hubSteps({ hubUpstream, hubBucket = 'hub' }: ServerOptions, sites: readonly RunningSite[] = []): string {
+function hubSteps(options: ServerOptions, sites: readonly RunningSite[] = []): string {
+  const { hubApi, hubApiBuckets = [], hubUpstream, hubBucket = 'hub' } = options;
+  if (hubApi === 'off' || (hubApiBuckets.length > 0 && !hubApiBuckets.includes(hubBucket))) return '';
   const bucket = shellWord(hubBucket);
   const names = sites.map(({ name }) => name).join(',');
   const replicate = sites.length > 1 ? ` && copyset bucket replicate ${bucket} --sites ${names}` : '';

@@ -73,7 +73,7 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace): 
   ];
   const removeUnmarked = async (error: unknown) => {
     if (isHubError(error, 'RepoNotFound')) return;
-    if (!isCopysetError(error, 'format.damaged') && !isQuotaError(error)) throw error;
+    if (!isCopysetError(error, 'format.damaged') && !lacksRoom(error)) throw error;
     // The document goes last. Until then nobody can create the repository anew, and the deletion can be repeated.
     await deleteBelow(bucket, repositoryPrefix(place), repositoryKey(place));
     await bucket.store.delete(bucket.name, repositoryKey(place), bucket.options);
@@ -99,14 +99,18 @@ async function discard(writer: Writer, place: RepositoryPlace, choose: Choose): 
   };
   await writer.require('s3:PutObject', repositoryKey(place));
   await mark(writer, place, chooseAllowed).catch(async (error: unknown) => {
-    if (!isQuotaError(error)) throw error;
-    // A full bucket has no room for the entries, and its users prune to make room.
+    if (!lacksRoom(error)) throw error;
     const before = await readAgain(writer.bucket, place);
     const ids = await chooseAllowed(before);
     if ((await readAgain(writer.bucket, place)).etag !== before.etag) throw tooManyChanges(place);
     for (const id of ids) await removeCommit(writer.bucket, place, id);
   });
   await finishRemovals(writer, place);
+}
+
+/** A full bucket has no room for the entries, and its users prune to make room. The document has a limit, too. */
+function lacksRoom(error: unknown): boolean {
+  return isQuotaError(error) || isHubError(error, 'TooLarge');
 }
 
 function mark(writer: Writer, place: RepositoryPlace, choose: Choose, more?: Partial<RepositoryDocument>) {

@@ -14,7 +14,8 @@ import {
   repositoryTypes,
 } from '../../hub-format/layout.ts';
 import type { BucketInfo, ObjectStore } from '../../object/store.ts';
-import { CommitCache, HubBucket } from '../hub-bucket.ts';
+import { DocumentCache } from '../document-cache.ts';
+import { HubBucket } from '../hub-bucket.ts';
 import { foldersBelow, uploadsBelow } from '../listings.ts';
 import { abortUpload, type Cleaner, finishRemovals, purgeBelow } from './removal.ts';
 import { changeRepository } from './repository.ts';
@@ -48,7 +49,7 @@ export async function removeLeftovers({ store, clock, random, signal, progress, 
     failure ??= toCopysetError(error);
   };
   const cleanBucket = async ({ name, replicaOf }: BucketInfo) => {
-    const bucket = new HubBucket({ store, name, commits: new CommitCache() }, { signal });
+    const bucket = new HubBucket({ store, name, documents: new DocumentCache() }, { signal });
     await abortOldUploads(bucket, beforeMs);
     if (replicaOf !== undefined) return;
     for await (const place of placesIn(bucket))

@@ -6,14 +6,8 @@ import { findBranch } from './repository.ts';
 /** This is about the size of a file's entry in the commit's document. */
 const bytesPerFile = 256;
 
-/** Reserves memory for the files of the branch and for `bodyBytes`. Rejects with `busy` if the wait is too long. */
-export async function reserveCommit(call: HubCall, repository: Repository, branch: string, bodyBytes = 0) {
+/** Waits for the memory for the files of the branch, and for this many changes. */
+export async function reserveCommit(call: HubCall, repository: Repository, branch: string, changes = 0) {
   const head = await call.bucket.readCommit(repository, findBranch(repository, branch).commit);
-  const headBytes = bytesPerFile * (1 + (head?.files.length ?? 0));
-  const reservation = await call.memory.acquire(headBytes + bodyBytes, call);
-  return {
-    /** Call this when the body has been read. */
-    shrinkToChanges: (count: number) => reservation.shrinkTo(headBytes + bytesPerFile * count),
-    [Symbol.dispose]: () => reservation.release(),
-  };
+  return await call.memory.acquireMore(bytesPerFile * (1 + (head?.files.length ?? 0) + changes), call);
 }

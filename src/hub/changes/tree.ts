@@ -23,19 +23,25 @@ export function checkPath(place: RepositoryPlace, path: string): void {
     throw hubError('BadRequest', `The path ${shown} is too long. In ${place.id}, a path has at most ${maxBytes} bytes`);
 }
 
-/** Returns the files below a folder. The list must be sorted by path. */
+/** Returns the position of the first file whose path is not less than `path`. The list must be sorted by path. */
+function firstFrom(files: readonly HubFile[], path: string): number {
+  let [low, high] = [0, files.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((files[middle] as HubFile).path < path) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
 function filesBelow(files: readonly HubFile[], folder: string): HubFile[] {
-  const firstFrom = (path: string) => {
-    let [low, high] = [0, files.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((files[middle] as HubFile).path < path) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  };
   // The character `0` comes directly after the slash.
-  return files.slice(firstFrom(`${folder}/`), firstFrom(`${folder}0`));
+  return files.slice(firstFrom(files, `${folder}/`), firstFrom(files, `${folder}0`));
+}
+
+/** Whether any file is below the folder. The list must be sorted by path. */
+export function hasFolder(files: readonly HubFile[], folder: string): boolean {
+  return files[firstFrom(files, `${folder}/`)]?.path.startsWith(`${folder}/`) === true;
 }
 
 /** The changes of one commit. If several concern the same path, the last one applies. */
@@ -76,7 +82,7 @@ export class TreeChanges {
 function checkTree(files: readonly HubFile[]): void {
   if (files.length > maxFiles)
     throw hubError('TooLarge', `A revision has at most ${maxFiles} files. Pack small files into archives`);
-  const both = files.find(({ path }) => filesBelow(files, path).length > 0);
+  const both = files.find(({ path }) => hasFolder(files, path));
   if (both !== undefined)
     throw hubError('BadRequest', `${both.path} would be both a file and a folder. Delete one of them in this commit`);
 }

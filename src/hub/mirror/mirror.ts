@@ -7,8 +7,9 @@ import { newId } from '../../base/ids.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
 import type { ObjectStore } from '../../object/store.ts';
 import type { Log } from '../../observe/log.ts';
+import { DocumentCache } from '../document-cache.ts';
 import { hubError } from '../errors.ts';
-import { CommitCache, HubBucket } from '../hub-bucket.ts';
+import { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
 import { Fetches } from './fetches.ts';
 import { Revisions } from './revisions.ts';
@@ -26,7 +27,7 @@ export class Mirror {
   readonly #upstream: Upstream;
   readonly #revisions: Revisions;
   readonly #fetches: Fetches;
-  readonly #commits = new CommitCache();
+  readonly #documents = new DocumentCache();
   readonly #work = new InFlight();
   readonly #stopping = new AbortController();
 
@@ -72,7 +73,7 @@ export class Mirror {
     const { store, log } = this.#options;
     // Each piece of work has its own signal, because Node.js warns about a signal that has many listeners.
     const signal = AbortSignal.any([this.#stopping.signal]);
-    const parts = { store, name: this.settings.bucket, commits: this.#commits };
+    const parts = { store, name: this.settings.bucket, documents: this.#documents };
     try {
       return await this.#work.track(work(new HubBucket(parts, { signal, ...(origin && { origin }) })));
     } catch (thrown) {

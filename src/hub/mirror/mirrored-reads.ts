@@ -29,7 +29,7 @@ export class MirroredReads {
     const name = route.isWrite || call.bucket.name !== this.#settings.bucket ? undefined : repositoryOf(call);
     if (name === undefined) return await route.handle(call);
     const { revision = 'main' } = call.params;
-    const repository = await followAlias(call, await readEither(call, name));
+    const repository = await followAlias(call, await readEither(call, name, call));
     const { type, id } = repository ?? name;
     const wanted = { name: { type, id }, revision };
     if (!(await this.#mayFetch(call, wanted.name, repository))) return await route.handle(call);

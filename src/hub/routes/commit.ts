@@ -5,6 +5,7 @@ import { MiB } from '../../base/units.ts';
 import { type Commit, hashOf } from '../../hub-format/documents.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
+import { charged } from '../../s3/transfer-memory.ts';
 import { commit, type FileChange } from '../changes/commit.ts';
 import { reserveCommit } from '../changes/memory.ts';
 import { findBranch } from '../changes/repository.ts';
@@ -40,7 +41,8 @@ async function preupload(call: HubCall): Promise<Reply> {
   const { files, gitIgnore } = await readJson(call, preuploadSchema);
   const paths = files.map(({ path }) => path);
   for (const path of paths) checkPath(repository, path);
-  const ignored = ignoredPaths(gitIgnore ?? (head && (await storedGitIgnore(call, repository, head))) ?? '', paths);
+  const rules = gitIgnore ?? (head && (await storedGitIgnore(call, repository, head))) ?? '';
+  const ignored = ignoredPaths(rules, paths, call.steps);
   // If no file has changed, huggingface_hub 0.x builds a URL that it cannot parse with our endpoint. It must commit.
   const mayCompare = !/\bhf_hub\/0\./.test(call.headers.get('user-agent') ?? '');
   const describe = (file: (typeof files)[number]) => {
@@ -108,9 +110,12 @@ async function commitFiles(call: HubCall): Promise<Reply> {
   const repository = await findWritable(call);
   const branch = call.params.revision ?? '';
   using held = new DisposableStack();
-  const memory = held.use(await reserveCommit(call, repository, branch, bodyBytes(call, maxLineBytes)));
-  const lines = readLines(call.source, maxLineBytes);
+  findBranch(repository, branch);
+  const body = held.use(call.holdBody(bodyBytes(call, maxLineBytes)));
+  const lines = readLines(charged(call.source, body), maxLineBytes);
   const { summary, description, parentCommit } = parseJson(headerSchema, (await lines.next()).value ?? '').value;
+  // The commit may outlast this call.
+  const memory = held.move();
   const received = Promise.withResolvers<void>();
   async function* changes() {
     let count = 0;
@@ -118,23 +123,28 @@ async function commitFiles(call: HubCall): Promise<Reply> {
       count += 1;
       yield toChange(parseJson(changeSchema, line));
     }
-    memory.shrinkToChanges(count);
     received.resolve();
+    memory.use(await reserveCommit(call, repository, branch, count));
+    body.release();
   }
   const work = commit(call, repository, {
     ...{ title: summary, description: description || undefined, author: userName(call.identity) },
     ...{ branch, parentCommit: parentCommit ?? undefined, changes: changes() },
-  }).finally(memory[Symbol.dispose]);
-  // The commit may outlast this call.
-  held.move();
+  }).finally(() => memory.dispose());
   const url = repositoryUrl(call, repository);
   const describe = (id: string) => ({ success: true, commitOid: id, commitUrl: `${url}/commit/${id}`, hookOutput: '' });
   return await slowJsonReply(call, work.then(describe), received.promise);
 }
 
 /** Clients ask this before they upload a README.md. Copyset does not interpret that file, so it accepts every one. */
-async function validateCard(call: HubCall): Promise<Reply> {
-  await call.readBody();
+async function validateCard({ source, limits }: HubCall): Promise<Reply> {
+  // No permission is needed, so nothing is kept. A client that is still sending would not read the reply.
+  let bytes = 0;
+  for await (const buffer of source) {
+    bytes += buffer.bytes.byteLength;
+    buffer.release();
+    if (bytes > limits.maxDocumentBytes) break;
+  }
   return jsonReply({ errors: [], warnings: [] });
 }
 

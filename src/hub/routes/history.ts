@@ -1,5 +1,6 @@
 /** Lists the branches, tags and commits of a repository. */
-import { type Commit, maxFiles, type RepositoryDocument } from '../../hub-format/documents.ts';
+import { MiB } from '../../base/units.ts';
+import type { Commit, RepositoryDocument } from '../../hub-format/documents.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { findRepository, findRevision } from '../lookup.ts';
 import { pageReply, pageSize } from '../pages.ts';
@@ -7,6 +8,8 @@ import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 
 const maxCommits = 50;
+/** The size of the documents that are read for one page. */
+const maxPageBytes = 16 * MiB;
 
 async function listRefs(call: HubCall): Promise<Reply> {
   const { branches, tags } = (await findRepository(call)).document;
@@ -22,11 +25,12 @@ async function listCommits(call: HubCall): Promise<Reply> {
   const limit = pageSize(call, maxCommits);
   const entries: object[] = [];
   let commit: Commit | undefined = newest;
-  for (let files = 0; commit !== undefined && entries.length < limit && files < maxFiles; ) {
+  while (commit !== undefined && entries.length < limit) {
     const { id, title, description = '', author, createdAt, parent }: Commit = commit;
     entries.push({ id, title, message: description, authors: author ? [{ user: author }] : [], date: createdAt });
-    files += commit.files.length;
+    const isFull = call.bucket.documentBytes > maxPageBytes;
     commit = parent === undefined ? undefined : await call.bucket.readCommit(repository, parent);
+    if (isFull) break;
   }
   return pageReply(call, entries, commit && { path: `/api/${repository.type}/${repository.id}/commits/${commit.id}` });
 }

@@ -2,12 +2,13 @@
 import * as v from 'valibot';
 import { type Commit, type HubFile, lfsPointer } from '../../hub-format/documents.ts';
 import type { Reply } from '../../s3/operation.ts';
+import { hasFolder } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { fileAt, findRevision } from '../lookup.ts';
 import { pageReply, pageSize } from '../pages.ts';
 import { jsonReply } from '../replies.ts';
-import { checked, readJson } from '../request-body.ts';
+import { checked, readForm, readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetHashOf } from '../xet/advertise.ts';
 
@@ -69,11 +70,18 @@ function* walk({ files }: Commit, { folder, from, isRecursive }: Walk) {
     if (!path.startsWith(prefix)) continue;
     const folders: string[] = [];
     const firstSlash = path.indexOf('/', prefix.length);
+    const shared = sharedLength(files[at - 1]?.path ?? '', path);
     for (let slash = firstSlash; slash >= 0; slash = isRecursive ? path.indexOf('/', slash + 1) : -1)
-      if (files[at - 1]?.path.startsWith(path.slice(0, slash + 1)) !== true) folders.push(path.slice(0, slash));
+      if (slash >= shared) folders.push(path.slice(0, slash));
     const isListed = isRecursive || firstSlash < 0;
     if (isListed || folders.length > 0) yield { at, folders, file: isListed ? file : undefined };
   }
+}
+
+function sharedLength(left: string, right: string): number {
+  let length = 0;
+  while (length < left.length && left.charCodeAt(length) === right.charCodeAt(length)) length += 1;
+  return length;
 }
 
 const pathsSchema = v.object({
@@ -91,18 +99,15 @@ async function describePaths(call: HubCall): Promise<Reply> {
     entries.push(fileEntry(call, file));
     wanted.delete(file.path);
   }
-  for (const { folders } of walk(commit, { folder: '', from: 0, isRecursive: true })) {
-    if (wanted.size === 0) break;
-    for (const path of folders) if (wanted.delete(path)) entries.push(folderEntry(commit, path));
-  }
+  for (const path of wanted) if (hasFolder(commit.files, path)) entries.push(folderEntry(commit, path));
   const more = expansion(commit, expand);
-  return { ...jsonReply(entries.map((entry) => ({ ...entry, ...more }))), isRead: true };
+  return jsonReply(entries.map((entry) => ({ ...entry, ...more })));
 }
 
 /** Python sends a form, and JavaScript sends JSON. */
 async function readPaths(call: HubCall): Promise<v.InferOutput<typeof pathsSchema>> {
   if (call.headers.get('content-type')?.includes('json') === true) return await readJson(call, pathsSchema);
-  const form = new URLSearchParams((await call.readBody()).toString());
+  const form = await readForm(call);
   return checked(pathsSchema, { paths: form.getAll('paths'), expand: isTrue(form.get('expand')) });
 }
 

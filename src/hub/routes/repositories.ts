@@ -1,5 +1,6 @@
 /** Creates and deletes repositories. */
 import * as v from 'valibot';
+import { KiB } from '../../base/units.ts';
 import { isRepositoryId, type RepositoryName, repositoryKey, repositoryTypes } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { deleteRepository } from '../changes/discard.ts';
@@ -15,6 +16,9 @@ import { userName } from '../user-name.ts';
 import { findWritable, repositoryUrl } from '../writable.ts';
 
 const nameSchema = v.object({ name: v.string(), organization: v.nullish(v.string()), type: v.nullish(v.string()) });
+
+/** A body that names the repository must be read before a permission can be checked. */
+const maxNameBytes = 8 * KiB;
 
 const visibilitySchema = v.object({
   private: v.nullish(v.boolean()),
@@ -40,7 +44,7 @@ function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): Repo
 const reservedOwners = ['api', 'datasets', 'models', 'spaces'];
 
 async function create(call: HubCall): Promise<Reply> {
-  const body = await readJson(call, v.object({ ...nameSchema.entries, ...visibilitySchema.entries }));
+  const body = await readJson(call, v.object({ ...nameSchema.entries, ...visibilitySchema.entries }), maxNameBytes);
   const name = nameInBody(call, body);
   const [owner = ''] = name.id.split('/');
   if (reservedOwners.includes(owner))
@@ -62,7 +66,7 @@ async function create(call: HubCall): Promise<Reply> {
 /** Does not parse the document, so that a damaged or half-deleted repository can be deleted too. */
 async function remove(call: HubCall): Promise<Reply> {
   const { store, name: bucket, options } = call.bucket;
-  const body = await readJson(call, nameSchema);
+  const body = await readJson(call, nameSchema, maxNameBytes);
   const name = nameInBody(call, body);
   // A mirror may have a name without an owner.
   for (const id of typeof body.organization === 'string' ? [name.id] : [name.id, body.name]) {

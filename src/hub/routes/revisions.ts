@@ -57,8 +57,8 @@ async function squashBranch(call: HubCall): Promise<Reply> {
 
 async function pruneCommits(call: HubCall): Promise<Reply> {
   const repository = await findRepository(call);
-  const { keep, dryRun } = await readJson(call, pruneRequestSchema);
   await call.require('s3:PutObject', repositoryKey(repository));
+  const { keep, dryRun } = await readJson(call, pruneRequestSchema);
   return await slowJsonReply(call, prune(call, repository, keep, dryRun));
 }
 

@@ -1,7 +1,8 @@
 /** Lists the repositories that the sender may list and read: first the public ones, and then the private ones. */
+import { afterTurn } from '../../base/clock.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { findPlaces, type ListedPage } from '../../hub-format/browse.ts';
-import { commitOfRevision } from '../../hub-format/documents.ts';
+import { commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
 import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
@@ -13,6 +14,7 @@ import { repositoryEntry } from './metadata.ts';
 const maxRepositories = 100;
 /** One request looks at this many folders. */
 const maxExamined = 20_000;
+const maxWords = 32;
 
 /** These filters need the contents of model cards. A list that ignored them would be wrong. */
 const unsupportedFilters = ['filter', 'pipeline_tag', 'apps', 'inference', 'inference_provider', 'num_parameters'];
@@ -24,13 +26,16 @@ async function listRepositories(call: HubCall): Promise<Reply> {
   if (unsupported !== undefined)
     throw hubError('BadRequest', `Copyset cannot search by ${unsupported}; use \`search\` or \`author\``);
   const words = query.getAll('search').flatMap((text) => text.toLowerCase().split(/\s+/));
+  if (words.length > maxWords) throw hubError('BadRequest', `A search has at most ${maxWords} words`);
   const limit = pageSize(call, maxRepositories);
   const entries: object[] = [];
   for await (const place of candidates(call)) {
     const entry = words.every((word) => place.id.toLowerCase().includes(word)) && (await describe(call, place));
-    if (!entry) continue;
-    const cursor = repositoryPrefix(place);
-    if (entries.push(entry) === limit) return pageReply(call, entries, { query: { cursor } });
+    const isCostly = call.bucket.documentBytes > maxDocumentBytes;
+    if (entry && (entries.push(entry) === limit || isCostly))
+      return pageReply(call, entries, { query: { cursor: repositoryPrefix(place) } });
+    if (call.bucket.documentBytes > 2 * maxDocumentBytes)
+      throw hubError('BadRequest', 'The search has passed too many damaged repositories; name an `author`');
   }
   return pageReply(call, entries, undefined);
 }
@@ -41,7 +46,7 @@ async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
   const isAnonymous = call.identity.kind === 'anonymous';
   // Otherwise anyone could make the server search a bucket that is not public.
   if (isAnonymous) await call.require('s3:ListBucket', prefix);
-  const ownerOfCursor = cursor.replace(/[^/]+\/$/, '');
+  const ownerOfCursor = cursor.replace(/(?<=^|\/)[^/]+\/$/, '');
   let examined = 0;
   async function* list(folder: string): AsyncGenerator<ListedPage> {
     // A listing that begins inside the folder of an owner would skip the rest of that folder.
@@ -51,6 +56,8 @@ async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
       examined += page.commonPrefixes.length + page.objects.length;
       if (examined > maxExamined)
         throw hubError('BadRequest', `The search has passed ${maxExamined} folders; name an \`author\``);
+      // A local catalog answers without I/O, so other requests would not get a turn.
+      await new Promise<void>(afterTurn);
       yield { folders: page.commonPrefixes, objects: [] };
     }
   }

@@ -1,6 +1,8 @@
 import type { BodySource, PooledBuffer } from '../../object/store.ts';
 import { hubError } from '../errors.ts';
 
+const maxPieceBytes = 128 * 1024;
+
 /** Reads pieces of exact sizes from a stream. Disposing of the reader ends the stream. */
 export class ExactReader implements AsyncDisposable {
   /** The number of bytes that were read or skipped. */
@@ -16,10 +18,15 @@ export class ExactReader implements AsyncDisposable {
     this.#what = what;
   }
 
+  /** The sender chooses the size, so memory is allocated only as the bytes arrive. */
   async read(bytes: number): Promise<Buffer> {
-    const target = Buffer.allocUnsafe(bytes);
-    await this.fill(target);
-    return target;
+    const pieces: Buffer[] = [];
+    for (let left = bytes; left > 0; left -= maxPieceBytes) {
+      const piece = Buffer.allocUnsafe(Math.min(left, maxPieceBytes));
+      await this.fill(piece);
+      pieces.push(piece);
+    }
+    return pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
   }
 
   fill(target: Uint8Array): Promise<void> {

@@ -15,8 +15,8 @@ import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { newId, parseId } from '../../base/ids.ts';
 import { memoize } from '../../base/memoize.ts';
-import { MiB } from '../../base/units.ts';
 import type { Reply } from '../../s3/operation.ts';
+import { charged } from '../../s3/transfer-memory.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { findContent, storeIncoming } from '../incoming.ts';
@@ -34,15 +34,13 @@ import { tokenReply, xetRepository, xetScope } from './tokens.ts';
 const filesAtOnce = 4;
 const tokenLifetimeMs = 3600_000;
 
-/** The work of one thread. One client gets at most half of each budget. */
-const budgetsOf = memoize((clock: Clock) => {
-  const shared = { clock, maxWaitMs: 20_000, reservedForLargeBytes: 0 };
-  const shards = { capacityBytes: maxShardBytes + 16 * MiB, smallBytes: 4 * MiB, reservedForSmallBytes: 16 * MiB };
-  return {
-    shardBytes: new MemoryBudget({ ...shared, ...shards }),
-    /** The unit is a file that is being assembled, which needs about 3 MiB besides the store's own buffers. */
-    files: new MemoryBudget({ ...shared, capacityBytes: 2 * filesAtOnce, smallBytes: 0, reservedForSmallBytes: 0 }),
-  };
+/**
+ * The files that one thread assembles at once. Each needs about 3 MiB besides the store's own buffers. One client gets
+ * at most half of them.
+ */
+const fileSlotsOf = memoize((clock: Clock) => {
+  const shares = { capacityBytes: 2 * filesAtOnce, smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
+  return new MemoryBudget({ ...shares, clock, maxWaitMs: 20_000 });
 });
 
 type Upload = { readonly repository: Repository; readonly session: XetSession };
@@ -76,8 +74,7 @@ async function receiveShard(
   const bytes = declaredBytes(call) ?? maxShardBytes;
   if (bytes > maxShardBytes) throw hubError('TooLarge', `A shard may have at most ${maxShardBytes} bytes`);
   using held = new DisposableStack();
-  held.use(await share(call, 'shardBytes').acquire(Math.max(1, bytes), call));
-  const shard = await readShard(call.source, bytes);
+  const shard = await readShard(charged(call.source, held.use(call.holdBody(bytes))), bytes);
   // The budgets limit this work. As load, its long duration would make the server refuse other requests.
   call.stopCountingAsLoad();
   const progress = { verified: 0, total: shard.files.length };
@@ -118,15 +115,15 @@ async function findMissing(call: HubCall, { repository }: Upload, files: readonl
 async function storeFiles(call: HubCall, upload: Upload, files: readonly ShardFile[], progress: Progress) {
   await checkExpansion(upload.session, files);
   await eachBounded(files, { atOnce: filesAtOnce, maxBytes: filesAtOnce, bytesOf: () => 1 }, async (file) => {
-    using _ = await share(call, 'files').acquireMore(1, call);
+    using _ = await fileSlots(call).acquireMore(1, call);
     await storeIncoming(call, upload.repository, file, assemble(upload.session, file));
     progress.verified += 1;
   });
 }
 
-function share({ clock, bucket }: HubCall, name: 'shardBytes' | 'files') {
+function fileSlots({ clock, bucket }: HubCall) {
   const { requester } = bucket.options;
-  const budget = budgetsOf(clock)[name];
+  const budget = fileSlotsOf(clock);
   return requester === undefined ? budget : budget.forRequester(requester);
 }
 

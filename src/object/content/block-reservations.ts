@@ -19,6 +19,8 @@ import { blockEnd, type Sections } from '../tensors/boundaries.ts';
  */
 const slow = { bytes: 2 ** 20, checks: 32, checkEveryMs: 15 };
 const shortBlockBytes = 256 * 1024;
+/** An upload that receives even less keeps only this much unfilled memory, so that all connections together fit. */
+const stalledBytes = 16 * 1024;
 
 type StoredBody = Pick<Body, 'buffers' | 'declaredBytes'>;
 
@@ -82,7 +84,7 @@ export class BlockReservations {
     const bytes = Math.max(1, Math.min(bytesLeft, this.blockBytes));
     const permit = await acquireMemory(this.#context, bytes, { waitsFor: 'client', isFirst, signal });
     this.#body.buffers.grant?.(bytes);
-    if (bytes > shortBlockBytes) this.#watch(permit, bytes);
+    if (bytes > stalledBytes) this.#watch(permit, bytes);
     return permit;
   }
 
@@ -105,14 +107,19 @@ export class BlockReservations {
     this.#stopWatching = undefined;
   }
 
-  #watch(permit: BodyPermit, reservedBytes: number): void {
+  #watch(permit: BodyPermit, bytes: number): void {
     const { clock, memory } = this.#context;
-    let [checks, before] = [0, this.#receivedBytes];
+    let [checks, before, reservedBytes] = [0, this.#receivedBytes, bytes];
     const check = () => {
       if (!this.#waitsForServer) checks += 1;
       if (checks === slow.checks) {
-        if (this.#receivedBytes - before < slow.bytes && memory.waiting > 0)
-          return this.#shorten(permit, reservedBytes);
+        const newBytes = this.#receivedBytes - before;
+        if (newBytes < slow.bytes && memory.waiting > 0)
+          reservedBytes = this.#shorten(
+            permit,
+            reservedBytes,
+            newBytes < stalledBytes ? stalledBytes : shortBlockBytes,
+          );
         [checks, before] = [0, this.#receivedBytes];
       }
       this.#stopWatching = clock.timer(slow.checkEveryMs, check);
@@ -120,14 +127,16 @@ export class BlockReservations {
     this.#stopWatching = clock.timer(slow.checkEveryMs, check);
   }
 
-  #shorten(permit: BodyPermit, reservedBytes: number): void {
+  /** Ends the block at the next multiple of `unitBytes`. Returns the bytes that stay reserved. */
+  #shorten(permit: BodyPermit, reservedBytes: number, unitBytes: number): number {
     const filledBytes = this.#receivedBytes - this.#offset;
-    const keptBytes = (Math.floor(filledBytes / shortBlockBytes) + 1) * shortBlockBytes;
-    if (keptBytes >= reservedBytes) return;
+    const keptBytes = (Math.floor(filledBytes / unitBytes) + 1) * unitBytes;
+    if (keptBytes >= reservedBytes) return reservedBytes;
     this.#isSlow = true;
     this.hasShortened = true;
     this.blockBytes = keptBytes;
     this.#body.buffers.grant?.(keptBytes - reservedBytes);
     permit.shrinkTo(keptBytes);
+    return keptBytes;
   }
 }

@@ -16,7 +16,7 @@ export type Field = readonly [name: string, value: string];
 type Part = { readonly name: string; readonly filename: string | undefined; readonly pieces: Uint8Array[] };
 
 /** As in S3, the fields and boundaries before the file have at most this size. */
-const maxFieldBytes = 20 * KiB;
+export const maxFieldBytes = 20 * KiB;
 /** The parser works synchronously, so it gets only this much at a time. */
 const sliceBytes = 64 * KiB;
 

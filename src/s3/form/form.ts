@@ -13,7 +13,7 @@ import type { BodySource, PooledBuffer } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { keyFromBytes, type ObjectTarget, type RequestHead } from '../request.ts';
 import { hasMeaning } from './field-names.ts';
-import { type Field, FormReader } from './form-reader.ts';
+import { type Field, FormReader, maxFieldBytes } from './form-reader.ts';
 
 export type SizeRange = { readonly minBytes: number; readonly maxBytes: number };
 
@@ -58,6 +58,8 @@ const filenameVariable = /\$\{filename\}/g;
 function collectFields(sent: readonly Field[], filename: string): Map<string, string> {
   if (filename.length > maxKeyBytes) throw s3Error('InvalidArgument', 'The name of the file is too long');
   const fields = new Map<string, string>();
+  const variables = sent.reduce((sum, [, template]) => sum + (template.match(filenameVariable)?.length ?? 0), 0);
+  if (variables * filename.length > maxFieldBytes) throw s3Error('MaxPostPreDataLengthExceededError');
   for (const [name, template] of sent) {
     if (name.startsWith('x-ignore-')) continue;
     const value = template.replace(filenameVariable, () => filename);

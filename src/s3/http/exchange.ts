@@ -1,7 +1,7 @@
 /** Handles one request from its head to the end of the response. Both HTTP servers use this code. */
 
 import { throwIfAborted } from '../../base/async/abort.ts';
-import type { Requester } from '../../base/async/fair-shares.ts';
+import { type Requester, shareOf } from '../../base/async/fair-shares.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
@@ -70,7 +70,8 @@ export class Exchange {
   /** Never rejects: a failure becomes an error response, or closes the connection if a response has started. */
   async run(): Promise<void> {
     const outcome: Outcome = { status: 0 };
-    const claimedKey = () => this.#context.s3Api.claimedKey(this.#head) ?? '';
+    const claimedKey = () =>
+      this.#context.s3Api.claimedKey(this.#head) ?? shareOf({ key: '', address: this.#client.address });
     const work = this.#context.work.begin(this.#startedAtMs, this.#context.waiting(), claimedKey);
     this.#transport.clientWait.work = work;
     try {
@@ -117,6 +118,7 @@ export class Exchange {
   }
 
   #route(outcome: Outcome): Promise<Reply> {
+    this.#context.s3Api.checkHubIsOn(this.#head);
     const route = this.#context.s3Api.routeAtEdge?.(this.#head);
     return route === undefined ? this.#serve(outcome) : this.#serveAtEdge(route, outcome);
   }
@@ -152,11 +154,11 @@ export class Exchange {
     outcome.action = actionOf(authorized.operation, authorized.query);
     const requester = { key: outcome.accessKeyId ?? '', address: this.#client.address };
     this.requester = requester;
-    this.#transport.clientWait.work?.chargeTo(requester.key);
+    this.#transport.clientWait.work?.chargeTo(shareOf(requester));
     const sizes = 'destination' in authorized ? undefined : authorized.formSizes;
     const source = form?.file(sizes) ?? this.#transport.readBody();
     if ('destination' in authorized) return await this.#forward(authorized.destination, source, outcome);
-    const incoming = { source, requester, requestId: this.#requestId, signal };
+    const incoming = { source, requester, requestId: this.#requestId, signal, link: this.#transport };
     if (authorized.ownSite === undefined || ['GET', 'HEAD'].includes(this.#head.method))
       return await this.#serveHere(authorized, incoming);
     return await this.#serveOrForward(authorized, incoming, outcome);
@@ -172,9 +174,9 @@ export class Exchange {
     const { clientWait, signal } = this.#transport;
     const chargeTo = (requester: Requester) => {
       this.requester = requester;
-      clientWait.work?.chargeTo(requester.key);
+      clientWait.work?.chargeTo(shareOf(requester));
     };
-    const load = { chargeTo, stopCountingAsLoad: () => this.#stopCountingAsLoad() };
+    const load = { chargeTo, link: this.#transport, stopCountingAsLoad: () => this.#stopCountingAsLoad() };
     const source = this.#transport.readBody();
     return { head: this.#head, client: this.#client, source, requestId: this.#requestId, signal, outcome, ...load };
   }
@@ -235,7 +237,7 @@ export class Exchange {
     // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.
     this.#stopCountingAsLoad();
     const { address: clientAddress, isSecure } = this.#client;
-    const origin = { requestId: this.#requestId, clientAddress, isSecure, key: outcome.accessKeyId };
+    const origin = { requestId: this.#requestId, clientAddress, isSecure, key: this.requester?.key };
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 
@@ -312,16 +314,20 @@ export class Exchange {
   #sendWhole(reply: Reply): Promise<void> | undefined {
     if (reply.body.kind === 'stream') return sendStream(this.#transport, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && this.#head.method !== 'HEAD' ? reply.body.bytes : undefined;
-    const isRead = this.#head.method === 'GET' || reply.isRead === true;
-    const isLargeListing = bytes !== undefined && bytes.byteLength > uncountedBytes && isRead;
-    if (isLargeListing && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
+    // The reply to a write counts too. If it is refused, the client repeats the request as after a lost reply.
+    const isLarge = bytes !== undefined && bytes.byteLength > uncountedBytes;
+    if (isLarge && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
     this.#begin(reply);
     return bytes && this.#transport.send(bytes);
   }
 
   async #sendCounted(reply: Reply, bytes: Uint8Array, requester: Requester): Promise<void> {
     const { signal } = this.#transport;
-    using _held = await this.#context.s3Api.holdResponse(bytes.byteLength, { requester, signal });
+    using _held = await this.#context.s3Api.holdResponse(bytes.byteLength, {
+      requester,
+      signal,
+      link: this.#transport,
+    });
     this.#begin(reply);
     await this.#transport.send(bytes);
   }

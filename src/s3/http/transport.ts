@@ -73,6 +73,7 @@ export class ClientWait {
   #sinceMs: number | undefined;
   /** The time spent waiting for the client since the transfer rate was last checked. */
   #waitedMs = 0;
+  #totalMs = 0;
   #receivedBytes = 0;
   /** The request's entry in the load limiter. It is paused while the server waits for the client. */
   work: Work | undefined;
@@ -90,10 +91,21 @@ export class ClientWait {
     try {
       return await step;
     } finally {
-      this.#waitedMs += this.#clock.monotonicMs() - sinceMs;
+      const waitedMs = this.#clock.monotonicMs() - sinceMs;
+      this.#waitedMs += waitedMs;
+      this.#totalMs += waitedMs;
       this.#sinceMs = undefined;
       this.work?.resume();
     }
+  }
+
+  get isWaiting(): boolean {
+    return this.#sinceMs !== undefined;
+  }
+
+  /** The time for which the server has waited for the client, including a wait that has not ended. */
+  get totalMs(): number {
+    return this.#totalMs + (this.#sinceMs === undefined ? 0 : this.#clock.monotonicMs() - this.#sinceMs);
   }
 
   /** Whether the server has been waiting for the client for at least `ms`. */

@@ -1,40 +1,39 @@
 /** Decodes aws-chunked bodies and verifies the signatures of their chunks and trailers. */
 import type { Hash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
-import type { CallOptions } from '../../base/async/abort.ts';
-import type { BodyMemory } from '../../base/async/memory-budget.ts';
-import type { Permit } from '../../base/async/semaphore.ts';
 import { hex } from '../../base/bytes.ts';
 import { sha256, startHash } from '../../base/hash.ts';
 import type { PooledBuffer } from '../../object/store.ts';
 import { ChunkChain, type ChunkSeed } from '../../sigv4/signing-key.ts';
 import { s3Error } from '../errors.ts';
+import type { Hold } from '../transfer-memory.ts';
 import { sameSignature } from './authenticate.ts';
 
 /**
- * Yields the verified data of an aws-chunked body. `budget` provides the memory for chunks that are not verified yet.
+ * Yields the verified data of an aws-chunked body. `holdChunk` provides the memory for a chunk until it is verified.
  */
 export async function* unwrapChunks(
   source: AsyncIterable<PooledBuffer>,
   decoder: ChunkDecoder,
-  options: CallOptions & { readonly budget: BodyMemory | undefined },
+  holdChunk: ((bytes: number) => Hold) | undefined,
 ): AsyncGenerator<PooledBuffer> {
-  let permit: Permit | undefined;
+  let hold: Hold | undefined;
   using open = new SharedBuffers();
   try {
     for await (const buffer of source) {
       open.push(buffer);
       for (const event of decoder.push(buffer.bytes)) {
-        if (event.kind === 'hold') permit = await options.budget?.acquire(event.bytes, options);
+        if (event.kind === 'hold') hold = holdChunk?.(event.bytes);
         else {
-          permit?.release();
+          hold?.release();
           for (const piece of event.pieces) yield open.piece(piece);
         }
       }
-      if (decoder.holdsNothing) open.releaseAll();
+      if (decoder.heldBytes === 0) open.releaseAll();
+      else await hold?.cover(decoder.heldBytes);
     }
   } finally {
-    permit?.release();
+    hold?.release();
   }
 }
 
@@ -75,6 +74,7 @@ export class ChunkDecoder {
   #signature = '';
   #hash: Hash = startHash('sha256');
   #held: Uint8Array[] = [];
+  #heldBytes = 0;
 
   constructor(options: ChunkDecoderOptions) {
     this.#options = options;
@@ -100,9 +100,9 @@ export class ChunkDecoder {
     }
   }
 
-  /** Whether the decoder holds no views of earlier input, so that the caller can release its input buffers. */
-  get holdsNothing(): boolean {
-    return this.#held.length === 0;
+  /** The size of the views of earlier input that the decoder holds. If it is 0, the caller can release its buffers. */
+  get heldBytes(): number {
+    return this.#heldBytes;
   }
 
   /** Returns the trailers; throws if the body is incomplete. */
@@ -157,6 +157,7 @@ export class ChunkDecoder {
     if (this.#options.signatures === undefined) return yield { kind: 'data', pieces: [piece] };
     this.#hash.update(piece);
     this.#held.push(piece);
+    this.#heldBytes += piece.byteLength;
     if (this.#leftInChunk === 0) yield this.#release(this.#options.signatures);
   }
 
@@ -164,6 +165,7 @@ export class ChunkDecoder {
     signatures.chunk(this.#hash.digest(), this.#signature);
     const pieces = this.#held;
     this.#held = [];
+    this.#heldBytes = 0;
     this.#hash = startHash('sha256');
     return { kind: 'data', pieces };
   }

@@ -17,6 +17,7 @@ import type { Reply } from '../operation.ts';
 import type { RequestHead } from '../request.ts';
 import { contextOf } from '../sender-context.ts';
 import { type Authenticated, Authenticator } from '../signature/authenticate.ts';
+import { joinTinyPieces } from '../tiny-pieces.ts';
 import type { Client } from '../trusted-proxies.ts';
 import type { XmlFields } from '../xml.ts';
 import { stsError, stsReply } from './protocol.ts';
@@ -163,16 +164,16 @@ export class TokenService {
 }
 
 async function readBody(source: BodySource): Promise<Buffer> {
-  const body = Buffer.alloc(maxBodyBytes);
+  const pieces: Buffer[] = [];
   let bytes = 0;
-  for await (const buffer of source) {
+  for await (const buffer of joinTinyPieces(source)) {
     const fits = bytes + buffer.bytes.byteLength <= maxBodyBytes;
-    if (fits) body.set(buffer.bytes, bytes);
+    if (fits) pieces.push(Buffer.from(buffer.bytes));
     bytes += buffer.bytes.byteLength;
     buffer.release();
     if (!fits) throw stsError('ValidationError', `The request is larger than ${maxBodyBytes} bytes`);
   }
-  return body.subarray(0, bytes);
+  return Buffer.concat(pieces);
 }
 
 function notAuthorized(who: string, operation: string, { roleArn }: RoleRequest) {

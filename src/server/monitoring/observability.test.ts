@@ -1,5 +1,6 @@
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
+import { systemClock } from '../../base/clock.ts';
 import { silentLog } from '../../observe/log.ts';
 import { MetricRegistry } from '../../observe/metrics/registry.ts';
 import { boundedWriter } from './request-log.ts';
@@ -45,6 +46,18 @@ test('only the documented pages exist', async () => {
   expect(await get('/metrics', { method: 'POST' })).toEqual([405, expect.any(String)]);
   for (const path of ['/', '/constructor', '/v1/status', '/bucket/key'])
     expect([path, (await get(path))[0]]).toEqual([path, 404]);
+});
+
+test('overlapping requests for the metrics share one scrape', async () => {
+  let [running, mostRunning] = [0, 0];
+  const get = await start(new StoreReadiness(), async () => {
+    mostRunning = Math.max(mostRunning, ++running);
+    await systemClock.sleep(100);
+    running -= 1;
+    return 'copyset_x 1\n';
+  });
+  const replies = await Promise.all(Array.from({ length: 8 }, () => get('/metrics')));
+  expect([mostRunning, ...new Set(replies.flat())]).toEqual([1, 200, 'copyset_x 1\n']);
 });
 
 test('a failed scrape is an error, and the next one works', async () => {

@@ -26,10 +26,18 @@ export async function serveObservability(options: ObservabilityOptions): Promise
 }
 
 function handlerOf({ readiness, scrape, log, listen: { host } }: ObservabilityOptions): Handler {
+  // The port needs no key, and a scrape asks the catalog and every node. So overlapping requests share one.
+  let running: Promise<string> | undefined;
+  const scrapeOnce = () => {
+    running ??= scrape().finally(() => {
+      running = undefined;
+    });
+    return running;
+  };
   const pages = new Map<string, (query: URLSearchParams) => Page | Promise<Page>>([
     ['/healthz', () => ({ status: 200, text: 'ok\n' })],
     ['/readyz', (query) => readyPage(readiness, query)],
-    ['/metrics', async () => ({ status: 200, text: await scrape() })],
+    ['/metrics', async () => ({ status: 200, text: await scrapeOnce() })],
   ]);
   return async (request, response) => {
     if (cameByForeignName(request, host)) return refuseName(response);

@@ -7,11 +7,11 @@ import type { Ask, StartS3Api, TestS3Api } from '../../../../test/support/s3-api
 import type { AccessKey } from '../../../access/credentials.ts';
 import { settlesWithin, systemClock } from '../../../base/clock.ts';
 import { seededRandom } from '../../../base/random.ts';
-import { MiB } from '../../../base/units.ts';
+import { KiB, MiB } from '../../../base/units.ts';
 import { findObject } from '../../../object/objects.ts';
 
-function anotherKey(s3Api: TestS3Api): Promise<AccessKey> {
-  return s3Api.createKey('another', [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
+function anotherKey(s3Api: TestS3Api, name = 'another'): Promise<AccessKey> {
+  return s3Api.createKey(name, [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
 }
 
 /** Sends only the head of a request, with the root key. */
@@ -87,6 +87,39 @@ const announcements = (start: StartS3Api) =>
       expect((await s3Api.post('/bucket?delete', deletion(0))).status).toBe(200);
       const large = { method: 'POST', target: '/bucket?delete', body: deletion(3 * MiB), key };
       expect((await s3Api.ask(large)).status).toBe(200);
+    });
+
+    test.each([
+      { sends: 'nothing', sentBytes: 0 },
+      { sends: 'all but the last byte', sentBytes: 256 * KiB - 1 },
+    ])('does not block documents together with other keys, if each sends $sends', async ({ sentBytes }) => {
+      await using s3Api = await start({ limits: { maxDocumentBytes: MiB, heldDocumentBytes: 2 * MiB } });
+      const body = `<Delete><Object><Key>a</Key></Object></Delete>${' '.repeat(200 * KiB)}`;
+      for (const key of await times(8, (at) => anotherKey(s3Api, `key-${at}`))) {
+        const stalled = await times(2, () =>
+          begin(s3Api, { ...requestWithLength('POST', '/bucket?delete', 256 * KiB), key }),
+        );
+        for (const connection of stalled) connection.send(Buffer.alloc(sentBytes, ' '));
+      }
+      for (let round = 0; round < 3; round++) expect((await s3Api.post('/bucket?delete', body)).status).toBe(200);
+      // Silent clients hold nothing, so there was no reason to end their requests.
+      if (sentBytes === 0) expect(s3Api.records.filter(({ status }) => status !== 200)).toEqual([]);
+    });
+
+    test('does not block uploads together with other keys', async () => {
+      await using s3Api = await start({ memory: { memoryBytes: MiB, smallBytes: 0, maxWaitMs: 20_000 } });
+      const body = Buffer.from(seededRandom(2).bytes(128 * KiB));
+      const stalled = await times(8, async (at) => {
+        const key = await anotherKey(s3Api, `key-${at}`);
+        return begin(s3Api, { ...requestWithLength('PUT', `/bucket/${at}`, body.byteLength), key });
+      });
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(MiB);
+      expect((await s3Api.put('/bucket/other', body)).status).toBe(200);
+      for (const [at, upload] of stalled.entries()) {
+        upload.send(body);
+        expect((await upload.receive()).status).toBe(200);
+        expect((await s3Api.get(`/bucket/${at}`)).body.equals(body)).toBe(true);
+      }
     });
 
     test('does not block the signed chunks of another key', async () => {

@@ -1,0 +1,116 @@
+/** Requests to the Hub API that are cheap to send and would be costly to serve. */
+import { expect, test } from 'vitest';
+import { newId } from '../../src/base/ids.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { KiB, MiB } from '../../src/base/units.ts';
+import { commitKey, repositoryKey } from '../../src/hub-format/layout.ts';
+import { startTestS3Api } from '../support/s3-api.ts';
+import { allow, model } from './read-requests.ts';
+import { lines, startWithModel, Uploader } from './uploader.ts';
+
+type Hub = Awaited<ReturnType<typeof startWithModel>>;
+
+const nested = (depth: number) => '['.repeat(depth) + ']'.repeat(depth);
+
+/** Sends the head of a request, and announces a body that never comes. */
+async function announce(hub: Hub, path: string, bytes: number, token?: string) {
+  const connection = await hub.api.connect();
+  const headers = { host: 'test', 'content-length': String(bytes), ...(token && { authorization: `Bearer ${token}` }) };
+  connection.sendHead(path.endsWith('delete') ? 'DELETE' : 'POST', `/_hf/bucket${path}`, Object.entries(headers));
+  return connection;
+}
+
+async function makePublic({ api }: Hub) {
+  const Statement = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::bucket/*' };
+  await api.put('/bucket?policy', JSON.stringify({ Statement }));
+}
+
+/** Counts the bytes that the server reads from objects from now on. */
+function countReads({ store }: Hub) {
+  const get = store.get.bind(store);
+  const read = { bytes: 0 };
+  const counting: typeof get = async (...args) => {
+    const reader = await get(...args);
+    async function* buffers() {
+      for await (const buffer of reader.buffers) {
+        read.bytes += buffer.bytes.byteLength;
+        yield buffer;
+      }
+    }
+    return { ...reader, info: reader.info, buffers: buffers() };
+  };
+  Object.assign(store, { get: counting });
+  return read;
+}
+
+test.each([
+  ['/api/repos/create', 413],
+  ['/api/repos/delete', 413],
+  ['/api/models/team/model/prune', 401],
+])('a stranger is refused at %s before a large body is read', async (path, status) => {
+  await using hub = await startWithModel();
+  await makePublic(hub);
+  expect((await (await announce(hub, path, 4 * MiB)).receive()).status).toBe(status);
+});
+
+test('bodies have limits on their nesting and on the number of their values', async () => {
+  await using hub = await startWithModel();
+  const errorOf = async (path: string, body: string) => (await hub.send('POST', path, body)).body.error;
+  expect(await errorOf('preupload/main', nested(MiB))).toContain('nested');
+  expect(await errorOf('preupload/main', `[${'{},'.repeat(MiB)}0]`)).toContain('values');
+  expect(await errorOf('commit/main', nested(MiB))).toContain('nested');
+  expect(await errorOf('commit/main', '\n'.repeat(MiB))).toContain('blank lines');
+  expect(await errorOf('paths-info/main', 'a&'.repeat(MiB))).toContain('fields');
+  expect((await hub.send('GET', `/api/models?search=${'e+'.repeat(1000)}`)).body.error).toContain('words');
+});
+
+test('a stored document is not read if it is too large, or if it is large and the sender may not read it', async () => {
+  await using hub = await startWithModel();
+  const read = countReads(hub);
+  const statusWithoutKey = async () => (await fetch(`${hub.endpoint}/api/models/team/model`)).status;
+  await hub.api.put(`/bucket/${repositoryKey(model)}`, nested(100 * KiB));
+  expect(await statusWithoutKey()).toBe(404);
+  await makePublic(hub);
+  await hub.api.put(`/bucket/${repositoryKey(model)}`, nested(3 * MiB));
+  expect([await statusWithoutKey(), read.bytes]).toEqual([500, 0]);
+  expect((await hub.remove()).status).toBe(200);
+});
+
+test.each(['repository', 'commit'])('a large or damaged document of a %s is read once', async (kind) => {
+  await using hub = await startWithModel();
+  const key = kind === 'commit' ? commitKey(model, (await hub.read())?.commit ?? '') : repositoryKey(model);
+  const original = (await hub.api.get(`/bucket/${key}`)).text;
+  const read = countReads(hub);
+  for (const [more, status] of [
+    [nested(50 * KiB), 500],
+    [`"${'a'.repeat(100 * KiB)}"`, 200],
+  ] as const) {
+    await hub.api.put(`/bucket/${key}`, original.replace('{', `{"more":${more},`));
+    read.bytes = 0;
+    for (let round = 0; round < 3; round++) expect((await hub.send('GET', 'revision/main')).status).toBe(status);
+    expect(Math.floor(read.bytes / (100 * KiB))).toBe(1);
+  }
+});
+
+test('commits and Xet shards that are only announced keep no other client waiting', async () => {
+  await using hub = await startWithModel({ limits: { maxHoldWaitMs: 1 } });
+  const shards = `/xet/write/models/team--model/${newId(systemRandom)}/v1/shards`;
+  for (let at = 0; at < 9; at++) {
+    const { token } = Uploader.of(hub.api, await hub.api.createKey(`key-${at}`, [allow('s3:*', '*')]));
+    await announce(hub, '/api/models/team/model/commit/main', 14 * MiB, token);
+    await announce(hub, shards, 80 * MiB, token);
+  }
+  expect((await hub.commit([lines.file('a', 'a'.repeat(MiB))])).status).toBe(200);
+  expect((await hub.send('POST', shards, 'a'.repeat(5 * MiB))).body.error).toContain('not a Xet shard');
+  expect(hub.api.records.filter(({ status }) => status === 503)).toEqual([]);
+});
+
+test.each([
+  { hubBuckets: [], status: 403 },
+  { hubBuckets: ['another'], status: 403 },
+  { hubBuckets: ['another', 'bucket'], status: 200 },
+])('with the Hub API limited to $hubBuckets, a request gets status $status', async ({ hubBuckets, status }) => {
+  await using api = await startTestS3Api({ hubBuckets });
+  expect((await Uploader.of(api).create()).status).toBe(status);
+  expect((await api.put('/bucket/key', 'S3 is not affected')).status).toBe(200);
+});
