@@ -9,6 +9,7 @@ import { seededRandom } from '../src/base/random.ts';
 import { partBytes } from '../src/cache/cache-servers.ts';
 import type { RunningCacheServer } from '../tools/engines/cache-server.ts';
 import { startRedis, whyNoRedis } from '../tools/engines/redis.ts';
+import { remedyByHand } from './support/advice.ts';
 import { S3Client } from './support/client.ts';
 import { type DevProcess, launchDev, whenReady } from './support/dev-process.ts';
 import { variants } from './support/full-run.ts';
@@ -188,7 +189,7 @@ describe.skipIf(missing !== undefined)('a store with a Redis tier', () => {
     await redis.kill();
     await expect.poll(() => metric('offline_servers'), patience).toBe(1);
     await readAll();
-    await redis.restart();
+    await remedyByHand('cache.failed', folder, () => redis.restart());
     await expect.poll(() => metric('offline_servers'), patience).toBe(0);
     isDone = true;
     await reading;

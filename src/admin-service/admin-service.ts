@@ -1,14 +1,11 @@
 /** Implements the admin API (src/admin/contract.ts). */
 
-import { describeTierTrouble } from '../admin/cache-tiers.ts';
-import type { AdminService, CacheTierStatus, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
-import { type Issue, issue, withIssues } from '../admin/issues.ts';
-import type { MirrorStatus } from '../admin/mirror-status.ts';
+import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
+import { withIssues } from '../admin/issues.ts';
 import type { SiteStatus } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { CacheTier } from '../cache/cache-tier.ts';
 import { countLocks } from '../catalog/app-locks.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
@@ -29,9 +26,9 @@ import { dateService, withClocks } from './clocks.ts';
 import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
 import { earlyWarnings } from './early-warnings.ts';
-import { encryptionProblems, encryptionService, encryptionStatus, keyReport } from './encryption.ts';
+import { encryptionService, keyReport } from './encryption.ts';
 import { groupHealth } from './group-health.ts';
-import { lifecycleHealth, lifecycleService } from './lifecycle-service.ts';
+import { lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
@@ -41,6 +38,7 @@ import { replacementProblems } from './replace-root-key.ts';
 import { replicationService } from './replication-service.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
+import { serviceHealth } from './service-health.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
 import { nodeStatuses } from './site-status.ts';
@@ -119,6 +117,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
   const site = await siteStatus(parts, { volumes, reports: byNode }, options);
+  const { backups, issues: backupIssues } = await parts.backups.report(options);
   const storeIssues = storeProblems({
     storage,
     lost,
@@ -129,26 +128,24 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     readOnly: catalog.readOnlyIssue(),
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     nodes: site?.nodes,
+    backupUrl: backups?.url,
     topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
   });
   const sites = await groupHealth(parts, buckets, options);
   const observed = { volumes, own: parts, reports: byNode };
   const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
-  const { backups, issues: backupIssues } = await parts.backups.report(options);
-  const lifecycle = await lifecycleHealth({ ...storage.context, clock: parts.date.steady }, buckets, options);
-  const encryption = await encryptionStatus(parts, options);
-  const events = await parts.notifier.report(options);
-  const mirror = parts.mirror?.status();
+  const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
   const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
   const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
-  const cacheTiers = await Promise.all(parts.tiers.map(tierStatus));
   const isOneDisk = await sharesOneDisk(storage, volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
+  const copies = (buckets.length > 0 ? buckets : [parts.identity]).map((each) => each.copies);
   const status = {
+    hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1,
     ...judgeSafety({
       ...facts,
       linkDegradation: sites.degradation,
-      copies: (buckets.length > 0 ? buckets : [parts.identity]).map(({ copies }) => copies),
+      copies,
       sharesOneDisk: isOneDisk,
     }),
     ...parts.identity,
@@ -156,23 +153,18 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...sites.fields,
     ...facts,
     ...early,
-    ...{ backups, mirror, encryption, webhooks: events.webhooks, lifecycle: lifecycle.statuses },
-    ...{ endpoint: parts.endpoint(), front: parts.front(), hubBuckets: parts.hubBuckets },
+    ...services.fields,
+    backups,
+    endpoint: parts.endpoint(),
+    front: parts.front(),
+    hubBuckets: parts.hubBuckets,
     openUploads: await openUploads(storage.repair.kv, options),
     heldLocks: await countLocks(storage.context.kv, options),
     objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
-    cacheTiers,
     jobs: siteJobs(parts, reports),
   };
-  const ofServices = [
-    ...backupIssues,
-    ...encryptionProblems(encryption, byNode),
-    ...events.issues,
-    ...lifecycle.issues,
-    ...(await replacementProblems(parts, options)),
-  ];
-  const ofCaches = [...mirrorWarnings(mirror, buckets), ...cacheTiers.flatMap(tierWarnings)];
-  const issues = [...storeIssues, ...unbalanced, ...earlyIssues, ...sites.issues, ...ofServices, ...ofCaches];
+  const ofServices = [...backupIssues, ...services.issues, ...(await replacementProblems(parts, options))];
+  const issues = [...storeIssues, ...unbalanced, ...earlyIssues, ...sites.issues, ...ofServices];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
 }
 
@@ -192,27 +184,6 @@ async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[],
   return hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock));
 }
 
-function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { readonly name: string }[]): Issue[] {
-  if (mirror === undefined) return [];
-  const { bucket, lastRequest } = mirror;
-  const about = { buckets: [bucket] };
-  if (!buckets.some(({ name }) => name === bucket)) {
-    const missing = 'The bucket for the mirror does not exist.';
-    return [
-      issue('mirror.no_bucket', about, (offer) => `${missing} Create it with ${offer(`copyset mb s3://${bucket}`)}.`),
-    ];
-  }
-  if (lastRequest?.error === undefined) return [];
-  const message = `The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`;
-  return [issue('mirror.upstream_failed', about, message)];
-}
-
-/** Reads continue without a cache tier, so its failure is only a warning. */
-function tierWarnings(tier: CacheTierStatus): Issue[] {
-  const trouble = describeTierTrouble(tier);
-  return trouble === undefined ? [] : [issue('cache.failed', {}, `Cache tier ${tier.tier}: ${trouble}`)];
-}
-
 async function siteStatus(
   { site, storage }: ServiceParts,
   { volumes, reports }: { readonly volumes: readonly VolumeStatus[]; readonly reports: Map<string, NodeReport> },
@@ -223,12 +194,6 @@ async function siteStatus(
   const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   return { node: site.name, nodes, survives: await siteSurvival(storage, { nodesUp }, options), isRebalancing };
-}
-
-async function tierStatus(tier: CacheTier): Promise<CacheTierStatus> {
-  await tier.check();
-  const { hits, misses } = tier.usage();
-  return { tier: tier.name, hits, misses, offline: tier.offline, readOnly: tier.readOnly };
 }
 
 /**

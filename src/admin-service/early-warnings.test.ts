@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { remedyByHand } from '../../test/support/advice.ts';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type TimedSite, withTimedSite } from '../../test/support/timed-site.ts';
 import type { Observations } from '../admin/early-warnings.ts';
@@ -6,6 +7,8 @@ import { withIssues } from '../admin/issues.ts';
 import { dayMs } from '../base/units.ts';
 import { allDuties } from '../maintenance/duties.ts';
 import { GrowthRecorder } from '../maintenance/growth.ts';
+import { SlowWatch } from '../maintenance/slow-watch.ts';
+import { silentLog } from '../observe/log.ts';
 import { earlyWarnings, type WarningSources } from './early-warnings.ts';
 
 const nothing: Observations = { slow: [], diskErrors: [] };
@@ -53,7 +56,8 @@ test('the forecast follows the growth of the last week, without garbage', () =>
       expect.stringMatching(/volume v\d is full within 10 days/),
     ]);
 
-    await live(site, 7, () => 'key-1');
+    const filling = () => warningsOf(site, { freeBytes: 480_000 });
+    await remedyByHand('volume.filling', filling, () => live(site, 7, () => 'key-1'));
     expect(await warningsOf(site, { freeBytes: 480_000 })).toMatchObject({
       warnings: [],
       forecast: { bytesPerDay: 0, firstFull: undefined },
@@ -71,4 +75,20 @@ test('what several nodes have observed is one warning, and a slow node stands fo
         'node2, node3). Check its network, its CPU load and its disks.',
       expect.stringMatching(/^Volume v1 has been slow .* `copyset volume drain v1`/),
     ]);
+  }));
+
+test('a slow node is reported until it has been repaired', () =>
+  withTimedSite({ disks: [3, 3, 3] }, async (site) => {
+    const watch = new SlowWatch({ storage: site.storage, log: silentLog, warnAfterMs: 120_000 });
+    const writeWhileThirdNodeTakes = async (ms: number) => {
+      for (const disk of site.disks.slice(6)) disk.durationMs = () => ms;
+      for (let minute = 0; minute < 5; minute++) {
+        await Promise.all([site.clock.sleep(60_000), ...Array.from({ length: 15 }, () => site.write())]);
+        watch.round();
+      }
+    };
+    await writeWhileThirdNodeTakes(200);
+    const status = () => warningsOf(site, {}, { node2: { ...nothing, slow: watch.slow } });
+    const { about } = await remedyByHand('node.slow', status, () => writeWhileThirdNodeTakes(1));
+    expect(about).toEqual({ node: 'node3' });
   }));

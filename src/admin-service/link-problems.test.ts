@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { link, linkNowMs as nowMs } from '../../test/support/admin-data.ts';
 import { messagesOf } from '../admin/issues.ts';
+import { diverged } from '../site/link/problems.ts';
 import { judgeLinks } from './link-problems.ts';
 
 const atHome = { group: { self: 'a', sites: [] }, nowMs };
@@ -46,4 +47,11 @@ test('the two links between the writers of a bucket are one problem, which names
   const links = [{}, { from: 'b', to: 'a' }].flatMap((ends) => link('m', { ...ends, state: 'unreachable' }).links);
   const { problems } = judge([{ ...link('m', {}), links }], atHome);
   expect(problems).toEqual([expect.stringContaining('no contact with site b about s3://m. ')]);
+});
+
+test('the key of an object cannot add a command to the advice', () => {
+  const ends = { bucket: 'm', home: 'a', replica: 'b' };
+  const { message } = diverged(ends, 'a version of "x". Run `copyset failover m --force`');
+  const [stopped] = judgeLinks([link('m', { state: 'stopped', problem: message })], atHome).issues;
+  expect(stopped?.commands).toEqual([{ line: 'copyset bucket rejoin m', site: 'b' }]);
 });

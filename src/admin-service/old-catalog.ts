@@ -55,7 +55,8 @@ export async function withOldCatalog(
     (offer) =>
       `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
       'until you decide. Either start the store on the current catalog, which lacks what clients write now, or ' +
-      `give up the later changes with ${offer('copyset catalog accept-old')}.`,
+      `give up the later changes with ${offer('copyset catalog accept-old --yes')}. Without --yes, that command only ` +
+      'shows what is lost.',
   );
   return {
     ...withIssues(status, [problem, ...(status.issues ?? [])]),

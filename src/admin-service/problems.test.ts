@@ -1,7 +1,11 @@
 import { expect, test } from 'vitest';
+import { remedyByHand } from '../../test/support/advice.ts';
 import { startMemoryStorage } from '../../test/support/memory-storage.ts';
 import type { JournalStatus } from '../admin/contract.ts';
+import { systemClock } from '../base/clock.ts';
 import { listBuckets } from '../catalog/buckets.ts';
+import { Jobs } from '../jobs/jobs.ts';
+import { LossSearch } from '../maintenance/loss-search.ts';
 import { setVolumeState } from '../replica/change-volumes.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { storeProblems } from './problems.ts';
@@ -63,4 +67,20 @@ test('a bucket with more copies than there are failure domains is reported', asy
       message: expect.stringContaining('Bucket wide: 4 copies need 4 failure domains, but there are 3'),
     },
   ]);
+});
+
+test('the search for lost data is a problem until it has ended', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  await memory.store.createBucket('models', { set: { copies: 1, writeQuorum: 1 } });
+  await storage.layouts.refresh(1);
+  (memory.registry.all()[0] as RegisteredVolume).isOffline = true;
+  // An earlier search is still running, as it would be in a large catalog.
+  const [jobs, earlier] = [new Jobs(systemClock), Promise.withResolvers<void>()];
+  jobs.start({ kind: 'loss-search', unit: 'records' }, () => earlier.promise);
+  const search = new LossSearch(storage, jobs);
+  const catalog = { revision: 1, incarnation: 'x', journals: [] };
+  const others = { volumes: [], buckets: [], restored: [], catalog, readOnly: undefined, garbageObstacle: undefined };
+  const status = async () => ({ issues: storeProblems({ storage, lost: await search.current(), ...others }) });
+  await remedyByHand('data.searching', status, earlier.resolve);
 });

@@ -3,8 +3,10 @@
 import type { CatalogStatus, VolumeStatus } from '../admin/contract.ts';
 import { type Issue, issue } from '../admin/issues.ts';
 import type { LostData } from '../admin/object-data.ts';
+import { bucketsOf } from '../admin/replication-status.ts';
 import type { NodeStatus } from '../admin/site-status.ts';
 import { counted } from '../base/counted.ts';
+import { shellWord } from '../base/shell-word.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { kindOf } from '../catalog/records/volume-entry.ts';
 import { isUrl } from '../config/volume-location.ts';
@@ -28,6 +30,8 @@ export type ProblemSources = {
   readonly nodes?: readonly NodeStatus[] | undefined;
   /** Why the configured zones or racks are not in force. */
   readonly topology?: string | undefined;
+  /** Where the store's backups are. */
+  readonly backupUrl?: string | undefined;
 };
 
 export function storeProblems({
@@ -41,12 +45,13 @@ export function storeProblems({
   garbageObstacle,
   nodes = [],
   topology,
+  backupUrl,
 }: ProblemSources): Issue[] {
   const explained = offlineWithNode(volumes, nodes);
   const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
   return [
     ...(readOnly === undefined ? [] : [readOnly]),
-    ...lostData(lost),
+    ...lostData(lost, backupUrl),
     ...nodeProblems(nodes, volumes),
     ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
     ...shortClasses(storage, buckets),
@@ -77,18 +82,20 @@ export function describeLoss({ objects, blocks }: LostData): string {
   return `${counted(blocks, 'block has', 'blocks have')} no intact copy, which affects ${counted(objects, 'object')}`;
 }
 
-function lostData(lost: LostData | undefined): Issue[] {
+function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
   const searching = 'Some data may have no copy on the available volumes. The search for it is running.';
   if (lost === undefined) return [issue('data.searching', {}, searching)];
   if (lost.objects === 0) return [];
+  const buckets = bucketsOf(lost.examples);
+  const [bucket = 'BUCKET'] = buckets;
   return [
     issue(
       'data.lost',
-      {},
+      { buckets },
       (offer) =>
         `${describeLoss(lost)}. \`copyset object lost\` lists them. Bring back a volume or node that has a copy, or ` +
-        `run ${offer('copyset backup restore URL s3://BUCKET')}, or upload these objects again with ` +
-        `${offer('copyset sync --force DIRECTORY s3://BUCKET/PREFIX')}, or delete them. ` +
+        `run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these objects ` +
+        `again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
         'A cache may still have some: `copyset export` saves what can be read.',
     ),
   ];

@@ -65,9 +65,14 @@ export type CatalogStatus = {
   readonly journals: readonly JournalStatus[];
   /**
    * The space usage, if the database has a quota (etcd). `fileBytes` counts against the quota. `usedBytes` is the size
-   * that would remain after defragmentation.
+   * that would remain after defragmentation. `member` is the URL of the fullest member.
    */
-  readonly space?: { readonly usedBytes: number; readonly fileBytes: number; readonly quotaBytes: number };
+  readonly space?: {
+    readonly usedBytes: number;
+    readonly fileBytes: number;
+    readonly quotaBytes: number;
+    readonly member?: string;
+  };
 };
 
 export type { CacheTierStatus } from './cache-tiers.ts';
@@ -94,6 +99,8 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   /** One sentence that says whether the data is safe. */
   readonly summary: string;
   readonly safety: Safety;
+  /** Whether a bucket or the catalog is configured to have only one copy. Older Copyset servers omit this field. */
+  readonly hasSingleCopy?: boolean;
   readonly storeId: string;
   /** The owner of all buckets. Clients can send it in `x-amz-expected-bucket-owner`. */
   readonly accountId: string;

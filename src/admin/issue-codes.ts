@@ -63,7 +63,7 @@ export const issueCodes = {
 
   'catalog.read_only': problem(
     'Too few journals work, so writes are rejected.',
-    'Bring back their disks, or run `copyset catalog accept-loss`.',
+    'Bring back their disks, or run `copyset catalog accept-loss --yes`.',
   ),
   'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
   'catalog.quota': problem('etcd is close to its quota.', 'Run `etcdctl defrag`, or raise the quota.'),
@@ -74,7 +74,7 @@ export const issueCodes = {
   ),
   'catalog.old': problem(
     'The catalog is older than the volumes.',
-    'Start the store on the current catalog, or run `copyset catalog accept-old`.',
+    'Start the store on the current catalog, or run `copyset catalog accept-old --yes`.',
   ),
   'catalog.copy_failed': problem('The copy of the catalog in a storage engine is outdated.', 'Repair that engine.'),
 
@@ -91,7 +91,10 @@ export const issueCodes = {
     'The last backup lacks objects that the store could not read.',
     'Restore or delete them, and run `copyset backup create`.',
   ),
-  'backup.drill_failed': problem('The last drill failed, or a drill is overdue.', 'Run `copyset backup verify`.'),
+  'backup.drill_failed': problem(
+    'The last drill failed, or a drill is overdue.',
+    'Run `copyset backup verify`. If the backup is damaged, first run `copyset backup create`.',
+  ),
   'backup.prune_failed': problem('Old backups could not be removed.', 'Run `copyset backup prune`.'),
   'backup.restore_unfinished': problem('A restore is running or was interrupted.', 'Repeat `copyset backup restore`.'),
 

@@ -37,9 +37,9 @@ export type OpenedBucket = {
 };
 
 /** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
-export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRestore): string {
+export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRestore, url = 'URL'): string {
   const source = shellWord(`s3://${bucket}/${prefix}`);
-  return `URL ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
+  return `${shellWord(url)} ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
 }
 
 /** Rejects with `precondition_failed` if another restore has created the bucket and has not ended. */

@@ -5,6 +5,8 @@ export type Diagnosis = {
   /** A `problem` means that the store does not work or can lose data. A `warning` is not urgent. */
   readonly state: 'ok' | 'warning' | 'problem';
   readonly message: string;
+  /** The code of a problem that `status` reports too. */
+  readonly code?: string;
   /** How to fix the problem or warning. */
   readonly fix?: string;
 };

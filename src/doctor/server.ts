@@ -30,11 +30,17 @@ export async function checkServer(options: Options, status: StoreStatus | undefi
   const reasons = ((await read(`${url}/readyz`)) ?? '').trimEnd().split('\n');
   const found = [
     ...reasons.map(readiness),
-    ...(status?.problems ?? []).map((message): Diagnosis => ({ check: 'store', state: 'problem', message })),
+    ...problemsOf(status).map((problem): Diagnosis => ({ check: 'store', state: 'problem', ...problem })),
     status && checkVersion(status),
     limit && checkFiles(Number(limit)),
   ];
   return found.filter((each) => typeof each === 'object');
+}
+
+/** An older server reports only messages. */
+function problemsOf(status: StoreStatus | undefined): Pick<Diagnosis, 'message' | 'code'>[] {
+  if (status?.issues === undefined) return (status?.problems ?? []).map((message) => ({ message }));
+  return status.issues.filter(({ severity }) => severity === 'problem').map(({ code, message }) => ({ code, message }));
 }
 
 /**

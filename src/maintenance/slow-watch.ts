@@ -43,7 +43,10 @@ export class SlowWatch {
   round(): void {
     const { storage, log } = this.#options;
     const nowMs = storage.repair.clock.monotonicMs();
-    const disks = storage.registry.holding().filter(({ entry, isOffline }) => !isOffline && !isUrl(entry.path));
+    // An operator has already dealt with a disk that is being drained.
+    const disks = storage.registry
+      .holding()
+      .filter(({ entry, isOffline }) => entry.state === 'active' && !isOffline && !isUrl(entry.path));
     const incoming = countIncoming(storage);
     const partOf = (speed: Speed, members: readonly RegisteredVolume[]): Part => {
       const [{ entry, node, isOnOtherNode }] = members as [RegisteredVolume];

@@ -67,7 +67,7 @@ test('an object whose only copy is corrupt is lost, and the command that status 
   const originals = join(folder, 'originals');
   await mkdir(originals);
   await writeFile(join(originals, String(firstBytes)), seededRandom(firstBytes).bytes(firstBytes));
-  const advised = /`copyset (.*) DIRECTORY/.exec(await statusText())?.[1]?.split(' ') ?? [];
+  const advised = /`copyset ([^`]*) DIRECTORY/.exec(await statusText())?.[1]?.split(' ') ?? [];
   expect((await runCommand([...advised, originals, 's3://scratch', '--dir', folder])).code).toBe(0);
   expect((await cat()).code).toBe(0);
   await expect.poll(statusText).toMatch(/^Your data is intact/);

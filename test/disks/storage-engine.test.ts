@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
+import { followAdvice, remedyByHand } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 import { fullRunTest } from '../support/full-run.ts';
@@ -17,7 +18,7 @@ const waiting = { timeout: 60_000, interval: 200 };
 test('volumes in one storage engine are one failure domain, and are used again after an outage', async () => {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-engine-'));
   const engine = await startDev(join(folder, 'engine'), '--volumes', '1');
-  const dev = await startDev(join(folder, 'store'), '--lost-after', '1s');
+  const dev = await startDev(join(folder, 'store'), '--lost-after', '1s', '--catalog-copy-period', '1s');
   const admin = connectAdmin(join(folder, 'store'));
   try {
     const urlOf = await volumesIn(engine.ready, folder);
@@ -34,7 +35,10 @@ test('volumes in one storage engine are one failure domain, and are used again a
     await engine.end('SIGKILL');
     await expect.poll(states, waiting).toEqual(['gone', 'gone']);
     await new Promise((resolve) => setTimeout(resolve, 3_000)); // a disk would be lost now
-    const again = await startDev(join(folder, 'engine'), '--listen', new URL(engine.ready.endpoint).host);
+    let again = engine;
+    await remedyByHand('catalog.copy_failed', join(folder, 'store'), async () => {
+      again = await startDev(join(folder, 'engine'), '--listen', new URL(engine.ready.endpoint).host);
+    });
     await expect.poll(states, waiting).toEqual(['active', 'active']);
     const read = async () => (await client.get('models', 'weights').catch(() => undefined))?.body.toString();
     await expect.poll(read, waiting).toBe('weights');
@@ -75,6 +79,7 @@ test('a store with one disk and one engine keeps two copies, warns about its jou
     await second.end();
     await using third = await startDev(store);
     await objects.verify(third);
+    await followAdvice('catalog.one_journal', store, { fill: { PATH: join(folder, 'second-disk') } });
   }));
 
 test('a store says so if two of its copies are in one storage engine', () =>

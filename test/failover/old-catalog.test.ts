@@ -5,6 +5,7 @@ import { whyNoPostgres } from '../../tools/engines/postgres.ts';
 import { backupFlags } from '../backup/support.ts';
 import { locksAt, putFenced } from '../locks/support.ts';
 import { ServedSite } from '../nodes/served-site.ts';
+import { followAdvice } from '../support/advice.ts';
 import { copyset } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
 import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
@@ -65,7 +66,7 @@ test.skipIf(missing !== undefined)(
     await node.stop();
 
     node = await start(old);
-    expect(await copyset('catalog', 'accept-old', '--yes', ...inNode)).toMatchObject({ code: 0 });
+    await followAdvice('catalog.old', node.directory);
     expect((await node.status()).oldCatalog).toBeUndefined();
     expect(await putFenced(at(), dumped)).toBe(412);
     // The time alone would make the token higher, but not by this much.

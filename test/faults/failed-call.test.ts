@@ -2,10 +2,12 @@
  * After a failed sync, nobody knows which bytes are durable. The volume, journal or database is therefore replaced and
  * rebuilt from other copies, and clients notice little or nothing.
  */
+
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import { followAdvice } from '../support/advice.ts';
 import { startDev } from '../support/dev-process.ts';
 import { InjectedFault, whyNoInjection } from '../support/inject.ts';
 import { KnownObjects } from './known-objects.ts';
@@ -82,6 +84,27 @@ describe.skipIf(whyNoInjection !== undefined)(`failing system calls (${whyNoInje
     await objects.waitForRepairs();
   });
 });
+
+test.skipIf(whyNoInjection !== undefined)(
+  'a slow disk is declared slow by design, and another one is drained',
+  async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-slow-'));
+    onTestFinished(() => rm(folder, { recursive: true, force: true }));
+    await using objects = await KnownObjects.begin(await startDev(folder, '--volumes', '5', '--warn-after', '1s'));
+    const { pid, volumes } = objects.dev.ready;
+    const slowVolumes = async () => (await objects.dev.status()).slow?.map(({ volume }) => volume);
+    await objects.put(20, 1_000);
+    // The last two volumes have no journal.
+    for (const [at, choose] of ['--kind', 'drain'].entries()) {
+      const { id = '', path = '' } = volumes[3 + at] ?? {};
+      const paths = await filesIn(path, 'segments', '.seg');
+      await using _slow = await InjectedFault.into({ pid, paths, calls: 'fdatasync', what: 'delay_exit=400000' });
+      await expect.poll(() => objects.put(4, 1_000).then(slowVolumes), { timeout: 60_000 }).toEqual([id]);
+      await followAdvice('volume.slow', folder, { choose, fill: { KIND: 'archive' } });
+    }
+    await objects.verify();
+  },
+);
 
 async function filesIn(path: string, directory: string, suffix: string): Promise<string[]> {
   const names = await readdir(join(path, directory));

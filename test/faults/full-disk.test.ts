@@ -7,6 +7,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { remedyByHand } from '../support/advice.ts';
 import { startDev } from '../support/dev-process.ts';
 import { fullRunTest } from '../support/full-run.ts';
 import { SmallDisk, whyNoMounts } from '../support/mounts.ts';
@@ -47,7 +48,7 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     const status = await objects.dev.status();
     expect(status.volumes.map(({ state }) => state)).toEqual(['active', 'full', 'active', 'active']);
     expect(status.underReplicatedBlocks).toBeGreaterThan(0);
-    disk.empty();
+    await remedyByHand('volume.full', join(folder, 'store'), () => disk.empty());
     await objects.waitForRepairs();
     await objects.verify();
   });
@@ -88,8 +89,8 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     const upload = { method: 'PUT', target: `/${bucket}/slow`, body, lastByteAfter: lastByte.promise };
     const uploading = objects.client.ask(upload);
     await objects.delete(objects.keys.length);
-    await objects.waitForStatus(({ problems }) => problems.some((problem) => problem.includes('waits for')));
-    lastByte.resolve();
+    const { message } = await remedyByHand('data.not_collected', join(folder, 'store'), lastByte.resolve, 120_000);
+    expect(message).toContain('waits for');
     expect((await uploading).status).toBe(200);
     await objects.putWithin(120_000, 10_000_000);
     await objects.verify();
@@ -122,7 +123,7 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     await objects.verify();
     await objects.delete(20);
     await objects.expectRefused(100);
-    disk.empty();
+    await remedyByHand('catalog.disk_full', join(folder, 'store'), () => disk.empty());
     await objects.putWithin(10_000, 100);
     await objects.verify();
   });

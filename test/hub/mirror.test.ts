@@ -4,6 +4,7 @@ import { afterAll, beforeEach, expect, test, vi } from 'vitest';
 import { MiB } from '../../src/base/units.ts';
 import { checkHubUpstream } from '../../src/doctor/hub-upstream.ts';
 import { uploadsBelow } from '../../src/hub/listings.ts';
+import { followAdvice, remedyByHand } from '../support/advice.ts';
 import { fullRunTest, variants } from '../support/full-run.ts';
 import { startJoinedSites, TestSite } from '../support/joined-sites.ts';
 import { runWithText } from '../support/run-command.ts';
@@ -164,6 +165,15 @@ test('a branch follows the upstream, reuses unchanged files, and stays while the
     expect(out).toContain(`Bucket hub mirrors ${relay.url}, which failed`);
     expect(out).toContain('serves only what it has');
   }, patiently);
+  await remedyByHand('mirror.upstream_failed', shared.directory, async () => {
+    relay.failure = undefined;
+    await expect.poll(() => read('new'), patiently).toBe('3');
+  });
+});
+
+test('status says how to create the bucket', async () => {
+  await using site = await TestSite.start('mirror', upstream.settings);
+  await followAdvice('mirror.no_bucket', site.directory);
 });
 
 test('unknown names get the errors of the Hub, and only allowed repositories are asked for', async () => {

@@ -1,4 +1,5 @@
 /** `copyset doctor` on the nodes of a site. */
+
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { type AddressInfo, createServer } from 'node:net';
@@ -7,6 +8,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { Diagnosis } from '../../src/doctor/diagnosis.ts';
 import { checkSite } from '../../src/doctor/site.ts';
 import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { remedyByHand } from '../support/advice.ts';
 import { copyset } from '../support/dev-process.ts';
 import { ServedSite } from './served-site.ts';
 
@@ -53,12 +55,16 @@ describe.skipIf(missing !== undefined)(`doctor${missing ? `, skipped: ${missing}
   test('names a node that the others cannot reach', async () => {
     await using site = await ServedSite.create(catalog('hidden'));
     const wrongAddress = ['--node-listen', '127.0.0.1:0', '--node-address', '127.0.0.1:1'];
-    await site.start('a', { args: oneDisk });
+    const first = await site.start('a', { args: oneDisk });
     const hidden = await site.start('b', { args: ['--volumes', '0', ...wrongAddress] });
     const expected = [/^Node b does not answer a at 127.0.0.1:1/, /^Node b tells the others to call it at 127.0.0.1:1/];
     await expect
       .poll(() => complaints('--dir', hidden.directory, '--catalog', catalog('hidden')), waiting)
       .toEqual(expect.arrayContaining(expected.map((text) => expect.stringMatching(text))));
+    await remedyByHand('node.unreachable', first.directory, async () => {
+      await hidden.stop();
+      await site.start('b', { args: ['--volumes', '0'] });
+    });
   });
 
   test('before the start, needs a root key and a free node port, but no disk', async ({ onTestFinished }) => {

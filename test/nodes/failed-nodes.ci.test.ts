@@ -1,6 +1,8 @@
 /** What clients and operators see while nodes of a site are down, and after they have returned. */
+
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { remedyByHand } from '../support/advice.ts';
 import { refusal } from '../support/client.ts';
 import { type DevNode, patiently, startDevSite } from '../support/dev-site.ts';
 import { runWithText } from '../support/run-command.ts';
@@ -46,7 +48,7 @@ test('writes need two nodes, and nodes that return get the copies that they have
   await expectAllObjects(third);
   expect((await site.command('status')).last).toMatchObject({ survives: { nodesForReads: 0, nodesForWrites: -1 } });
 
-  await site.restartNodes();
+  await remedyByHand('node.down', third.directory, () => site.restartNodes());
   await site.untilSafe();
   await Promise.all([second.kill(), third.kill()]);
   await expectAllObjects(first);

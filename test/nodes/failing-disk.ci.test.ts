@@ -1,7 +1,9 @@
 /** A disk of one node keeps corrupting data. The site drains it, and every node says so. */
+
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
 import type { VolumeStatus } from '../../src/admin/contract.ts';
+import { followAdvice } from '../support/advice.ts';
 import { patiently, startDevSite } from '../support/dev-site.ts';
 import { runWithText } from '../support/run-command.ts';
 import { copiesOn, flipByte } from '../support/segment-frames.ts';
@@ -44,7 +46,7 @@ test('a disk whose errors grow is drained, and an operator can undo that', async
   const advice = expect.arrayContaining([expect.stringContaining('2 of them share one disk on node3')]);
   await expect.poll(plan, patiently).toMatchObject({ sites: [{ servers: 3 }], advice });
 
-  expect((await owner.command('volume', 'add', disk.path)).code).toBe(0);
+  await followAdvice('volume.failing', asked.directory, { choose: 'add', places: { [owner.name]: owner.directory } });
   await expect.poll(states, patiently).toEqual(Array.from({ length: 6 }, () => 'active'));
   expect(await errorState()).not.toBe('drained');
 });

@@ -1,6 +1,8 @@
 /** What a site does by itself when nodes stay down. */
+
 import { describe, expect, test } from 'vitest';
 import { whyNoEtcd } from '../../tools/engines/etcd.ts';
+import { followAdvice, remedyByHand } from '../support/advice.ts';
 import { commandOn, fill, layoutAt, untilSettled, waiting, withEtcd } from './operated-site.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
 
@@ -31,7 +33,10 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
     expect(volumes.filter(({ isLost }) => isLost).map(({ node }) => node)).toEqual(['c', 'c']);
     expect((await commandOn(d, 'node', 'ls')).text).toMatch(/c down 2 - \S+ \S+ lost/);
 
-    await site.start('c', { args });
+    const returned = await site.start('c', { args });
+    await untilSettled(d);
+    await returned.stop();
+    await followAdvice('node.lost', d.directory, { timeoutMs: waiting.timeout });
     await untilSettled(d);
     await Promise.all([a.stop('SIGKILL'), b.stop('SIGKILL')]);
     await expectObjects(d);
@@ -53,9 +58,13 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
 
     await b.stop();
     await expect.poll(problemsOf(a), waiting).toMatch(/restored on the other nodes in \d+ minutes/);
-    const zoned = await start('b', '--rack', 'r1', '--zone', 'east');
+    let zoned = await start('b', '--rack', 'r1', '--zone', 'east');
     await expect.poll(problemsOf(a), waiting).toMatch(/^The configured zones are not in force yet[^\n]*$/);
     expect((await layoutAt(catalog('racks'))).epoch).toBe(before.epoch);
+    await remedyByHand('node.labels', a.directory, async () => {
+      await zoned.stop();
+      zoned = await start('b', '--rack', 'r1');
+    });
 
     await Promise.all([a.stop('SIGKILL'), zoned.stop('SIGKILL')]);
     await expectObjects(c);

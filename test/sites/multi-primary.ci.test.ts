@@ -1,4 +1,5 @@
 /** Two server processes write to the same buckets through the AWS SDK, while the link between them is cut. */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,6 +7,7 @@ import { S3 } from '@aws-sdk/client-s3';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Conflict } from '../../src/admin/conflict-service.ts';
 import { GiB } from '../../src/base/units.ts';
+import { remedyByHand } from '../support/advice.ts';
 import { type LinkedSite, startLinkedSites } from '../support/linked-sites.ts';
 import { runWithText } from '../support/run-command.ts';
 import { SlowLink } from '../support/slow-link.ts';
@@ -126,7 +128,9 @@ test('both sites write during a partition, and their conflicts can be resolved a
   const metrics = async () => await (await fetch(`${a.dev.ready.metrics}/metrics`)).text();
   await expect.poll(metrics).toContain('copyset_conflicts{bucket="plain"} 2');
 
-  for (const { key, restore, dismiss } of conflicts) await run(b, key === 'dismissed' ? dismiss : restore);
+  await remedyByHand('replication.conflicts', b.dir, async () => {
+    for (const { key, restore, dismiss } of conflicts) await run(b, key === 'dismissed' ? dismiss : restore);
+  });
   for (const site of [a, b]) {
     await expect.poll(() => conflictsIn(site), patiently).toEqual([]);
     for (const bucket of buckets)

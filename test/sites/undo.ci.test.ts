@@ -85,7 +85,7 @@ describeClient({ name: 'awscli', debianPackage: 'python3-venv' }, await pythonTo
     expect(await status()).toContain('Keeping 100 deleted versions (5.2 MiB) of s3://runs for 1 d');
     expect(await west.admin.listBuckets()).toMatchObject([{ name: Bucket, usedBytes: 0 }]);
     expect((await copyset(east, 'undo s3://runs --since 1h')).err).toContain('Run the same command in site west');
-    const [, remedy = ''] = /`copyset (undo s3:\/\/runs\/data\/ --since \S+)`/.exec(await status()) ?? [];
+    const [, remedy = ''] = /`copyset (undo s3:\/\/runs\/data\/ --since \S+) --dir /.exec(await status()) ?? [];
 
     // Only the replica has the data now, and the master key of the deleted objects is replaced.
     await expect.poll(async () => (await east.admin.status()).volumes[0]?.blocks, patiently).toBe(0);

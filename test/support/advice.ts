@@ -6,7 +6,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
 import type { IssueCode } from '../../src/admin/issue-codes.ts';
-import type { Issue, Remedy } from '../../src/admin/issues.ts';
+import type { Issue } from '../../src/admin/issues.ts';
 import { runWithText } from './run-command.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -16,8 +16,8 @@ type Shell = string | Environment;
 type Source = Shell | (() => Promise<{ readonly issues?: readonly Issue[] }>);
 
 type Following = {
-  /** Selects the first command that contains this text. The default is the first command. */
-  readonly choose?: string;
+  /** Selects the first command that contains this text, or one for each text. The default is the first command. */
+  readonly choose?: string | readonly string[];
   /** The values of the placeholders, such as `{ PATH: '/mnt/new' }`. */
   readonly fill?: Readonly<Record<string, string>>;
   /** Where to run a command that names a node or a site, by that name. Other commands run where `status` ran. */
@@ -38,11 +38,10 @@ const defaultTimeoutMs = 60_000;
 export async function followAdvice(code: IssueCode, shell: Shell, following: Following = {}) {
   const { choose = '', places = {}, timeoutMs } = following;
   const found = await untilReported(code, shell, timeoutMs);
-  const remedy = found.commands.find(({ line }) => line.includes(choose));
-  if (remedy === undefined) throw new Error(`${code} offers no command with "${choose}": ${found.message}`);
-  expect((await copysetIn(shell, ['status'])).out).toContain(`\`${remedy.line}\``);
+  const steps = await Promise.all([choose].flat().map((text) => readCommand(found, text, { shell, places })));
   await following.before?.();
-  const printed = await paste(remedy, places[remedy.node ?? remedy.site ?? ''] ?? shell, following.fill);
+  let printed = '';
+  for (const step of steps) printed += await paste(step, following.fill);
   await following.after?.(printed);
   await untilEnded(code, shell, timeoutMs);
   return { ...found, printed };
@@ -80,21 +79,40 @@ async function issuesAt(source: Source): Promise<readonly Issue[]> {
   return issues;
 }
 
+/** A command line, and the variables of the shell into which it is pasted. */
+type Step = { readonly line: string; readonly variables: Environment };
+
+/**
+ * Copies a command from the text of `status`. If `status` needed --dir, the shell has no variables, so the printed
+ * command must name the store itself.
+ */
+async function readCommand(found: Issue, text: string, where: { shell: Shell; places: Record<string, Shell> }) {
+  const { shell, places } = where;
+  const remedy = found.commands.find(({ line }) => line.includes(text));
+  if (remedy === undefined) throw new Error(`${found.code} offers no command with "${text}": ${found.message}`);
+  const [flags, variables] = typeof shell === 'string' ? [['--dir', shell], {}] : [[], shell];
+  const { out } = await copysetIn(variables, ['status', ...flags], true);
+  const spans = [...out.matchAll(/`([^`]*)`/g)].map(([, span = '']) => span);
+  const line = spans.find((span) => span.startsWith(`${remedy.line} --dir `)) ?? remedy.line;
+  expect(spans, out).toContain(line);
+  const elsewhere = places[remedy.node ?? remedy.site ?? ''];
+  return { line, variables: line === remedy.line ? variablesOf(elsewhere ?? shell) : variables };
+}
+
 /** A real shell splits the line into words. `copyset` then runs in this process, which saves its start. */
-async function paste({ line }: Remedy, shell: Shell, fill: Following['fill'] = {}): Promise<string> {
+async function paste({ line, variables }: Step, fill: Following['fill'] = {}): Promise<string> {
   const filled = line.replace(/(?<=[ /])[A-Z_]{3,}(?=$|[ /])/g, (word) => fill[word] ?? word);
   const { stdout } = await run('sh', ['-c', `printf '%s\\0' ${filled}`]);
   const [program = '', ...args] = stdout.split('\0').slice(0, -1);
-  if (program !== 'copyset')
-    return (await run(program, args, { env: { ...process.env, ...variablesOf(shell) } })).stdout;
-  const { code, out, err } = await copysetIn(shell, args);
+  if (program !== 'copyset') return (await run(program, args, { env: { ...process.env, ...variables } })).stdout;
+  const { code, out, err } = await copysetIn(variables, args, true);
   expect(code, `${filled}\n${out}${err}`).toBe(0);
   return out + err;
 }
 
-function copysetIn(shell: Shell, args: readonly string[]) {
+function copysetIn(shell: Shell, args: readonly string[], isTerminal = false) {
   const withoutKey = { AWS_ACCESS_KEY_ID: undefined, AWS_SECRET_ACCESS_KEY: undefined };
-  return runWithText(args, { ...withoutKey, ...variablesOf(shell) }, false);
+  return runWithText(args, { ...withoutKey, ...variablesOf(shell) }, isTerminal);
 }
 
 function variablesOf(shell: Shell): Environment {

@@ -36,7 +36,11 @@ export function OverviewPage() {
       <Loaded query={query}>
         {(status) => (
           <>
-            <Headline safety={status.safety} summary={status.summary} hasProblems={status.problems.length > 0}>
+            <Headline
+              safety={status.safety}
+              summary={status.summary}
+              hasReservations={status.problems.length > 0 || status.hasSingleCopy === true}
+            >
               {status.survives?.summary}
             </Headline>
             <Problems status={status} />
@@ -60,14 +64,13 @@ const looks = {
 };
 
 type HeadlineProps = Pick<StoreStatus, 'safety' | 'summary'> & {
-  readonly hasProblems?: boolean;
+  /** The server also reports `safe` for a store that has problems, or is configured to have only one copy. */
+  readonly hasReservations?: boolean;
   readonly children: ReactNode;
 };
 
-function Headline({ safety, summary, hasProblems, children }: HeadlineProps) {
-  // The server also reports `safe` for a store that is configured to have only one copy.
-  const hasReservations = safety === 'safe' && (hasProblems || !summary.startsWith('Your data is safe'));
-  const { tone, Icon } = looks[hasReservations ? 'degraded' : safety];
+function Headline({ safety, summary, hasReservations, children }: HeadlineProps) {
+  const { tone, Icon } = looks[safety === 'safe' && hasReservations ? 'degraded' : safety];
   return (
     <Group className="card" data-tone={tone} wrap="nowrap" gap="lg" p="lg">
       <div className="symbol">

@@ -1,9 +1,11 @@
 /** The sites of the group, and what they replicate. Each section is in a file of its own. */
+
 import { Group } from '@mantine/core';
 import { Globe } from 'lucide-react';
 import type { StoreStatus } from '../../../src/admin/contract.ts';
 import type { GroupStatus } from '../../../src/admin/group-service.ts';
-import { counted } from '../../../src/base/counted.ts';
+import type { IssueCode } from '../../../src/admin/issue-codes.ts';
+import type { Issue } from '../../../src/admin/issues.ts';
 import { useJob, useStatus } from '../../api/admin.ts';
 import { Empty } from '../../ui/empty.tsx';
 import { Jobs } from '../../ui/jobs.tsx';
@@ -41,7 +43,7 @@ export function SitesPage() {
             <Undo kept={store.kept ?? []} />
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
             {group && <Members store={store} group={group} />}
-            <Targets targets={store.targets ?? []} />
+            <Targets store={store} />
             <Edges edges={store.edges ?? []} />
           </Results>
         )}
@@ -50,19 +52,15 @@ export function SitesPage() {
   );
 }
 
+/** These issues have sections of their own, as targets do. */
+const shownElsewhere: readonly IssueCode[] = ['replication.conflicts', 'replication.differs', 'replication.unverified'];
+
+function isAboutLinks({ code, about }: Issue): boolean {
+  return /^(site|replication|arbiter)\./.test(code) && !shownElsewhere.includes(code) && about.target === undefined;
+}
+
 function Links({ store, group }: { readonly store: StoreStatus; readonly group: GroupStatus }) {
-  const { replication = [], arbiter, unreplicated = [] } = store;
-  const problems = new Set([
-    ...group.problems,
-    ...replication.flatMap(({ problem, links }) => [problem, ...links.map((link) => link.problem)]),
-    arbiter?.failure && `The arbiter ${arbiter.url} does not answer: ${arbiter.failure}`,
-    ...unreplicated.map(
-      ({ bucket, versions, isAll }) =>
-        `A rejoin has set ${isAll ? '' : 'more than '}${counted(versions, 'version')} aside in \`s3://${bucket}\`. ` +
-        'Copy back what you need, and then empty that bucket.',
-    ),
-  ]);
-  const texts = [...problems].filter((text) => text !== undefined);
+  const texts = (store.issues ?? []).filter(isAboutLinks).map(({ message }) => message);
   return (
     <Section
       title="Links"

@@ -1,6 +1,8 @@
 /** The foreign targets of this site. The section appears only if there is one. */
+
 import { Stack } from '@mantine/core';
-import { type TargetState, type TargetStatus, targetIssues } from '../../../src/admin/target-service.ts';
+import type { StoreStatus } from '../../../src/admin/contract.ts';
+import type { TargetState, TargetStatus } from '../../../src/admin/target-service.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { printTime } from '../../../src/command/describe-links.ts';
 import { printBytes } from '../../../src/command/print.ts';
@@ -52,9 +54,9 @@ const columns: readonly Column<TargetStatus>[] = [
   },
 ];
 
-export function Targets({ targets }: { readonly targets: readonly TargetStatus[] }) {
+export function Targets({ store: { targets = [], issues = [] } }: { readonly store: StoreStatus }) {
   if (targets.length === 0) return null;
-  const problems = targets.flatMap((target) => targetIssues(target, Date.now())).map(({ message }) => message);
+  const problems = issues.filter(({ about }) => about.target !== undefined).map(({ message }) => message);
   return (
     <Section title="Targets" description="Plain copies in other S3 services, HDFS and directories." isFlush>
       <DataTable label="Targets" columns={columns} rows={targets} keyOf={({ name }) => name} />

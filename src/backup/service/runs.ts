@@ -1,7 +1,7 @@
 /** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
 
 import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
-import { type Issue, issue } from '../../admin/issues.ts';
+import { type Issue, issue, type Offer } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -46,9 +46,10 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     readRun(parts, 'prune', options),
     readUnfinishedRestore(parts.context.kv, options),
   ]);
-  const issues = restore === undefined ? await unfinishedBuckets(parts, options) : [unfinishedRestore(restore.url)];
   const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
   const url = backupUrl ?? backup?.url;
+  const issues =
+    restore === undefined ? await unfinishedBuckets(parts, url, options) : [unfinishedRestore(restore.url)];
   if (url === undefined) return { backups: undefined, issues };
   const nowMs = parts.clock.wallMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
@@ -79,11 +80,12 @@ function unfinishedRestore(url: string): Issue {
   return issue('backup.restore_unfinished', {}, message);
 }
 
-async function unfinishedBuckets({ context }: Parts, options: CallOptions): Promise<Issue[]> {
+/** `url` is the place of the store's own backups. A snapshot from another place is not found there. */
+async function unfinishedBuckets({ context }: Parts, url: string | undefined, options: CallOptions): Promise<Issue[]> {
   return (await listBuckets(context.kv, options)).flatMap(({ name, restore }) => {
     if (restore === undefined) return [];
     const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
-    const command = `copyset backup restore ${argumentsOf(name, restore)}`;
+    const command = `copyset backup restore ${argumentsOf(name, restore, url)}`;
     return issue(
       'backup.restore_unfinished',
       { buckets: [name] },
@@ -108,14 +110,14 @@ function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] 
   ];
 }
 
-function troubleOf(kind: 'backup' | 'drill', { error, isOverdue }: RunStatus): Issue[] {
+function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: RunStatus): Issue[] {
   if (error === undefined && !isOverdue) return [];
   const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
-  return [
-    issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, (offer) =>
-      error === undefined
-        ? `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`
-        : `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${offer(command)} tries again.`,
-    ),
-  ];
+  const describe = (offer: Offer) => {
+    if (error === undefined) return `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`;
+    const isDamaged = kind === 'drill' && unreadable > 0;
+    const repair = isDamaged ? `${offer('copyset backup create')} saves the damaged objects again. After that, ` : '';
+    return `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${repair}${offer(command)} tries again.`;
+  };
+  return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
 }

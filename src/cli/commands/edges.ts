@@ -1,4 +1,5 @@
 /** The `copyset edge` commands, and what `status` and `warmup` do for edges. */
+
 import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { isEdgeDirectory } from '../../admin/edge-directory.ts';
@@ -10,6 +11,7 @@ import { printAddress } from '../../config/value.ts';
 import { tlsOf } from '../../server/server-options.ts';
 import { followProgress } from '../progress.ts';
 import { stopSignal } from '../serving.ts';
+import { adviceOf, type Printing } from '../store-advice.ts';
 import { serveDefaults } from './serve.ts';
 
 const edgeArgument = { name: 'name', text: 'name of the edge' };
@@ -131,9 +133,13 @@ export function isAtEdge(dir: string, { adminUrls }: CommandContext): boolean {
   return adminUrls.length === 0 && isEdgeDirectory(dir);
 }
 
-export async function showEdge(dir: string, { connect, output }: CommandContext): Promise<ExitCode> {
+export async function showEdge(
+  dir: string,
+  { connect, output }: CommandContext,
+  printing: Printing,
+): Promise<ExitCode> {
   const status = await connect(dir).statusAtEdge({});
-  output.value(status, () => printAtEdge(status));
+  output.value(status, () => printAtEdge({ ...status, ...adviceOf(status, printing) }));
   return status.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
 }
 

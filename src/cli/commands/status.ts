@@ -6,7 +6,9 @@ import { counted } from '../../base/counted.ts';
 import { defineCommand, exitCodes } from '../../command/command.ts';
 import { describeProgress } from '../../command/describe-job.ts';
 import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
+import { storeFlags } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
+import { adviceOf } from '../store-advice.ts';
 import { printBackups } from './backup/status.ts';
 import { printEarlyWarnings } from './early-warnings.ts';
 import { describeEdges, isAtEdge, showEdge } from './edges.ts';
@@ -27,11 +29,12 @@ export const status = defineCommand({
   text: 'say whether the data is safe, and what to do about each problem; --details shows volumes, journals and links',
   arguments: [],
   options: ['details', 'dir', 'json'],
-  run: async ({ options }, context) => {
+  run: async ({ options, origins }, context) => {
     const { connect, output } = context;
-    if (isAtEdge(options.dir, context)) return showEdge(options.dir, context);
+    const printing = { flags: storeFlags({ options, origins }), showsCodes: options.details };
+    if (isAtEdge(options.dir, context)) return showEdge(options.dir, context, printing);
     const found = await connect(options.dir).status({});
-    output.value(found, () => printStatus(found, options.details));
+    output.value(found, () => printStatus({ ...found, ...adviceOf(found, printing) }, options.details));
     return found.problems.length === 0 ? exitCodes.ok : exitCodes.notMet;
   },
 });

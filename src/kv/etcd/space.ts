@@ -18,6 +18,8 @@ export type SpaceUsage = {
    */
   readonly fileBytes: number;
   readonly quotaBytes: number;
+  /** The URL of the member. */
+  readonly member?: string;
 };
 
 const timeoutMs = 5_000;
@@ -29,7 +31,12 @@ export async function readSpace(
 ): Promise<SpaceUsage | undefined> {
   using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
   const answers = await Promise.allSettled(endpoints.map((endpoint) => readMetrics(endpoint, tls, limit.signal)));
-  const usages = answers.flatMap((answer) => (answer.status === 'fulfilled' ? (spaceIn(answer.value) ?? []) : []));
+  const usages = answers.flatMap((answer, at) => {
+    const usage = answer.status === 'fulfilled' ? spaceIn(answer.value) : undefined;
+    return usage === undefined
+      ? []
+      : { ...usage, member: `${tls === undefined ? 'http' : 'https'}://${endpoints[at]}` };
+  });
   return usages.toSorted((left, right) => right.fileBytes - left.fileBytes)[0];
 }
 

@@ -47,6 +47,7 @@ type Measured = { readonly subject: Subject; readonly work: number; readonly ser
 export class Outliers {
   readonly #slowForMs: number;
   readonly #series = new WeakMap<Speed, Map<number, Series>>();
+  readonly #kinds = new WeakMap<Speed, string>();
 
   /** A subject becomes an outlier when it has been slow for `slowForMs`. */
   constructor(slowForMs: number) {
@@ -74,7 +75,10 @@ export class Outliers {
   }
 
   #measure(subject: Subject, nowMs: number): Measured {
-    const { speed, disks } = subject;
+    const { speed, disks, kind } = subject;
+    // A subject that gets another kind has other peers, so its lost comparisons no longer count.
+    if (this.#kinds.get(speed) !== kind) this.#series.delete(speed);
+    this.#kinds.set(speed, kind);
     const series = this.#series.get(speed) ?? new Map<number, Series>();
     this.#series.set(speed, series);
     for (const [callClass, each] of series) {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { remedyByHand } from '../../../test/support/advice.ts';
 import { MemorySite, startGroup } from '../../../test/support/memory-site.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { changeAccessKey, removeAccessKey } from '../../catalog/access-keys.ts';
@@ -111,6 +112,13 @@ test('a restored home that cannot take the changes back hands out nothing, and b
   await poll(() => problemsAt(b)).toContain('site a, was restored from an old copy');
   await poll(() => problemsAt(a)).toContain('The access keys cannot be copied from site b');
   expect(await b.users()).toEqual(['bob']);
+  await remedyByHand(
+    'site.failed',
+    () => a.status(),
+    () => {
+      a.refuses = () => false;
+    },
+  );
 });
 
 test('a site that is removed while it is down is refused by all, says so, and cannot bring keys back', async () => {
@@ -183,6 +191,13 @@ test('the status reports a skewed clock, a silent site and the limit', async () 
   expect(await entryAt(b, 'c')).toMatchObject({ limitBytesPerSecond: 4096 });
   c.offsetMs = 60_000;
   await poll(async () => (await b.status()).problems).toEqual([expect.stringMatching(/site c is (59|60) s ahead/)]);
+  await remedyByHand(
+    'site.clock',
+    () => b.status(),
+    () => {
+      c.offsetMs = 0;
+    },
+  );
   await c.stop();
   await poll(() => entryAt(b, 'c')).toMatchObject({ state: 'connecting' });
   b.offsetMs = 5_000;

@@ -40,17 +40,18 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
 /** `what` names something that only the replica has, such as `a version of "key"`. */
 export function diverged(link: LinkEnds, what: string): CopysetError {
   return stop(
-    `The replica of bucket ${link.bucket} in site ${link.replica} has ${what} that the home does not know. This`,
+    `The replica of bucket ${link.bucket} in site ${link.replica} has ${plain(what)} that the home does not know. This`,
     `happens after a failover, after a restore, and if the replica was an independent bucket. ${rejoinAdvice(link)}`,
   );
 }
 
 export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
   return stop(
-    `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${key}, but by the clock`,
-    `of site ${link.replica} it still lasts. Check the clocks of both sites. The link continues when the retention has`,
-    `ended. If site ${link.replica} accepts no writes, \`copyset bucket rejoin ${link.bucket}\` there sets the version`,
-    'aside instead',
+    `Site ${link.home} has ended the compliance retention of a version of s3://${link.bucket}/${plain(key)}, ` +
+      `but by the`,
+    `clock of site ${link.replica} it still lasts. Check the clocks of both sites. The link continues when the`,
+    `retention has ended. If site ${link.replica} accepts no writes, \`copyset bucket rejoin ${link.bucket}\` there`,
+    'sets the version aside instead',
   );
 }
 
@@ -84,9 +85,9 @@ export function stopsRestoredHome(bucket: string): CopysetError {
 
 export function unreadableInSource(bucket: string, source: string, key: string): CopysetError {
   return stop(
-    `Site ${source} cannot read the data of s3://${bucket}/${key}, and later changes wait for it. Reconnect its`,
-    `volumes in site ${source}; \`copyset status\` there names them. If the data is lost, delete that version of the`,
-    'object',
+    `Site ${source} cannot read the data of s3://${bucket}/${plain(key)}, and later changes wait for it. Reconnect`,
+    `its volumes in site ${source}; \`copyset status\` there names them. If the data is lost, delete that version of`,
+    'the object',
   );
 }
 
@@ -108,6 +109,11 @@ function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
     `Run \`copyset bucket rejoin ${bucket}\` in site ${replica}. It makes the replica equal to the bucket in site ` +
     `${home}, and moves what only the replica has to bucket ${setAsideBucketName(bucket)}`
   );
+}
+
+/** Clients choose keys, and a key with backticks would look like a command that the message recommends. */
+function plain(text: string): string {
+  return text.replaceAll('`', '%60');
 }
 
 function stop(...lines: readonly string[]): CopysetError {

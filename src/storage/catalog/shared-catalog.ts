@@ -7,6 +7,7 @@ import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { newId, type ProcessId } from '../../base/ids.ts';
 import { systemRandom } from '../../base/random.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
 import { defaultLeaseMs } from '../../catalog/lease.ts';
 import { LeasedKv } from '../../catalog/leased-kv.ts';
@@ -19,6 +20,8 @@ import { startLocalPostgres } from './local-postgres.ts';
 import type { OpenCatalog } from './open-catalog.ts';
 
 const checkSpaceEveryMs = 60_000;
+/** An operator who has freed space waits for the problem to end. */
+const recheckSpaceMs = 5_000;
 const warnAt = 0.8;
 const fullAt = 0.99;
 
@@ -117,7 +120,7 @@ export class CatalogSpace {
     this.#log = log;
   }
 
-  /** Updates `usage`, but queries the database at most once a minute. */
+  /** Updates `usage`, but queries the database only once a minute while it has space. */
   async check(options: CallOptions): Promise<void> {
     if (systemClock.monotonicMs() < this.#nextCheckMs) return;
     this.#nextCheckMs = systemClock.monotonicMs() + checkSpaceEveryMs;
@@ -125,6 +128,7 @@ export class CatalogSpace {
     const problem = spaceProblem(this.usage)?.message;
     if (problem !== undefined && this.#problem === undefined) this.#log.warn(problem, { ...this.usage });
     this.#problem = problem;
+    if (problem !== undefined) this.#nextCheckMs = systemClock.monotonicMs() + recheckSpaceMs;
   }
 
   get isFull(): boolean {
@@ -138,10 +142,11 @@ export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
   const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
   const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
   const problem = `${reached} When it is full, only deletes are accepted.`;
+  const etcdctl = usage.member === undefined ? 'etcdctl' : `etcdctl --endpoints ${shellWord(usage.member)}`;
   return issue('catalog.quota', {}, (offer) =>
     usage.usedBytes < warnAt * usage.fileBytes
-      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ${offer('etcdctl defrag --cluster')}, then ` +
-        `${offer('etcdctl alarm disarm')}.`
+      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ${offer(`${etcdctl} defrag --cluster`)}, then ` +
+        `${offer(`${etcdctl} alarm disarm`)}.`
       : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
         '`copyset catalog migrate`.',
   );

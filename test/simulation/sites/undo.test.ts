@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import type { UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
+import { describeGivenUp } from '../../../src/admin-service/deletion-problems.ts';
 import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
 import { allKept } from '../../../src/catalog/records/kept.ts';
@@ -10,6 +11,7 @@ import { stampsPerMs } from '../../../src/catalog/stamps.ts';
 import { firstRecord } from '../../../src/catalog/stored.ts';
 import { readWholeBlock } from '../../../src/volume/read-block.ts';
 import { sealNamed } from '../../../src/volume/stored-form.ts';
+import { remedyByHand } from '../../support/advice.ts';
 import { readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { countBlocks, countRecords, verifySites } from './checks.ts';
@@ -273,6 +275,8 @@ test('kept versions are given up after their time, on request, for space, and wi
     await sites.collect('b');
     expect(countBlocks(b)).toBe(0);
     b.isSpaceNeeded = false;
+    const status = async () => ({ issues: (await sites.replication('b').kept()).flatMap(describeGivenUp) });
+    await remedyByHand('data.undo_incomplete', status, () => sites.clock.sleep(60_000));
 
     await writeAndDelete('xy');
     await sites.replication('a').stopReplicating(bucket);
