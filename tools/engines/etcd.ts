@@ -118,7 +118,7 @@ async function askSecurely(url: string, options: readonly string[]): Promise<str
   return text(response);
 }
 
-async function waitUntilReady(child: ChildProcess, askHealth: () => Promise<string>): Promise<void> {
+export async function waitUntilReady(child: ChildProcess, askHealth: () => Promise<string>): Promise<void> {
   for (const start = performance.now(); performance.now() < start + readyWithinMs; ) {
     if (child.exitCode !== null) throw new Error(`etcd ended with exit code ${child.exitCode}`);
     const answer = await askHealth().catch(() => '');

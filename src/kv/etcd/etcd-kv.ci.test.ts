@@ -231,7 +231,12 @@ function revisionOf(result: CommitResult): Revision {
 }
 
 async function compactTo(revision: Revision, endpoint: string): Promise<void> {
-  const client = new EtcdClient({ endpoints: [endpoint], clock: systemClock, callTimeoutMs: 5_000 });
+  const client = new EtcdClient({
+    endpoints: [endpoint],
+    addressesKey: utf8('m'),
+    clock: systemClock,
+    callTimeoutMs: 5_000,
+  });
   await client.compact({ revision: BigInt(revision) });
   client.close();
 }

@@ -29,7 +29,9 @@ import {
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim, isAcceptedWhenFull } from '../limits.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
-import { commitError, EtcdClient, type EtcdTls, type EtcdUser } from './client.ts';
+import type { DatabaseMembers } from '../members.ts';
+import { commitError, EtcdClient } from './client.ts';
+import type { EtcdTls, EtcdUser } from './endpoint.ts';
 import type { KeyValue } from './generated/kv_pb.js';
 import type { RangeRequestSchema } from './generated/rpc_pb.js';
 import { checkNotCancelled, collectChanges } from './history.ts';
@@ -119,8 +121,16 @@ export class EtcdKv implements Kv {
 
   constructor({ endpoints, prefix, tls, user, ...timing }: EtcdKvOptions) {
     const { callTimeoutMs = defaultCallTimeoutMs, clock = systemClock } = timing;
-    this.#client = new EtcdClient({ endpoints, tls, user, callTimeoutMs, clock });
     this.#space = new KeySpace(prefix);
+    const addressesKey = this.#space.addresses;
+    this.#client = new EtcdClient({
+      endpoints: [...new Set(endpoints)],
+      addressesKey,
+      tls,
+      user,
+      callTimeoutMs,
+      clock,
+    });
   }
 
   get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
@@ -192,6 +202,10 @@ export class EtcdKv implements Kv {
   /** Returns the space usage of the fullest etcd member, or undefined if no member reports its usage. */
   space(options: CallOptions = {}): Promise<SpaceUsage | undefined> {
     return this.#admit(options, () => readSpace(this.#client.options, options));
+  }
+
+  members(options: CallOptions = {}): Promise<DatabaseMembers> {
+    return this.#admit(options, () => this.#client.members());
   }
 
   close(): Promise<void> {

@@ -7,7 +7,7 @@ import { get as getHttps } from 'node:https';
 import { text } from 'node:stream/consumers';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
-import type { EtcdTls } from './client.ts';
+import type { EtcdTls } from './endpoint.ts';
 
 /** How full an etcd member is. */
 export type SpaceUsage = {

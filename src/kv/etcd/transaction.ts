@@ -44,11 +44,13 @@ const maxOperations = 128;
  * The keys of a store in etcd, below its prefix. This layout is frozen:
  * - `c`, the head key, is written by every commit, so its mod_revision is the newest revision of this store;
  * - `d` + key is an entry;
+ * - `m` lists the addresses that the cluster's members had when they were last seen (own-cluster.ts);
  * - `t` is the revision to which the change log was trimmed. `c` sorts just before the entries, so that one watch
  *   covers both.
  */
 export class KeySpace {
   readonly head: Uint8Array;
+  readonly addresses: Uint8Array;
   readonly trimmed: Uint8Array;
   /** End of the range of entries, exclusive. */
   readonly end: Uint8Array;
@@ -57,6 +59,7 @@ export class KeySpace {
   constructor(prefix: Uint8Array) {
     if (prefix.byteLength === 0) throw new CopysetError('request.invalid', 'a store in etcd needs a prefix of its own');
     this.head = concatBytes(prefix, utf8('c'));
+    this.addresses = concatBytes(prefix, utf8('m'));
     this.trimmed = concatBytes(prefix, utf8('t'));
     this.#entries = concatBytes(prefix, utf8('d'));
     this.end = prefixEnd(this.#entries) as Uint8Array;

@@ -1,12 +1,12 @@
 /** A standby is promoted while the old primary keeps running, as happens when the network is partitioned. */
+import pg from 'pg';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { PostgresRelay } from '../../../test/support/postgres-relay.ts';
 import { startPostgresPair, whyNoPostgres } from '../../../tools/engines/postgres.ts';
 import { utf8 } from '../../base/bytes.ts';
 import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { numberOf, put, refused } from '../conformance/support.conformance.ts';
-import type { Kv } from '../kv.ts';
-import { openPostgresKv, type PostgresKvOptions } from './postgres-kv.ts';
+import { openPostgresKv, type PostgresKv, type PostgresKvOptions } from './postgres-kv.ts';
 
 const missing = whyNoPostgres();
 if (missing !== undefined) test.skip(`two primaries of PostgreSQL: skipped: ${missing}`);
@@ -15,10 +15,17 @@ const foreverMs = 600_000;
 const key = utf8('a');
 const heartbeat = { put: [put('heartbeat', '1')], isEssential: true };
 
-async function open(options: PostgresKvOptions): Promise<Kv> {
+async function open(options: PostgresKvOptions): Promise<PostgresKv> {
   const kv = await openPostgresKv(options);
   onTestFinished(() => kv.close());
   return kv;
+}
+
+async function runSql(url: string, ...statements: readonly string[]): Promise<void> {
+  const client = new pg.Client(url);
+  await client.connect();
+  for (const statement of statements) await client.query(statement);
+  await client.end();
 }
 
 /** Starts a primary and its standby. The key has the value 1, and `old` is a client of the primary. */
@@ -71,6 +78,35 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     using relay = await PostgresRelay.start(pair.standby.url);
     relay.portFor = (connection) => (connection === 3 ? pair.primary.port : pair.standby.port);
     await expect(open({ url: relay.url })).rejects.toThrow('leads to more than one server');
+  });
+
+  test('a client never chooses between two primaries that confirm commits, and names the other one', async () => {
+    const { pair } = await start();
+    const { primary, standby } = pair;
+    const url = primary.url.replace(`:${primary.port}`, `:${standby.port},127.0.0.1:${primary.port}`);
+    const running = await open({ url });
+    const members = async () => (await running.members()).members.map(({ state }) => state);
+    expect(await running.members()).toMatchObject({ redundancy: 'unknown', needed: 1 });
+    expect(await members()).toEqual(['up', 'up']);
+
+    await pair.promote();
+    await runSql(primary.url, "ALTER SYSTEM SET synchronous_standby_names = ''", 'SELECT pg_reload_conf()');
+    await expect(open({ url })).rejects.toThrow('are separate primaries');
+    await running.commit({ put: [put('a', '2')] });
+    await runSql(
+      primary.url,
+      "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'copyset'",
+    );
+    await expect.poll(async () => numberOf(await running.get(key))).toBe(2);
+    expect(await members()).toEqual(['foreign', 'up']);
+
+    await standby.stop();
+    await runSql(primary.url, "CREATE ROLE plain LOGIN PASSWORD 'plain'", 'CREATE DATABASE plain OWNER plain');
+    const plain = await open({
+      url: `postgres://plain:plain@127.0.0.1:${primary.port},localhost:${primary.port}/plain`,
+    });
+    expect(await plain.members()).toMatchObject({ redundancy: 'none', members: [{ state: 'up' }, { state: 'up' }] });
+    expect(await members()).toEqual(['down', 'up']);
   });
 
   test('a late answer of the old primary is dropped once the client has moved to the new one', async () => {

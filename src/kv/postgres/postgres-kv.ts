@@ -30,8 +30,10 @@ import {
 } from '../kv.ts';
 import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
 import { checkNotTrimmed } from '../log-rules.ts';
+import type { DatabaseMembers } from '../members.ts';
 import { commitBatch } from './commit-batch.ts';
 import { type Names, namesIn } from './schema.ts';
+import { surveyServers } from './servers.ts';
 import { openSession, type Session, type SessionOptions } from './session.ts';
 
 export type PostgresKvOptions = {
@@ -86,6 +88,8 @@ export class PostgresKv implements Kv {
   /** Essential commits have their own queue, so that they can pass the commits that wait after a failover. */
   readonly #essentialCommits = this.#newQueue(() => this.#connected());
   #session: Promise<Session> | undefined;
+  /** The last session that was opened, even if it was lost since. */
+  #latest: Session | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: PostgresKvOptions) {
@@ -162,6 +166,10 @@ export class PostgresKv implements Kv {
 
   status(options: CallOptions = {}): Promise<KvStatus> {
     return this.#admit(options, () => this.#status());
+  }
+
+  members(options: CallOptions = {}): Promise<DatabaseMembers> {
+    return this.#admit(options, async () => surveyServers(this.#options.url, await this.#connected()));
   }
 
   close(): Promise<void> {
@@ -250,7 +258,10 @@ export class PostgresKv implements Kv {
   /** Opens a new session. All callers that saw the same session fail wait for the same attempt. */
   #reconnect(failed: Promise<Session> | undefined): Promise<Session> {
     if (this.#session !== failed) return this.#connected();
-    const session = openSession(this.#options);
+    const session = openSession(this.#options, this.#latest).then((opened) => {
+      this.#latest = opened;
+      return opened;
+    });
     session.catch(() => undefined); // This avoids an unhandled rejection. The callers still get the error.
     this.#session = session;
     return session;

@@ -25,6 +25,9 @@ export function namesIn(name: string) {
 /** An SQL expression for the timeline of a primary, which changes with every promotion. */
 export const currentTimeline = 'substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)';
 
+/** An SQL expression that tells running servers apart: the time of the start, in microseconds. */
+export const currentInstance = 'extract(epoch FROM pg_postmaster_start_time())::text';
+
 /** The SQLSTATEs which mean that another process created the same objects concurrently. */
 const alreadyCreated: readonly string[] = ['23505', '42P06', '42P07', '42710', '42723'];
 

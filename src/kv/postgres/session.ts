@@ -4,9 +4,10 @@
  */
 import pg from 'pg';
 import { throwIfAborted } from '../../base/async/abort.ts';
+import { settlesWithin, systemClock } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode } from '../../base/errors.ts';
 import { isSettled, waitUntilSettled } from './failover-wait.ts';
-import { currentTimeline, type Names, prepareSchema } from './schema.ts';
+import { currentInstance, currentTimeline, type Names, prepareSchema } from './schema.ts';
 
 export type SessionOptions = {
   /** The connection URL. If it names several servers, the primary among them is used. */
@@ -50,23 +51,53 @@ const settings = (callTimeoutMs: number) => `
   SET lock_timeout = ${Math.ceil(0.8 * callTimeoutMs)};
   SET tcp_user_timeout = ${callTimeoutMs}`;
 
+/** When a client changes to another primary, the remaining servers get this long to show that they are primaries too. */
+const rivalWaitMs = 1_000;
+
 /**
- * Connects to all servers in parallel and returns a session on the primary. Rejects with `kv.unreachable` if there is
- * no primary.
+ * Connects to all servers in parallel and returns a session on the primary. `previous` is the session that was lost.
+ *
+ * Rejects with `kv.unreachable` if no server confirms a commit, or if several do: one of them is then a copy, and the
+ * fastest answer does not tell which. Only the server that the client has used before needs no such comparison.
  */
-export async function openSession(options: SessionOptions): Promise<Session> {
-  const found = new AbortController();
-  const attempts = serverUrls(options.url).map((url) => openOn(url, options, found.signal));
+export async function openSession(options: SessionOptions, previous?: Session): Promise<Session> {
+  const attempts = [...new Set(serverUrls(options.url))].map((url) => ({ url, stop: new AbortController() }));
+  const opened: Session[] = [];
+  const sessions = attempts.map(async ({ url, stop }) => {
+    const session = await openOn(url, options, stop.signal);
+    opened.push(session);
+    return session;
+  });
+  const isKnown = ({ server, incarnation }: Session) =>
+    server === previous?.server && incarnation === previous.incarnation;
+  let chosen: Session | undefined;
   try {
-    return await Promise.any(attempts);
-  } catch (error) {
-    const failures = (error as AggregateError).errors as CopysetError[];
-    if (failures.length === 1) throw failures[0] as CopysetError;
-    const messages = failures.map(({ message }) => message);
-    throw new CopysetError('kv.unreachable', messages.join('; '), { cause: error });
+    const first = await Promise.any(sessions).catch(throwNoPrimary);
+    const waitMs = previous === undefined ? options.callTimeoutMs : rivalWaitMs;
+    if (!isKnown(first)) await settlesWithin(Promise.allSettled(sessions), waitMs, { clock: systemClock });
+    chosen = opened.find(isKnown) ?? onlyPrimary(opened);
+    return chosen;
   } finally {
-    found.abort();
+    for (const { stop } of attempts) stop.abort();
+    for (const session of opened) if (session !== chosen) void session.close();
   }
+}
+
+function throwNoPrimary(error: AggregateError): never {
+  const failures = error.errors as CopysetError[];
+  if (failures.length === 1) throw failures[0] as CopysetError;
+  throw new CopysetError('kv.unreachable', failures.map(({ message }) => message).join('; '), { cause: error });
+}
+
+/** Several addresses may lead to one server. */
+function onlyPrimary(sessions: readonly Session[]): Session {
+  if (new Set(sessions.map(({ instance }) => instance)).size === 1) return sessions[0] as Session;
+  const names = sessions.map(({ server }) => server).toSorted();
+  throw new CopysetError(
+    'kv.unreachable',
+    `${names.join(' and ')} are separate primaries of PostgreSQL, so only one of them can have the current data. ` +
+      'Stop the copy, or remove it from the URL',
+  );
 }
 
 /** Opens a session on one server. The session is closed again if `signal` aborts because another server was faster. */
@@ -92,6 +123,7 @@ export class Session {
   readonly #readers: readonly pg.Client[];
   #nextReader = 0;
   #incarnation = '';
+  #instance = '';
   #isLost = false;
   #settled = Promise.resolve();
   #lastWarning: { readonly message: string | undefined } | undefined;
@@ -122,6 +154,11 @@ export class Session {
    */
   get incarnation(): string {
     return this.#incarnation;
+  }
+
+  /** An id of the server's process, which is the same through all of its addresses. */
+  get instance(): string {
+    return this.#instance;
   }
 
   /** True once a connection has failed or was closed. The caller must then open a new session. */
@@ -204,11 +241,12 @@ export class Session {
    * commit.
    */
   async #confirm({ head }: Names): Promise<void> {
-    const [row] = await this.write<{ incarnation: string }>({
+    const [row] = await this.write<{ incarnation: string; instance: string }>({
       text: `UPDATE ${head} SET connects = connects + 1
-             RETURNING incarnation || '-' || ${currentTimeline} AS incarnation`,
+             RETURNING incarnation || '-' || ${currentTimeline} AS incarnation, ${currentInstance} AS instance`,
     });
     this.#incarnation = String(row?.incarnation);
+    this.#instance = String(row?.instance);
   }
 
   /** Closes all connections when one of them fails, because the server may have been replaced. */

@@ -7,6 +7,7 @@ import { CopysetError } from '../../base/errors.ts';
 import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
 import type { SpaceUsage } from '../../kv/etcd/space.ts';
 import type { Kv } from '../../kv/kv.ts';
+import type { DatabaseMembers } from '../../kv/members.ts';
 
 /**
  * When etcd's leader dies, the calls that were sent to it hang. This timeout is half of the catalog's lease
@@ -14,8 +15,13 @@ import type { Kv } from '../../kv/kv.ts';
  */
 const etcdTimeoutMs = 2_000;
 
-/** A database that several servers can use. If it has a quota, `space` reports how full it is. */
-export type SharedKv = Kv & { space?(options: CallOptions): Promise<SpaceUsage | undefined> };
+/** A database that several servers can use. */
+export type SharedKv = Kv & {
+  /** Reports how full the database is, if it has a quota. */
+  space?(options: CallOptions): Promise<SpaceUsage | undefined>;
+  /** Asks the database's servers for their state, which takes as long as a call's timeout if one of them hangs. */
+  members?(options: CallOptions): Promise<DatabaseMembers>;
+};
 
 /**
  * Precedes the path of the socket on which `copyset dev --nodes` serves the catalog to its nodes. The option `catalog`

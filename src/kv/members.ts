@@ -1,0 +1,33 @@
+/** How a driver describes the servers of its database, so that the store can tell which failures the catalog survives. */
+
+export type DatabaseMember = {
+  readonly name: string;
+  /** `host:port` */
+  readonly address: string;
+  /** All known names and addresses of its machine, without ports. */
+  readonly hosts: readonly string[];
+  /** `foreign`: a server of another database answers at this address, such as a restored copy. It is never used. */
+  readonly state: 'up' | 'down' | 'foreign';
+  /** Whether it counts towards `needed` while it is up. */
+  readonly counts: boolean;
+  /** Whether the URL leads to it. A client can use only such members. */
+  readonly isInUrl: boolean;
+};
+
+export type DatabaseMembers = {
+  readonly engine: 'etcd' | 'PostgreSQL';
+  readonly members: readonly DatabaseMember[];
+  /** The database stops if fewer members than this are up. */
+  readonly needed: number;
+  /**
+   * - `none`: the database was set up so that the failure of one server stops it.
+   * - `quorum`: it works as long as `needed` members are up.
+   * - `unknown`: it has a synchronous standby, but a tool that the driver cannot see must promote that standby.
+   */
+  readonly redundancy: 'none' | 'quorum' | 'unknown';
+};
+
+/** Returns the host of `host:port` or `[host]:port`. */
+export function hostOf(address: string): string {
+  return address.replace(/:\d+$/, '').replace(/^\[|\]$/g, '');
+}
