@@ -160,7 +160,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           readinessProbe:
-            # A server that cannot write still serves reads.
+            # A server that cannot write still serves reads, unless it is cut off from the other nodes.
             httpGet: { path: "/readyz?readonlycode=200", port: metrics }
             periodSeconds: 2
             timeoutSeconds: 5

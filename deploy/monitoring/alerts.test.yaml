@@ -29,6 +29,22 @@ tests:
     promql_expr_test:
       - { expr: "count(ALERTS)", eval_time: 100m, exp_samples: [] }
 
+  - name: one member of etcd is down, and a copy answers in place of another
+    interval: 1m
+    input_series:
+      - { series: 'copyset_catalog_member_up{job="copyset", member="db1"}', values: "1x30" }
+      - { series: 'copyset_catalog_member_up{job="copyset", member="db2"}', values: "0x30" }
+      - { series: 'copyset_catalog_member_up{job="copyset", member="db3"}', values: "0x30" }
+      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db1"}', values: "0x30" }
+      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db2"}', values: "0x30" }
+      - { series: 'copyset_catalog_member_foreign{job="copyset", member="db3"}', values: "1x30" }
+    promql_expr_test:
+      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CopysetCatalogMemberDown", member="db2"}', value: 1 }
+          - { labels: '{alertname="CopysetForeignCatalogMember", member="db3"}', value: 1 }
+
   - name: all servers are down
     interval: 1m
     input_series:

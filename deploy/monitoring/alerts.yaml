@@ -30,6 +30,22 @@ groups:
           summary: "Node {{ $labels.node }} is down, or the other nodes cannot reach it"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetnodedown
 
+      - alert: CopysetCatalogMemberDown
+        expr: min by (job, member) (copyset_catalog_member_up + copyset_catalog_member_foreign) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Server {{ $labels.member }} of the catalog's database does not answer"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcatalogmemberdown
+
+      - alert: CopysetForeignCatalogMember
+        expr: max by (job, member) (copyset_catalog_member_foreign) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Another database answers in place of server {{ $labels.member }} of the catalog"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetforeigncatalogmember
+
       - alert: CopysetNodeLost
         expr: max by (job, node) (copyset_node_lost) == 1
         for: 1m

@@ -1,19 +1,22 @@
 /** Implements the admin API (src/admin/contract.ts). */
 
+import { databaseIssues } from '../admin/catalog-database.ts';
 import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../admin/contract.ts';
-import { withIssues } from '../admin/issues.ts';
+import { type Issue, withIssues } from '../admin/issues.ts';
 import type { SiteStatus } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { countLocks } from '../catalog/app-locks.ts';
 import { listBuckets } from '../catalog/buckets.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { allParts, partCodec } from '../catalog/records/part.ts';
 import { scanRecords } from '../catalog/stored.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import { currentRelabeling } from '../cluster/topology.ts';
 import type { JobControl, JobRequest } from '../jobs/jobs.ts';
 import type { Kv } from '../kv/kv.ts';
+import type { DatabaseMembers } from '../kv/members.ts';
 import { countLost, findLostObjects, LossSearch } from '../maintenance/loss-search.ts';
 import { countUnderReplicated, isShort, repairAll } from '../maintenance/repair.ts';
 import { scrub } from '../maintenance/scrubber.ts';
@@ -22,6 +25,8 @@ import { areOnOneDisk } from '../storage/volumes/volumes.ts';
 import { accessKeyService } from './access-key-service.ts';
 import { bucketService } from './bucket-service.ts';
 import { cachedObject } from './cached-object.ts';
+import { locateMembers } from './catalog-machines.ts';
+import { withCatalog } from './catalog-survival.ts';
 import { dateService, withClocks } from './clocks.ts';
 import { ConflictCounter, conflictService, withConflicts } from './conflicts.ts';
 import { objectCopies } from './copies.ts';
@@ -33,7 +38,7 @@ import { localityService } from './locality-service.ts';
 import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
-import { describeLoss, storeProblems } from './problems.ts';
+import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
 import { replacementProblems } from './replace-root-key.ts';
 import { replicationService } from './replication-service.ts';
 import { roleService } from './role-service.ts';
@@ -41,7 +46,7 @@ import { judgeSafety } from './safety.ts';
 import { serviceHealth } from './service-health.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { sharingService } from './sharing-service.ts';
-import { nodeStatuses } from './site-status.ts';
+import { clonedNodes, nodeStatuses } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { explainUnopened, findUnopened } from './unopened-volumes.ts';
 import { findRegistered, volumeService } from './volume-service.ts';
@@ -107,8 +112,9 @@ export function createAdminService(parts: ServiceParts): AdminService {
 async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
   await parts.site?.refresh(options);
-  const [byNode, volumes] = await Promise.all([
+  const [byNode, members, volumes] = await Promise.all([
     gatherReports(parts, options),
+    parts.site?.surveyDatabase(),
     Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
@@ -116,7 +122,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const catalogStatus = await catalog.status();
   const buckets = await listBuckets(storage.context.kv, options);
   const lost = await losses.current(options);
-  const site = await siteStatus(parts, { volumes, reports: byNode }, options);
+  const site = await siteStatus(parts, { volumes, members, reports: byNode }, options);
   const { backups, issues: backupIssues } = await parts.backups.report(options);
   const storeIssues = storeProblems({
     storage,
@@ -139,7 +145,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
   const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
   const isOneDisk = await sharesOneDisk(storage, volumes, site);
   const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
-  const copies = (buckets.length > 0 ? buckets : [parts.identity]).map((each) => each.copies);
+  const copies = possibleCopies(storage, buckets);
   const status = {
     hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1,
     ...judgeSafety({
@@ -158,14 +164,21 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     endpoint: parts.endpoint(),
     front: parts.front(),
     hubBuckets: parts.hubBuckets,
-    openUploads: await openUploads(storage.repair.kv, options),
-    heldLocks: await countLocks(storage.context.kv, options),
-    objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
+    ...(await uploadsAndLocks(storage, buckets, options)),
     jobs: siteJobs(parts, reports),
   };
   const ofServices = [...backupIssues, ...services.issues, ...(await replacementProblems(parts, options))];
-  const issues = [...storeIssues, ...unbalanced, ...earlyIssues, ...sites.issues, ...ofServices];
+  const ofSite = siteIssues(parts, status, byNode);
+  const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...sites.issues, ...ofServices];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
+}
+
+async function uploadsAndLocks(storage: Storage, buckets: readonly BucketRecord[], options: CallOptions) {
+  return {
+    openUploads: await openUploads(storage.repair.kv, options),
+    heldLocks: await countLocks(storage.context.kv, options),
+    objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
+  };
 }
 
 async function countShortBlocks(
@@ -184,16 +197,34 @@ async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[],
   return hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock));
 }
 
+type SiteFacts = {
+  readonly volumes: readonly VolumeStatus[];
+  readonly members: DatabaseMembers | undefined;
+  readonly reports: Map<string, NodeReport>;
+};
+
 async function siteStatus(
   { site, storage }: ServiceParts,
-  { volumes, reports }: { readonly volumes: readonly VolumeStatus[]; readonly reports: Map<string, NodeReport> },
+  { volumes, members, reports }: SiteFacts,
   options: CallOptions,
 ): Promise<SiteStatus | undefined> {
   if (site === undefined) return undefined;
   const nodes = nodeStatuses(site, reports, volumes);
   const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
-  return { node: site.name, nodes, survives: await siteSurvival(storage, { nodesUp }, options), isRebalancing };
+  const database = members && (await locateMembers(members, site, reports));
+  const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
+  return { node: site.name, nodes, database, survives, isRebalancing };
+}
+
+function siteIssues(
+  parts: ServiceParts,
+  { database, volumes }: Pick<StoreStatus, 'database' | 'volumes'>,
+  reports: ReadonlyMap<string, NodeReport>,
+): Issue[] {
+  if (parts.site === undefined) return [];
+  const all = new Map([...reports, [parts.site.name, ownReport(parts)]]);
+  return [...(database === undefined ? [] : databaseIssues(database)), ...clonedNodes(all, volumes)];
 }
 
 /**

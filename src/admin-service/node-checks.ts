@@ -1,4 +1,5 @@
 /** Decides whether an operator may drain, replace or forget a node. Every refusal says what to do instead. */
+import type { CatalogDatabase } from '../admin/catalog-database.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -18,6 +19,8 @@ import {
 } from '../maintenance/removal-plan.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
+import { locateMembers } from './catalog-machines.ts';
+import { whyCatalogStops } from './catalog-survival.ts';
 import { gatherReports } from './node-reports.ts';
 import type { ServiceParts } from './service-parts.ts';
 
@@ -27,6 +30,8 @@ export type NodeChange = {
   readonly node: string;
   readonly by?: string;
   readonly undo?: boolean;
+  /** Whether to go ahead although the catalog would stop without the node's machine. */
+  readonly force?: boolean | undefined;
 };
 
 export type FoundNode = {
@@ -59,6 +64,40 @@ export function findNode(parts: ServiceParts, name: string): FoundNode {
   throw new CopysetError('not_found', `There is no node ${name}. The nodes of this site are ${known}.`);
 }
 
+export function hasDisksUp(parts: ServiceParts, node: string): boolean {
+  const { registry } = parts.storage;
+  return findNode(parts, node).disks.some(({ entry }) => entry.state === 'active' && registry.isAvailable(entry.id));
+}
+
+export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
+  const site = siteOf(parts);
+  const [members, reports] = await Promise.all([site.surveyDatabase(), gatherReports(parts, call)]);
+  return members && locateMembers(members, site, reports);
+}
+
+/** Returns a refusal if the node's machine must keep running. `without` has all nodes that are about to be stopped. */
+export function whyCatalogNeeds(
+  node: string,
+  database: CatalogDatabase | undefined,
+  without: readonly string[],
+): string | undefined {
+  const hasMember = database?.members.some(({ nodes, state }) => state === 'up' && nodes.includes(node)) === true;
+  const reason = hasMember ? whyCatalogStops(database, without) : undefined;
+  if (reason === undefined) return undefined;
+  return (
+    `The machine of node ${node} must keep running. ${reason} Bring back the other servers of the database, or add ` +
+    'some. If you stop only Copyset there, add --force.'
+  );
+}
+
+/** A node is drained or replaced so that its machine can be switched off. */
+async function refuseIfCatalogNeeds(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
+  if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return;
+  const inMaintenance = siteOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+  const reason = whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
+  if (reason !== undefined) throw refusal(reason);
+}
+
 export async function checkNodeChange(
   parts: ServiceParts,
   change: NodeChange,
@@ -69,6 +108,7 @@ export async function checkNodeChange(
   await volumeMonitor.round(call.signal ?? new AbortController().signal);
   const found = findNode(parts, change.node);
   const disks = affectedDisks(parts, change, found);
+  await refuseIfCatalogNeeds(parts, change, call);
   const ids = disks.map(({ entry }) => entry.id);
   const classes = await classesInUse(storage, call);
   const volumes = storage.registry.all().map(({ entry }) => entry);
@@ -85,7 +125,8 @@ export async function checkNodeChange(
       const usable = copysets.flat().filter((id) => storage.registry.isAvailable(id));
       refuseTooFew(storage, change, { copies, ids: usable });
     }
-    if (plan.overfull.length > 0)
+    // The data of a node with new disks goes to those disks, which the plan does not know yet.
+    if (plan.overfull.length > 0 && (change.by !== change.node || hasDisksUp(parts, change.node)))
       throw refusal(
         `${counted(plan.overfull.length, 'volume lacks', 'volumes lack')} the space for the data of node ` +
           `${found.name}. Add a node or delete data first.`,
@@ -125,9 +166,11 @@ function affectedDisks(
     throw refusal(`Node ${name} is running. ${first} it. Then run this command again.`);
   }
   if (change !== 'replace' || by === undefined) throw new CopysetError('request.invalid', `unknown change ${change}`);
-  if (!findNode(parts, by).disks.some((disk) => disk.entry.state === 'active' && isAvailable(disk)))
+  if (by !== name) {
+    if (hasDisksUp(parts, by)) return disks;
     throw refusal(`Node ${by} has no disks that are up. Start the new node first; it joins the site by itself.`);
-  if (by !== name) return disks;
+  }
+  if (!isUp) throw refusal(`Node ${name} is down. Start it with its new disks, and run this command again.`);
   const former = disks.filter((disk) => !isAvailable(disk));
   if (former.length > 0) return former;
   throw refusal(

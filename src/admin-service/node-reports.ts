@@ -1,6 +1,8 @@
 /** Each node reports what only its own process knows, such as its jobs. This module combines the reports. */
+
 import type { JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import { machineAddresses } from '../cluster/node-address.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import { isUrl } from '../config/volume-location.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -20,6 +22,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     unlisted: unlisted.map(({ id, path }) => ({ id, path, node: site?.name })),
     garbageObstacle: site?.coordinator === site?.name ? garbageObstacle() : undefined,
     absences: site?.coordinator === site?.name ? site?.absences : undefined,
+    ...(site && { addresses: machineAddresses(), copiedVolumes: site.copiedVolumes }),
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
   };

@@ -2,8 +2,10 @@
  * The admin operations that drain, replace and forget nodes. Each one changes the node's disks in the catalog and then
  * only waits for the repair, so the data keeps moving if the node that was asked fails.
  */
+
 import type { JobKind } from '../admin/contract.ts';
 import type { MoveEstimate, NodeService } from '../admin/node-service.ts';
+import type { Survival } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import { raiseFormatLevel, readFormatLevel, supportedFormatLevel } from '../catalog/format-level.ts';
@@ -12,10 +14,24 @@ import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import { asLost } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
-import { checkNodeChange, findNode, type NodeChange, refuseLastCopies, refuseTooFew, siteOf } from './node-checks.ts';
+import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { withCatalog } from './catalog-survival.ts';
+import { useNewDisks } from './new-disks.ts';
+import {
+  checkNodeChange,
+  findDatabase,
+  findNode,
+  hasDisksUp,
+  type NodeChange,
+  refuseLastCopies,
+  refuseTooFew,
+  siteOf,
+  whyCatalogNeeds,
+} from './node-checks.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
+import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
-import { listBackends } from './site-status.ts';
+import { listBackends, nodePlaces } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
 import { checkFreeSpace } from './volume-status.ts';
@@ -26,15 +42,18 @@ const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
 export function nodeService(parts: ServiceParts): NodeService {
   const { jobs } = parts;
+  parts.site?.answerNewDisks((former, call) => useNewDisks(parts, former, call));
   const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
     jobs.follow(
-      jobs.start({ kind, ofNode: change.node, unit: 'blocks' }, (job) => changeNode(parts, change, job)),
+      jobs.start({ kind, ofNode: change.node, unit: 'blocks' }, (job) =>
+        despiteOutages(parts, job, () => changeNode(parts, change, job)),
+      ),
       options,
     );
   return {
-    drainNode: ({ node, undo = false }, options) =>
-      follow(undo ? 'rebalance' : 'drain', { change: 'drain', node, undo }, options),
-    replaceNode: ({ node, by }, options) => follow('replace', { change: 'replace', node, by }, options),
+    drainNode: ({ node, undo = false, force }, options) =>
+      follow(undo ? 'rebalance' : 'drain', { change: 'drain', node, undo, force }, options),
+    replaceNode: ({ node, by, force }, options) => follow('replace', { change: 'replace', node, by, force }, options),
     forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
     estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
     setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
@@ -52,6 +71,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   const { storage } = parts;
   const { disks, classes, copies, record } = await checkNodeChange(parts, change, job);
   const ids = disks.map(({ entry }) => entry.id);
+  if (change.by === change.node) await createVolumes(parts, change.node, disks, job);
   const update = (entry: VolumeEntry): VolumeEntry => {
     const { id, state } = entry;
     if (change.undo === true) return state === 'draining' ? { ...entry, state: 'active', reason: undefined } : entry;
@@ -86,6 +106,25 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   await parts.site?.refresh(job);
 }
 
+/** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
+async function createVolumes(parts: ServiceParts, node: string, former: readonly RegisteredVolume[], job: JobControl) {
+  const site = siteOf(parts);
+  const findings = await site.useNewDisks(
+    node,
+    former.map(({ entry }) => entry.id),
+    job,
+  );
+  for (const finding of findings) job.find(finding);
+  await site.refresh(job);
+  await parts.volumeMonitor.round(job.signal);
+  if (hasDisksUp(parts, node)) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Node ${node} has no new disks at the paths of its former ones. Mount them there, or add them on that node with ` +
+      '`copyset volume add PATH`. Then run this command again.',
+  );
+}
+
 async function estimate(parts: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
   const { disks, incoming } = await checkNodeChange(parts, change, options);
   const bytesPerSecond = parts.repairRate ?? assumedPerSecond.bytes;
@@ -103,7 +142,7 @@ async function estimate(parts: ServiceParts, change: NodeChange, options: CallOp
 
 async function changeMaintenance(
   parts: ServiceParts,
-  { node, isOn = false }: { readonly node?: string; readonly isOn?: boolean },
+  { node, isOn = false, force = false }: Parameters<NodeService['setMaintenance']>[0],
   options: CallOptions,
 ) {
   const { storage } = parts;
@@ -116,6 +155,7 @@ async function changeMaintenance(
     await site.refresh(options);
   };
   await checkFreeSpace(storage, options);
+  const database = await findDatabase(parts, options);
   // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
   await mark(isOn);
   const without = site.nodes.flatMap(({ name, isInMaintenance }) =>
@@ -124,13 +164,23 @@ async function changeMaintenance(
   const serving = site.nodes.filter(({ name, isLive }) => isLive && !site.clocks.isWrong(name));
   const nodesUp = serving.filter(({ name }) => !without.includes(name)).length;
   const survival = await siteSurvival(storage, { nodesUp, without }, options);
-  if (!isOn || before?.isLive !== true || Math.min(survival.nodesForReads, survival.nodesForWrites) >= 0)
-    return survival;
-  await mark(before.isInMaintenance);
-  throw new CopysetError(
-    'precondition_failed',
-    `Without node ${node}, ${survival.nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
-      'Wait until the other nodes are up and out of maintenance, no volume is full, and `copyset status` says that ' +
-      'the data is safe. To stop it anyway, run `copyset node maintenance on` for the whole site.',
+  const refusal =
+    isOn && node !== undefined
+      ? ((before?.isLive === true ? whyDataNeeds(node, survival) : undefined) ??
+        (force ? undefined : whyCatalogNeeds(node, database, without)))
+      : undefined;
+  if (refusal !== undefined) {
+    await mark(before?.isInMaintenance ?? false);
+    throw new CopysetError('precondition_failed', refusal);
+  }
+  return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
+}
+
+function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival): string | undefined {
+  if (Math.min(nodesForReads, nodesForWrites) >= 0) return undefined;
+  return (
+    `Without node ${node}, ${nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
+    'Wait until the other nodes are up and out of maintenance, no volume is full, and `copyset status` says that ' +
+    'the data is safe. To stop it anyway, run `copyset node maintenance on` for the whole site.'
   );
 }

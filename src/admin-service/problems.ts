@@ -103,7 +103,11 @@ function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
 
 function unusableVolume({ id, node, path, state, reason = '' }: VolumeStatus): Issue {
   const code = state === 'full' ? 'volume.full' : 'volume.offline';
-  return issue(code, { volume: id, node }, `Volume ${id} at ${path} is ${state}: ${reason}`);
+  const mayBeNew = state === 'gone' && node !== undefined && !isUrl(path);
+  return issue(code, { volume: id, node }, (offer) => {
+    const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(`copyset node replace ${node}`)}.` : '';
+    return `Volume ${id} at ${path} is ${state}: ${reason}${ifNew}`;
+  });
 }
 
 function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
@@ -190,4 +194,16 @@ function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[
         '`copyset bucket placement`.',
     ),
   ];
+}
+
+/**
+ * The number of copies that a block of each bucket gets, or of a new bucket if there is none. It is below the bucket's
+ * setting while there are too few volumes.
+ */
+export function possibleCopies({ layouts, context }: Storage, buckets: readonly BucketRecord[]): number[] {
+  const { copies: usual } = context.bucketDefaults;
+  const wanted = buckets.map((bucket) => ({ classId: classOf(bucket), copies: bucket.copies }));
+  return (wanted.length > 0 ? wanted : [{ classId: usual, copies: usual }]).map(
+    ({ classId, copies }) => layouts.known(classId)?.copysets[0]?.length ?? copies,
+  );
 }

@@ -6,9 +6,9 @@ import { offlineWithNode } from './site-status.ts';
 
 export type SafetyFacts = Pick<
   StoreStatus,
-  'lost' | 'underReplicatedBlocks' | 'volumes' | 'catalog' | 'state' | 'nodes'
+  'lost' | 'underReplicatedBlocks' | 'volumes' | 'catalog' | 'state' | 'nodes' | 'database'
 > & {
-  /** The number of copies of each bucket, or the store's default if there are no buckets. */
+  /** The number of copies that blocks get in each bucket, or in a new bucket if there are no buckets. */
   readonly copies: readonly number[];
   /** Whether all volumes are on one file system. */
   readonly sharesOneDisk: boolean;
@@ -41,7 +41,7 @@ function volumesComePhrase(volumes: readonly VolumeStatus[]): string {
 }
 
 function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[]): string | undefined {
-  const { underReplicatedBlocks, catalog, nodes = [] } = facts;
+  const { underReplicatedBlocks, catalog, database, nodes = [] } = facts;
   const withNode = offlineWithNode(offline, nodes);
   const away = [...new Set(withNode.map(({ node }) => node))];
   if (away.length > 0 && withNode.length === offline.length)
@@ -49,12 +49,15 @@ function describeDegradation(facts: SafetyFacts, offline: readonly VolumeStatus[
   if (offline.length === 1) return `volume ${offline[0]?.name} is offline`;
   if (offline.length > 1) return `${offline.length} volumes are offline`;
   if (underReplicatedBlocks > 0) return `${counted(underReplicatedBlocks, 'block waits', 'blocks wait')} for repair`;
+  if (database?.members.some(({ state, counts }) => counts && state !== 'up'))
+    return "a server of the catalog's database does not work";
   const isBroken = catalog.journals.some(({ state, damage }) => state !== 'ok' || damage !== undefined);
   return isBroken ? 'a copy of the metadata waits for repair' : undefined;
 }
 
-function describeSafe({ copies, volumes, catalog, sharesOneDisk, state, nodes }: SafetyFacts): string {
+function describeSafe({ copies, volumes, catalog, sharesOneDisk, state, nodes, database }: SafetyFacts): string {
   const fewest = Math.min(...copies);
+  if (fewest === 0) return 'The store has no volumes for data yet.';
   if (fewest === 1) {
     const which = copies.every((each) => each === 1) ? 'it has' : 'some buckets have';
     return `Your data is intact, but not safe from a disk failure: ${which} only one copy.`;
@@ -66,5 +69,6 @@ function describeSafe({ copies, volumes, catalog, sharesOneDisk, state, nodes }:
   if (state === 'read-only') return `${start}, but writes are rejected.`;
   if (nodes?.some(({ disks }) => disks === 'lost')) return `${start}, but a lost node should be replaced.`;
   if (volumes.some(({ isLost }) => isLost)) return `${start}, but a lost volume should be replaced.`;
+  if (database?.redundancy === 'none') return `${start}, but the catalog has no redundancy.`;
   return sharesOneDisk ? `${start}, but note that all volumes share one disk.` : `${start}.`;
 }

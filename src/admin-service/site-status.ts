@@ -6,11 +6,13 @@ import type { BalancedNode } from '../admin/node-service.ts';
 import type { Absence, Backend, NodeStatus } from '../admin/site-status.ts';
 import { counted } from '../base/counted.ts';
 import type { NodeState } from '../catalog/nodes.ts';
+import { disksByNode } from '../cluster/lost-nodes.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
 import type { Site } from '../cluster/site.ts';
 import { defaultBalancerWeight } from '../config/balancer-options.ts';
 import { isUrl } from '../config/volume-location.ts';
 import { namedLevel } from '../storage/failure-domain.ts';
+import type { Storage } from '../storage/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** `reports` has the other nodes that have just answered. */
@@ -65,6 +67,14 @@ function backendIn({ heartbeat }: NodeState): Backend | undefined {
   return endpoint === undefined ? undefined : { endpoint, metrics, weight: backendWeight ?? defaultBalancerWeight };
 }
 
+/** The zone and the rack of each node that has disks. */
+export function nodePlaces({ registry }: Storage): Pick<NodeStatus, 'name' | 'zone' | 'rack'>[] {
+  return [...disksByNode(registry)].map(([name, [first]]) => {
+    const domain = first?.entry.domain ?? [];
+    return { name, zone: namedLevel(domain, 'zone'), rack: namedLevel(domain, 'rack') };
+  });
+}
+
 function describeDisks(volumes: readonly VolumeStatus[]): Pick<NodeStatus, 'disks' | 'zone' | 'rack'> {
   const inUse = volumes.filter(({ state }) => state !== 'retired');
   const domain = (inUse[0] ?? volumes[0])?.domain.split('/') ?? [];
@@ -116,6 +126,30 @@ export function nodeProblems(nodes: readonly NodeStatus[], volumes: readonly Vol
       `Node ${name} is down, so ${counted(count, 'volume is', 'volumes are')} offline. Start it again; it then gets ` +
         `the copies that it has missed.${describeAbsence(absence)}`,
     );
+  });
+}
+
+/**
+ * `reports` includes this node. The clone is the one that did not add the volume, even if it has the volume open now.
+ */
+export function clonedNodes(reports: ReadonlyMap<string, NodeReport>, volumes: readonly VolumeStatus[]): Issue[] {
+  const copies = [...reports].flatMap(([holder, { copiedVolumes = [] }]) =>
+    volumes
+      .filter(({ id }) => copiedVolumes.some((copied) => copied === id))
+      .map(({ id, node: owner = '', domain }) =>
+        domain.split('/').at(-2) === holder
+          ? { id, clone: owner, original: holder }
+          : { id, clone: holder, original: owner },
+      ),
+  );
+  return [...Map.groupBy(copies, ({ clone }) => clone)].map(([node, copied]) => {
+    const names = copied.map(({ id }) => id).join(', ');
+    const message =
+      `Node ${node} has a copy of ${copied.length === 1 ? 'volume' : 'volumes'} ${names} of node ` +
+      `${copied[0]?.original}, probably because its machine was cloned. Only one of the two is used, so the other is ` +
+      `outdated. Stop node ${node}, and wait until the data is safe. To use it as a new node, then empty its data ` +
+      'directory and its volumes, and start it again.';
+    return issue('node.cloned', { node }, message);
   });
 }
 

@@ -14,6 +14,7 @@ import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
 import { sharesDiskWith } from '../storage/volumes/volumes.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
+import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { volumeStatus } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
@@ -24,7 +25,10 @@ export const operatorReason = 'asked for by an operator';
 export function volumeService(parts: ServiceParts): VolumeService {
   const { jobs } = parts;
   const follow = (kind: JobKind, volume: string, work: (job: JobControl) => Promise<void>, options?: CallOptions) =>
-    jobs.follow(jobs.start({ kind, volume, unit: 'blocks' }, work), options);
+    jobs.follow(
+      jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(parts, job, () => work(job))),
+      options,
+    );
   return {
     addVolume: (input, options = {}) => addVolume(parts, input, options),
     setVolume: (input, options = {}) => setVolume(parts, input, options),
@@ -91,7 +95,7 @@ async function reweightVolumes(parts: ServiceParts, volume: string | undefined, 
   return Promise.all(active.map((registered) => volumeStatus(storage, volumeMonitor, registered)));
 }
 
-async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
+export async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
   const registered = await registerVolume(parts.storage.repair, added, options);
   await refreshLayouts(parts, options);
   return registered;
@@ -182,6 +186,9 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
     old.entry = replaced;
   }
   if (old.entry.state !== 'draining') await volumeMonitor.releaseIfSilent(old, job.signal);
+  // The copies cannot finish moving while another disk of their copyset is gone, as when a machine got all new disks.
+  if (old.entry.state !== 'draining')
+    for (const other of storage.registry.holding()) await volumeMonitor.giveUpIfGone(other, job.signal);
   await forgetVolume(parts, old, job);
 }
 

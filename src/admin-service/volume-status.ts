@@ -103,7 +103,7 @@ function stateOf({ entry, isFull }: RegisteredVolume, health: VolumeHealth): Vol
 
 function reasonOf(
   volumeMonitor: VolumeMonitor,
-  { entry, node }: RegisteredVolume,
+  { entry }: RegisteredVolume,
   state: VolumeCondition,
   nowMs: number,
 ): string | undefined {
@@ -119,8 +119,7 @@ function reasonOf(
   if (outage.lostAtMs <= nowMs) return `${since} Re-replication starts when writes are accepted again.`;
   if (outage.lostAtMs < Number.POSITIVE_INFINITY)
     return `${since} Re-replication starts at ${timeOf(outage.lostAtMs)}.`;
-  const ifNew = isUrl(entry.path) ? '' : ` If node ${node} has new disks, run \`copyset node replace ${node}\`.`;
-  return `${since} It is used again when it returns.${ifNew} ${giveUp}`;
+  return `${since} It is used again when it returns. ${giveUp}`;
 }
 
 /** Formats a timestamp as a local time of day, such as `14:05:09`. */

@@ -2,6 +2,7 @@
  * Lets a command wait for the background repair and show its progress. The command itself moves nothing, so the work
  * continues if the command, or the node that it was sent to, is stopped.
  */
+
 import type { JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -9,6 +10,7 @@ import type { VolumeId } from '../base/ids.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
 import { combineRepairs, gatherReports, ownReport } from './node-reports.ts';
+import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 const pollMs = 200;
@@ -39,7 +41,8 @@ async function waitForMoves(
   const reported = new Set<string>();
   parts.wakeRepair();
   for (;;) {
-    const moving = (await layouts.loadAll(job)).flatMap((layout) => holdersOfMoves(layout, isAffected));
+    const all = await despiteOutages(parts, job, () => layouts.loadAll(job));
+    const moving = all.flatMap((layout) => holdersOfMoves(layout, isAffected));
     const reports = new Map([...(await gatherReports(parts, job)), ['', ownReport(parts)]]);
     for (const [node, { repairedBlocks = 0 }] of reports) {
       job.advance(Math.max(0, repairedBlocks - (repairedBy.get(node) ?? repairedBlocks)));

@@ -24,7 +24,10 @@ export const issueCodes = {
   ),
   'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.'),
 
-  'volume.offline': problem('A volume is missing or does not answer.', 'Reconnect it.'),
+  'volume.offline': problem(
+    'A volume is missing or does not answer.',
+    'Reconnect it. If its node has new disks, run `copyset node replace`.',
+  ),
   'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
   'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.'),
   'volume.withheld': problem(
@@ -50,6 +53,7 @@ export const issueCodes = {
   'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
   'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
   'node.clock': problem("A node's clock is far from those of the others, so it is not ready.", 'Correct its clock.'),
+  'node.cloned': problem('A node has a copy of the volumes of another node.', 'Stop the clone, and empty its disks.'),
   'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
 
   'clock.ahead': warning(
@@ -67,6 +71,15 @@ export const issueCodes = {
   ),
   'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
   'catalog.quota': problem('etcd is close to its quota.', 'Run `etcdctl defrag`, or raise the quota.'),
+  'catalog.member_down': problem("A server of the catalog's database does not answer.", 'Start it.'),
+  'catalog.foreign_member': problem(
+    "Another database, such as a restored copy, answers at an address of the catalog's database.",
+    'Stop it, and let that server join the real database again.',
+  ),
+  'catalog.no_redundancy': warning(
+    "The failure of one server of the catalog's database stops the site.",
+    'Add members to etcd, or a synchronous standby to PostgreSQL.',
+  ),
   'catalog.one_journal': problem('The catalog has one journal, and data is in engines.', 'Run `copyset volume add`.'),
   'catalog.journal_failed': problem(
     'A journal is missing, behind or damaged.',

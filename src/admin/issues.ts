@@ -6,6 +6,8 @@ import { withVolumeNames } from './volume-names.ts';
 export type Subject = {
   readonly volume?: string | undefined;
   readonly node?: string | undefined;
+  /** A server of the catalog's database. */
+  readonly member?: string;
   readonly site?: string | undefined;
   readonly buckets?: readonly string[];
   readonly target?: string;

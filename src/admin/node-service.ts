@@ -3,8 +3,11 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { Backend, Survival } from './site-status.ts';
 
-/** `by` is the node that takes over. It can be the same node, if that was installed again with empty disks. */
-export type NodeReplacement = { readonly node: string; readonly by: string };
+/** `by` is the node that takes over. It can be the same node, if that has new, empty disks. */
+export type NodeReplacement = { readonly node: string; readonly by: string } & Forcing;
+
+/** With `force`, an operation goes ahead although the catalog would stop without the node's machine. */
+type Forcing = { readonly force?: boolean };
 
 /** An estimate says what a change would move. The sizes come from a sample. */
 export type MoveEstimate = {
@@ -37,12 +40,13 @@ export type FormatLevels = {
 
 /**
  * All operations reject with `precondition_failed`, and change nothing, if the change would endanger the last copies of
- * some data, or leave too few nodes or too little space.
+ * some data, or leave too few nodes or too little space. Those that prepare a running node to be stopped also reject
+ * if the catalog would stop without its machine.
  */
 export type NodeService = {
   /** Moves all copies away from a node that is up. With `undo`, its disks are used again. */
   drainNode(
-    input: { readonly node: string; readonly undo?: boolean },
+    input: { readonly node: string; readonly undo?: boolean } & Forcing,
     options?: CallOptions,
   ): AsyncIterable<JobProgress>;
   /** Moves or restores the copies of a node on the others, and then removes its disks from the site. */
@@ -51,14 +55,17 @@ export type NodeService = {
   forgetNode(input: { readonly node: string }, options?: CallOptions): AsyncIterable<JobProgress>;
   /** Makes the checks of an operation above, and changes nothing. `change` is `drain`, `replace` or `forget`. */
   estimateNodeChange(
-    input: { readonly change: string; readonly node: string; readonly by?: string; readonly undo?: boolean },
+    input: { readonly change: string; readonly node: string; readonly by?: string; readonly undo?: boolean } & Forcing,
     options?: CallOptions,
   ): Promise<MoveEstimate>;
   /**
    * Keeps the site from giving up a node, or all nodes if none is named. For one node, it rejects if reads or writes
    * would fail without the nodes in maintenance. Returns what the site survives without them.
    */
-  setMaintenance(input: { readonly node?: string; readonly isOn?: boolean }, options?: CallOptions): Promise<Survival>;
+  setMaintenance(
+    input: { readonly node?: string; readonly isOn?: boolean } & Forcing,
+    options?: CallOptions,
+  ): Promise<Survival>;
   /**
    * Lists the nodes, or the only server, for load balancers. Unlike `status`, it answers from memory, so it stays quick
    * under load. Rejects with `not_serving` if the node has lost the catalog, because its list may be outdated.

@@ -106,15 +106,19 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   scrub: { ...job, summary: 'Verify every copy, and repair damaged ones', input: {} },
   followJob: { ...list, summary: 'Report the progress of a job', input: { job: text } },
 
-  drainNode: { ...job, summary: 'Move all copies away from a node', input: { node: text, undo: flag } },
-  replaceNode: { ...job, summary: 'Replace a node with another one', input: { node: text, by: text } },
+  drainNode: { ...job, summary: 'Move all copies away from a node', input: { node: text, undo: flag, force: flag } },
+  replaceNode: { ...job, summary: 'Replace a node with another one', input: { node: text, by: text, force: flag } },
   forgetNode: { ...job, summary: 'Restore the copies of a node that is down, and remove it', input: { node: text } },
   estimateNodeChange: {
     ...read,
     summary: 'Say what draining, replacing or forgetting a node would move',
-    input: { change: v.picklist(['drain', 'replace', 'forget']), node: text, by: maybeText, undo: flag },
+    input: { change: v.picklist(['drain', 'replace', 'forget']), node: text, by: maybeText, undo: flag, force: flag },
   },
-  setMaintenance: { ...change, summary: 'Keep the site from giving up nodes', input: { node: maybeText, isOn: flag } },
+  setMaintenance: {
+    ...change,
+    summary: 'Keep the site from giving up nodes',
+    input: { node: maybeText, isOn: flag, force: flag },
+  },
   listBackends: { ...read, summary: 'List the nodes with the addresses and weights for load balancers', input: {} },
   formatLevel: { ...change, summary: 'Show or raise the format level', input: { enable: flag } },
 

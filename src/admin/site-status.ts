@@ -1,4 +1,5 @@
 /** With these types, `status` describes the nodes of a site. */
+import type { CatalogDatabase } from './catalog-database.ts';
 
 export type NodeStatus = {
   readonly name: string;
@@ -51,7 +52,8 @@ export type Absence = {
 
 /**
  * How many more failures the site survives now, whichever nodes or volumes they hit. Copies that wait for repair do not
- * count. The value is -1 if some reads or writes fail already. The catalog's database is not included.
+ * count. The value is -1 if some reads or writes fail already. A node's failure includes the servers of the
+ * catalog's database on its machine. Other servers of the database appear only in `summary`.
  */
 export type Survival = {
   /** This many nodes can fail, and all objects stay readable. */
@@ -71,6 +73,8 @@ export type SiteStatus = {
   /** The node that was asked. */
   readonly node: string;
   readonly nodes: readonly NodeStatus[];
+  /** Absent in a development site that has no database. */
+  readonly database?: CatalogDatabase | undefined;
   readonly survives: Survival;
   /** Whether copies are still moving after a change of the volumes. */
   readonly isRebalancing: boolean;

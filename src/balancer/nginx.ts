@@ -135,6 +135,8 @@ ${indented(8, pass)}
         # These replace whatever the client sent, so that it cannot claim another address.
         proxy_set_header X-Forwarded-For $remote_addr;
         proxy_set_header X-Forwarded-Proto $scheme;
+        # A node that is not ready then closes the connection, so nginx tries the next one and counts a failure.
+        proxy_set_header X-Copyset-If-Not-Ready close;
         proxy_http_version 1.1;
         proxy_set_header Connection "";
         # Do not add http_503. A healthy node answers 503 SlowDown to a client that sends too much, and nginx would

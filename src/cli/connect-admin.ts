@@ -11,6 +11,7 @@ import type { OptionName } from '../config/options.ts';
 import { type Given, type Resolved, resolveOptions } from '../config/resolve.ts';
 import { absoluteLocation, isUrl } from '../config/volume-location.ts';
 import { environmentKey } from './environment-key.ts';
+import { resumingJobs } from './resume-jobs.ts';
 
 type Connection = Pick<CommandContext, 'connect' | 'adminUrls'>;
 type Line = Resolved<OptionName> & { readonly given: Given };
@@ -23,10 +24,10 @@ export function adminConnection(command: Command, { values, origins, given }: Li
   const namesStore = origins.dir === '--dir' || origins.config === '--config';
   if (namesStore && origins.adminUrl === '--admin-url')
     throw new CopysetError('request.invalid', '--admin-url names the store, so leave out --dir and --config');
-  if (namesStore || adminUrls.length === 0) return { connect: (dir) => connectAdmin(dir), adminUrls: [] };
+  if (namesStore || adminUrls.length === 0) return { connect: (dir) => resumingJobs(connectAdmin(dir)), adminUrls: [] };
   const connect = (_: string, url = adminUrls) => {
     const credentials = environmentKey(terminal, adminUrls.join(', '));
-    return connectAdmin({ url, credentials, tls: clientCertificate(given, terminal) });
+    return resumingJobs(connectAdmin({ url, credentials, tls: clientCertificate(given, terminal) }));
   };
   return { connect, adminUrls };
 }

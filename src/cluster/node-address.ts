@@ -1,8 +1,11 @@
 /** Finds an address of this machine that the other nodes can reach, so that one configuration fits all machines. */
+
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { settlesWithin, systemClock } from '../base/clock.ts';
+import { getOrCreate } from '../base/memoize.ts';
 
 const wildcards: readonly string[] = ['0.0.0.0', '::'];
 
@@ -52,4 +55,28 @@ async function sourceAddressFor(host: string, family: 0 | 4): Promise<string | u
   socket.on('connect', () => resolve(socket.address().address));
   socket.connect(9, target.address);
   return promise.finally(() => socket.close());
+}
+
+/** The IP addresses at which other machines may reach this one. */
+export function machineAddresses(): string[] {
+  return Object.values(networkInterfaces()).flatMap((each = []) =>
+    each.flatMap(({ address, internal }) => (internal ? [] : address)),
+  );
+}
+
+const lookupTimeoutMs = 1_000;
+/** A lookup cannot be cancelled and occupies a thread, so each host has at most one. */
+const lookups = new Map<string, Promise<string[]>>();
+
+/** Returns the IP addresses of a host, or none if the lookup fails or takes long. */
+export async function resolveHost(host: string): Promise<string[]> {
+  const start = () =>
+    lookup(host, { all: true })
+      .then(
+        (found) => found.map(({ address }) => address),
+        () => [],
+      )
+      .finally(() => lookups.delete(host));
+  const addresses = getOrCreate(lookups, host, start);
+  return (await settlesWithin(addresses, lookupTimeoutMs, { clock: systemClock })) ? addresses : [];
 }

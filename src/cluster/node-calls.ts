@@ -1,5 +1,5 @@
 /** The calls between nodes, apart from those to volumes (volume/node). */
-import type { JobProgress } from '../admin/contract.ts';
+import type { Finding, JobProgress } from '../admin/contract.ts';
 import type { Observations } from '../admin/early-warnings.ts';
 import type { Absence } from '../admin/site-status.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -16,6 +16,9 @@ export type HandOverRequest = { readonly volume: VolumeId; readonly load: number
 
 /** Asks the callee to give up a volume in a storage engine. Returns whether it has done so. */
 export const handOverCall = jsonOperation<HandOverRequest, boolean>('node.hand-over');
+
+/** Asks the callee to create volumes on its new disks, at the paths of these volumes. */
+export const newDisksCall = jsonOperation<readonly VolumeId[], readonly Finding[]>('node.new-disks');
 
 /** A volume that a data directory has recorded, but that the catalog does not list. */
 export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; readonly node?: string | undefined };
@@ -42,6 +45,10 @@ export type NodeReport = {
   readonly opening?: readonly VolumeId[];
   readonly unlisted?: readonly UnlistedVolume[];
   readonly keys?: KeyReport | undefined;
+  /** The IP addresses of the node's machine. */
+  readonly addresses?: readonly string[];
+  /** The volumes that other nodes have open, and of which this node has a copy. */
+  readonly copiedVolumes?: readonly VolumeId[] | undefined;
 };
 
 /** The ids of a node's master keys, and why it cannot read them or use the key service. */

@@ -113,6 +113,7 @@ export async function openNode(
   const site = new Site({
     joined,
     database,
+    surveyDatabase: database.members?.bind(database, {}),
     directory,
     connect,
     readDirectly: (path) => openDirectReader(path, memory, own.drivers),

@@ -83,6 +83,13 @@ export class Peers {
     return peer && (await operation.call(peer.connection, request, limit).catch(undefinedUnlessBug));
   }
 
+  /** The connection to a node, for calls that may take long. Throws `node.unreachable` if the node is down. */
+  connectionTo(name: string): RpcConnection {
+    const peer = this.#peers.values().find(({ node }) => node.name === name);
+    if (peer === undefined) throw new CopysetError('node.unreachable', `node ${name} is down`);
+    return peer.connection;
+  }
+
   /** Asks all nodes to read the catalog now. It never rejects. */
   async notify(call: CallOptions = {}): Promise<void> {
     const reachable = [...this.#peers.values()].filter(({ failedPings }) => failedPings <= maxFailedPings);

@@ -24,6 +24,18 @@ export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefine
 }
 
 /**
+ * Whether another live node reaches more nodes than this one does. `missesMost` says whether this one misses more than
+ * half of the others.
+ */
+export function comparedReach(nodes: readonly NodeState[], name: string) {
+  const live = nodes.filter(({ isLive }) => isLive);
+  const missed = ({ heartbeat }: NodeState) =>
+    live.filter((other) => heartbeat.unreachable?.includes(other.name)).length;
+  const own = live.filter((node) => node.name === name).map(missed)[0] ?? 0;
+  return { isWorse: own > 0 && live.some((node) => missed(node) < own), missesMost: 2 * own > live.length - 1 };
+}
+
+/**
  * The nodes that may own volumes in storage engines: the coordinator and those that are connected to it. If the network
  * is split, one side therefore gets all these volumes and keeps working.
  */

@@ -3,31 +3,46 @@
  * It opens no sockets itself, so that the simulation can run it.
  */
 
+import type { Finding } from '../admin/contract.ts';
 import type { Absence, Backend } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { VolumeId } from '../base/ids.ts';
 import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { NodeState } from '../catalog/nodes.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
+import type { DatabaseMembers } from '../kv/members.ts';
 import type { Duties } from '../maintenance/duties.ts';
 import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../storage/storage.ts';
 import { volumeHandlers } from '../volume/node/volume-handlers.ts';
 import type { NodeClocks } from './clocks.ts';
+import { CopiedVolumes } from './copied-volumes.ts';
 import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
-import { handOverCall, type NodeReport, notifyCall, pingCall, reportCall, startingReport } from './node-calls.ts';
+import {
+  handOverCall,
+  type NodeReport,
+  newDisksCall,
+  notifyCall,
+  pingCall,
+  reportCall,
+  startingReport,
+} from './node-calls.ts';
 import type { NodeParts } from './node-parts.ts';
 import { Peers, type PeersOptions } from './peers.ts';
+import { comparedReach } from './roles.ts';
 import { SiteVolumes } from './site-volumes.ts';
 import { applyLabels } from './topology.ts';
 
 export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
   Pick<PeersOptions, 'connect' | 'readDirectly'> & {
     readonly joined: JoinedNode;
+    /** Asks the servers of the catalog's database for their state. */
+    readonly surveyDatabase?: (() => Promise<DatabaseMembers>) | undefined;
     /** The time after which a node that is down is given up. */
     readonly lostAfterMs?: number | undefined;
     /** The buffers that volumes read into. */
@@ -35,6 +50,8 @@ export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | '
     /** Adds the volumes that this node has created to the site. */
     readonly addFirstVolumes: (storage: Storage) => Promise<void>;
   };
+
+type UseNewDisks = (former: readonly VolumeId[], call: CallOptions) => Promise<readonly Finding[]>;
 
 const balancingsPerLease = 4;
 /** A node that stops waits this long for the others to take note. They notice without that, only later. */
@@ -56,17 +73,27 @@ export class Site {
   #watching: BackgroundJob | undefined;
   #lostNodes: LostNodes | undefined;
   #report = async () => startingReport;
+  #useNewDisks: UseNewDisks = () => Promise.reject(new CopysetError('busy', `node ${this.name} is starting`));
+  readonly #copiedVolumes = new CopiedVolumes();
+  #survey: Promise<DatabaseMembers> | undefined;
+  /** Since when another node has reached more nodes than this one, on the monotonic clock. */
+  #worseSinceMs: number | undefined;
 
   constructor(options: SiteOptions) {
     const { membership, number } = options.joined;
     [this.#options, this.#membership, this.name, this.number] = [options, membership, membership.name, number];
     this.#peers = new Peers({ ...options, membership });
     this.raiseBarrier = (call) => membership.raiseBarrier(call);
+    membership.onRound(() => {
+      const { isWorse } = comparedReach(this.nodes, this.name);
+      this.#worseSinceMs = isWorse ? (this.#worseSinceMs ?? options.clock.monotonicMs()) : undefined;
+    });
     const served = () => this.#balancing && this.#started?.volumes;
     this.handlers = {
       ...volumeHandlers((id) => served()?.own(id), options),
       ...handOverCall.handle(async (request) => (await served()?.engines.handOver(request)) ?? false),
       ...reportCall.handle(() => this.#report()),
+      ...newDisksCall.handle((former, call) => this.#useNewDisks(former, call)),
       ...notifyCall.handle(async (_, call) => void (await membership.refresh(call))),
       ...pingCall.handle(async (_, call) => {
         if (await this.isMember(call.caller, call)) return;
@@ -101,6 +128,30 @@ export class Site {
   /** Why this node must not serve clients; undefined if it may. */
   get problem(): CopysetError | undefined {
     return this.#membership.lease.problem;
+  }
+
+  /**
+   * Why clients are better served by the other nodes; undefined if they are not. That must last for longer than a
+   * lease, because a node that has just crashed still seems to reach all others.
+   */
+  isolation(canWrite: () => boolean): string | undefined {
+    const { clock, leaseMs } = this.#options;
+    if (this.#worseSinceMs === undefined || clock.monotonicMs() - this.#worseSinceMs < leaseMs) return undefined;
+    if (canWrite() && !comparedReach(this.nodes, this.name).missesMost) return undefined;
+    return 'this node reaches fewer nodes than the others do; `copyset status` shows which';
+  }
+
+  /** The volumes that other nodes have open, and of which this node has a copy. */
+  get copiedVolumes(): readonly VolumeId[] {
+    return this.#copiedVolumes.ids;
+  }
+
+  /** Returns undefined if the catalog is not in PostgreSQL or etcd. Concurrent calls share one survey. */
+  surveyDatabase(): Promise<DatabaseMembers> | undefined {
+    this.#survey ??= this.#options.surveyDatabase?.().finally(() => {
+      this.#survey = undefined;
+    });
+    return this.#survey;
   }
 
   /**
@@ -152,7 +203,7 @@ export class Site {
     this.#watchNodes();
   }
 
-  /** Starts the job that gives up lost nodes, and that applies new zones and racks. */
+  /** Starts the job that gives up lost nodes, applies new zones and racks, and finds copied volumes. */
   #watchNodes(): void {
     const { clock, log, lostAfterMs = defaultNodeLostAfterMs } = this.#options;
     const { storage, volumes } = this.#whenStarted();
@@ -160,6 +211,7 @@ export class Site {
     const round = async (signal: AbortSignal) => {
       await lostNodes.round({ signal });
       if (volumes.isCoordinator()) await applyLabels(storage, this.nodes, { signal });
+      await this.#copiedVolumes.round({ ...this.#options, membership: this.#membership, storage });
     };
     this.#lostNodes = lostNodes;
     this.#watching = new BackgroundJob({ name: 'node monitor', clock, log, pauseMs: lostNodesPauseMs, round });
@@ -167,6 +219,16 @@ export class Site {
 
   answerReports(report: () => Promise<NodeReport>): void {
     this.#report = report;
+  }
+
+  answerNewDisks(use: UseNewDisks): void {
+    this.#useNewDisks = use;
+  }
+
+  /** Lets a node create volumes on its new disks, at the paths of the `former` volumes. */
+  useNewDisks(node: string, former: readonly VolumeId[], call: CallOptions): Promise<readonly Finding[]> {
+    if (node === this.name) return this.#useNewDisks(former, call);
+    return newDisksCall.call(this.#peers.connectionTo(node), former, call);
   }
 
   /** `apply` runs after each change of a bucket, an access key or a volume. The change waits for it. */

@@ -2,10 +2,14 @@
  * Checks a catalog in PostgreSQL or etcd, and the arbiter. A local catalog is covered by the disk checks, and is
  * verified when it is opened.
  */
+
 import pg from 'pg';
+import { databaseIssues } from '../admin/catalog-database.ts';
+import type { StoreStatus } from '../admin/contract.ts';
 import { raceAbort } from '../base/async/abort.ts';
 import { deadline, systemClock } from '../base/clock.ts';
 import { toCopysetError } from '../base/errors.ts';
+import { currentInstance } from '../kv/postgres/schema.ts';
 import { serverName, serverUrls } from '../kv/postgres/session.ts';
 import type { ServerOptions } from '../server/running-server.ts';
 import { openCatalogAt, withoutSecrets } from '../storage/catalog/catalog-url.ts';
@@ -15,29 +19,41 @@ const timeoutMs = 5_000;
 const oldestPostgres = 150_000;
 const maxClockDifferenceMs = 1_000;
 
-export async function checkCatalog({ catalog }: Pick<ServerOptions, 'catalog'>): Promise<readonly Diagnosis[]> {
+/** The problems in `status` are reported by another check. */
+export async function checkCatalog(
+  { catalog }: Pick<ServerOptions, 'catalog'>,
+  status?: Pick<StoreStatus, 'problems'>,
+): Promise<readonly Diagnosis[]> {
   if (catalog === undefined || catalog === 'postgres') return [];
-  return /^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : [await checkConnection(catalog)];
+  const found = await (/^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : checkEtcd(catalog, 'catalog'));
+  return found.filter(({ message }) => status?.problems.includes(message) !== true);
 }
 
 export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>): Promise<readonly Diagnosis[]> {
   if (arbiter === undefined) return [];
-  if (!/^postgres(ql)?:/.test(arbiter)) return [await checkConnection(arbiter, 'arbiter')];
+  if (!/^postgres(ql)?:/.test(arbiter)) return checkEtcd(arbiter, 'arbiter');
   const primary = await findPrimary(arbiter);
   const name = serverName(arbiter);
   if (typeof primary === 'string') return [unreachable(name, primary, 'arbiter')];
   return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
 }
 
-async function checkConnection(url: string, check: 'catalog' | 'arbiter' = 'catalog'): Promise<Diagnosis> {
+async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {
   using limit = deadline(systemClock, timeoutMs, `the ${check}`);
   const name = withoutSecrets(url);
   try {
     const kv = await raceAbort(openCatalogAt(url, check), limit.signal);
-    await kv.close();
-    return { check, state: 'ok', message: `${name} answers.` };
+    const members = await kv.members?.({}).finally(() => kv.close());
+    // The warning is about the catalog, and a site works without its arbiter.
+    const issues = (members ? databaseIssues(members) : []).filter(
+      ({ severity }) => check === 'catalog' || severity === 'problem',
+    );
+    return [
+      { check, state: 'ok', message: `${name} answers.` },
+      ...issues.map(({ severity: state, message }) => ({ check, state, message })),
+    ];
   } catch (error) {
-    return unreachable(name, toCopysetError(error).message, check);
+    return [unreachable(name, toCopysetError(error).message, check)];
   }
 }
 
@@ -48,6 +64,7 @@ function unreachable(name: string, reason: string, check: 'catalog' | 'arbiter')
 
 type PostgresState = {
   readonly standby: boolean;
+  readonly instance: string;
   readonly version: number;
   readonly fsync: string;
   readonly synchronous: string;
@@ -56,18 +73,22 @@ type PostgresState = {
 
 const stateQuery = `SELECT pg_is_in_recovery() AS standby, current_setting('server_version_num')::int AS version,
   current_setting('fsync') AS fsync, current_setting('synchronous_standby_names') AS synchronous,
-  clock_timestamp() AS now`;
+  clock_timestamp() AS now, ${currentInstance} AS instance`;
 
 async function checkPostgres(url: string): Promise<readonly Diagnosis[]> {
   const [primary, name] = [await findPrimary(url), serverName(url)];
   return typeof primary === 'string' ? [unreachable(name, primary, 'catalog')] : checkPrimary(name, primary);
 }
 
-/** Returns the state of the primary server, or the reason why there is none. */
+/** Returns the state of the primary server, or the reason why there is not exactly one. */
 async function findPrimary(url: string): Promise<PostgresState | string> {
   const answers = await Promise.allSettled(serverUrls(url).map(queryPostgres));
-  const primary = answers.find((answer) => answer.status === 'fulfilled' && !answer.value.standby);
-  if (primary?.status === 'fulfilled') return primary.value;
+  const primaries = answers.flatMap((answer) =>
+    answer.status === 'fulfilled' && !answer.value.standby ? answer.value : [],
+  );
+  if (new Set(primaries.map(({ instance }) => instance)).size > 1)
+    return 'it names several primaries. Stop the one that is a copy';
+  if (primaries[0] !== undefined) return primaries[0];
   const reasons = answers.map((answer) =>
     answer.status === 'rejected' ? toCopysetError(answer.reason).message : 'it is a standby',
   );

@@ -31,7 +31,7 @@ export async function* diagnose(options: ServerOptions, status: StoreStatus | un
     { name: 'disks', run: () => checkDisks(options) },
     { name: 'certificate', run: () => checkCertificate(options) },
     { name: 'certificate', run: () => checkCertificate({ tls: options.adminTls }) },
-    { name: 'catalog', run: () => checkCatalog(options) },
+    { name: 'catalog', run: () => checkCatalog(options, status) },
     { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
     { name: 'arbiter', run: () => checkArbiter(options) },
     { name: 'cache', run: () => checkCache(options, status) },

@@ -19,7 +19,9 @@ export function checkSite(options: Options, status: Pick<StoreStatus, 'nodes' | 
   if (nodes.length < 2 || survives === undefined) return [];
   const running = nodes.filter(({ state }) => state !== 'down');
   const hasSpareNode = survives.nodesForWrites > 0 && survives.nodesForReads > 0;
-  const fix = 'Do not stop a node now. With copies on three nodes, or in storage engines, any one can fail.';
+  const fix =
+    'Do not stop a node now. Any one can fail if the copies are on three nodes or in storage engines, and the ' +
+    'catalog can do without each machine.';
   return [
     ...checkConnections(running),
     ...checkVersions(running),

@@ -1,4 +1,6 @@
-/** How a driver describes the servers of its database, so that the store can tell which failures the catalog survives. */
+/**
+ * How a driver describes the servers of its database, so that the store can tell which failures the catalog survives.
+ */
 
 export type DatabaseMember = {
   readonly name: string;

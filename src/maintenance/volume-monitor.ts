@@ -170,6 +170,17 @@ export class VolumeMonitor {
     return this.healthOf(id);
   }
 
+  /**
+   * Ends the grace period of a disk of this node if it is gone. Like any lost volume, it is taken back if it returns,
+   * and it is not given up if it may have last copies.
+   */
+  async giveUpIfGone(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
+    const { id, path } = registered.entry;
+    if (isUrl(path) || this.#options.isElsewhere?.(id) === true) return;
+    const { state } = await this.look(registered, signal);
+    if (state === 'gone' && registered.entry.state !== 'lost') await this.#recordFailure(registered, 'lost', signal);
+  }
+
   /** Closes a volume that the operator has given up, if it does not answer now. No call then has to wait for it. */
   async releaseIfSilent(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
     const result = await this.#check(registered, signal);

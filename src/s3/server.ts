@@ -32,6 +32,7 @@ export type S3Options = Omit<S3ApiOptions, 'limits'> & {
   readonly waiting?: () => number;
   /** Whether the store runs in another thread. Bodies are then read into shared memory. */
   readonly sharesBodies?: boolean;
+  readonly isReady?: HttpServerOptions['isReady'];
   readonly limits?: Partial<S3Limits>;
   /** If a certificate is given, the server speaks HTTPS instead of HTTP. */
   readonly tls?: Certificate | undefined;

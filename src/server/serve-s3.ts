@@ -128,6 +128,7 @@ async function serveInMainThread(parts: ServeS3Options, settings: S3Settings): P
   const server = await startOnStore(storeOf(parts), settings, {
     log: (record) => monitoring.record(record),
     listen: options.listen,
+    isReady: () => monitoring.readiness.servesReads,
     waiting: () => storage.context.memory.waiting,
     limits,
   });
@@ -156,6 +157,7 @@ async function serveInThreads(
     clock: systemClock,
     record: (request) => monitoring.record(request),
     log: monitoring.log,
+    isReady: () => monitoring.readiness.servesReads,
     waiting: () => storage.context.memory.waiting,
   });
   return {

@@ -35,7 +35,7 @@ export type S3Settings = {
   readonly mirror?: MirrorSettings | undefined;
 };
 
-type ThreadOptions = Pick<S3Options, 'log' | 'listen' | 'waiting' | 'limits' | 'sharesBodies'>;
+type ThreadOptions = Pick<S3Options, 'log' | 'listen' | 'waiting' | 'isReady' | 'limits' | 'sharesBodies'>;
 
 export type StoreS3Server = S3Server & {
   /** Makes later requests use another root key and account id. */
@@ -86,6 +86,8 @@ export type ThreadTask = S3Settings & {
   readonly limits: S3Limits;
   /** Shared memory with one Int32, which is the approximate number of this thread's requests that wait for memory. */
   readonly waiting: SharedArrayBuffer;
+  /** Shared memory with one Int32, which is 1 while the server is not ready. */
+  readonly notReady?: SharedArrayBuffer;
 };
 
 export type ThreadData = ThreadTask & {

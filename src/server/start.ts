@@ -157,10 +157,7 @@ async function startInto(
   });
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);
-  monitoring.readiness.serve(
-    () => [s3.problem(), site?.problem?.message, site?.clockProblem?.message],
-    () => [catalog.readOnlyReason(), writeProblem(started.storage, writeQuorum)],
-  );
+  reportReadiness(opened, s3, () => writeProblem(started.storage, writeQuorum));
   return {
     endpoint,
     node: site?.name,
@@ -181,6 +178,20 @@ async function startInto(
       await stack.disposeAsync();
     },
   };
+}
+
+type Problem = () => string | undefined;
+
+function reportReadiness(
+  { monitoring, site, catalog }: Opened,
+  s3: { readonly problem: Problem },
+  ofWrites: Problem,
+): void {
+  const canWrite = () => ofWrites() === undefined;
+  monitoring.readiness.serve(
+    () => [s3.problem(), site?.problem?.message, site?.clockProblem?.message, site?.isolation(canWrite)],
+    () => [catalog.readOnlyReason(), ofWrites()],
+  );
 }
 
 function reachableVolumes({ registry }: Storage, site: Site | undefined): RunningServer['volumes'] {

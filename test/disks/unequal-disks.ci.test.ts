@@ -141,7 +141,8 @@ describe.skipIf(!canMount)('nodes', () => {
     const asBefore = { weight: 1, capacityBytes: undefined };
     await changeVolumes(kv, (entries) => entries.map((entry) => ({ ...entry, ...asBefore })));
     await kv.commit({ put: [{ key: settingsKey, value: randomBytes(8) }] }).finally(() => kv.close());
-    await untilSettled(node, { survives: { nodesForWrites: 1 }, issues: [{ code: 'volume.unbalanced' }] });
+    const singleEtcd = { code: 'catalog.no_redundancy' };
+    await untilSettled(node, { survives: { nodesForWrites: 1 }, issues: [{ code: 'volume.unbalanced' }, singleEtcd] });
     const check = await store(node.client, { objects: 200, bytes: 512 * KiB });
 
     // This node has not answered `status` yet, so it does not know that the disk is full.
@@ -151,7 +152,7 @@ describe.skipIf(!canMount)('nodes', () => {
     expect((await node.status()).survives).toMatchObject({ nodesForWrites: 0 });
 
     await remedyByHand('volume.full', node.directory, () => followAdvice('volume.unbalanced', node.directory));
-    await untilSettled(node, { issues: [], underReplicatedBlocks: 0, survives: { nodesForWrites: 1 } });
+    await untilSettled(node, { issues: [singleEtcd], underReplicatedBlocks: 0, survives: { nodesForWrites: 1 } });
     await nodes[2]?.stop();
     const isServing = () => store(node.client, { objects: 1, bytes: KiB }).then(Boolean, () => false);
     await expect.poll(isServing, waiting).toBe(true);

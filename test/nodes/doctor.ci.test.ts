@@ -14,6 +14,7 @@ import { ServedSite } from './served-site.ts';
 
 const missing = whyNoEtcd();
 const waiting = { timeout: 60_000, interval: 250 };
+const singleEtcd = expect.stringMatching(/^The catalog has no redundancy/);
 const oneDisk = ['--volumes', '1'];
 
 /** Leaves out the checks whose results depend on the machine that runs the test. */
@@ -39,7 +40,7 @@ describe.skipIf(missing !== undefined)(`doctor${missing ? `, skipped: ${missing}
     const start = (name: string) => site.start(name, { args: oneDisk });
     const [first, , third] = await Promise.all([start('a'), start('b'), start('c')]);
     const diagnose = () => complaints('--dir', first.directory, '--catalog', catalog('healthy'));
-    await expect.poll(diagnose, waiting).toEqual([]);
+    await expect.poll(diagnose, waiting).toEqual([singleEtcd]);
 
     const status = await first.status();
     const nodes = status.nodes?.map((node) => ({ ...node, version: node.name === 'b' ? '2.0.0' : '1.0.0' })) ?? [];
@@ -49,7 +50,7 @@ describe.skipIf(missing !== undefined)(`doctor${missing ? `, skipped: ${missing}
 
     await third.stop();
     const expected = [/^Node c is down/, /^Writes can stop/].map((text) => expect.stringMatching(text));
-    await expect.poll(diagnose, waiting).toEqual(expected);
+    await expect.poll(diagnose, waiting).toEqual([singleEtcd, ...expected]);
   });
 
   test('names a node that the others cannot reach', async () => {
@@ -74,12 +75,12 @@ describe.skipIf(missing !== undefined)(`doctor${missing ? `, skipped: ${missing}
     const node = ['--dir', inMemory, '--catalog', catalog('new'), '--volumes', '0', ...ports];
     await writeFile(join(inMemory, 'secret'), 'secret-of-the-site');
     const key = ['--root-access-key-id', 'ADMIN', '--root-secret-key-file', join(inMemory, 'secret')];
-    expect(await complaints(...node, ...key)).toEqual([]);
+    expect(await complaints(...node, ...key)).toEqual([singleEtcd]);
 
     await using other = createServer().listen(0, '127.0.0.1');
     await once(other, 'listening');
     const used = `127.0.0.1:${(other.address() as AddressInfo).port}`;
     const expected = [used, 'need the same root key'].map((text) => expect.stringContaining(text));
-    expect(await complaints(...node, '--node-listen', used)).toEqual(expected);
+    expect(await complaints(...node, '--node-listen', used)).toEqual([singleEtcd, ...expected]);
   });
 });

@@ -36,8 +36,13 @@ export class TcpProxy {
     this.#isBlackhole = false;
   }
 
-  close(): void {
+  /** Closes all connections. New ones work. */
+  cut(): void {
     for (const socket of this.#sockets) socket.destroy();
+  }
+
+  close(): void {
+    this.cut();
     this.#server.close();
   }
 

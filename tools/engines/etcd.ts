@@ -62,6 +62,28 @@ async function startEtcdAt(client: number, options: readonly string[]): Promise<
   };
 }
 
+/** Adds a member on the loopback address, and resolves when it works. Returns the function that stops it. */
+export async function addEtcdMember({ endpoint }: RunningEtcd, name: string): Promise<() => Promise<void>> {
+  const folder = await mkdtemp(join(tmpdir(), 'copyset-etcd-'));
+  const [client, peer] = [await freePort(), await freePort()];
+  const body = JSON.stringify({ peerURLs: [`http://127.0.0.1:${peer}`] });
+  type Added = { readonly members?: readonly { readonly name?: string; readonly peerURLs: readonly string[] }[] };
+  let added: Added = {};
+  // etcd refuses a new member until the others have been connected for five seconds.
+  for (let attempt = 0; added.members === undefined; attempt++) {
+    if (attempt === 300) throw new Error(`etcd refused a new member: ${JSON.stringify(added)}`);
+    await new Promise((resolve) => setTimeout(resolve, 2 * pollMs));
+    added = (await (await fetch(`http://${endpoint}/v3/cluster/member/add`, { method: 'POST', body })).json()) as Added;
+  }
+  const cluster = added.members.map((member) => `${member.name ?? name}=${member.peerURLs[0]}`).join();
+  const options = [`--name=${name}`, `--initial-cluster=${cluster}`, '--initial-cluster-state=existing'];
+  const child = await launch(folder, client, peer, options);
+  return async () => {
+    await kill(child);
+    await rm(folder, { recursive: true });
+  };
+}
+
 export type EtcdLogin = { readonly name: string; readonly password: string };
 
 /** Creates users who may use the keys that begin with `prefix`, and from then on requires a login. */

@@ -2,6 +2,7 @@
 
 import { Box, Group, Stack, Text, Title } from '@mantine/core';
 import { Server, ServerOff } from 'lucide-react';
+import { describeMember } from '../../../src/admin/catalog-database.ts';
 import type { NodeStatus } from '../../../src/admin/site-status.ts';
 import { printDuration } from '../../../src/command/print.ts';
 import { ActionMenu, useParameter } from '../../ui/actions.tsx';
@@ -66,10 +67,13 @@ export function Nodes({ store, job }: StorageProps) {
 function NodeCard({ node, store, job }: StorageProps & { readonly node: NodeStatus }) {
   const { name, state, endpoint, isCoordinator, isInMaintenance } = node;
   const Icon = tones[state] === 'bad' ? ServerOff : Server;
+  const { database } = store;
+  const members = database?.members.filter(({ nodes }) => nodes.includes(name)) ?? [];
   const details = [
     endpoint.replace(/^\w+:\/\//, ''),
     name === store.node && 'this node',
     isCoordinator && 'coordinator',
+    ...members.map((member) => database && `with ${describeMember(database, member)} (${member.state})`),
   ];
   const disks = store.volumes.filter((volume) => isDiskOf(volume, name));
   const note = noteOn(node, disks.length);

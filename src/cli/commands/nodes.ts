@@ -1,3 +1,4 @@
+import { type CatalogDatabase, type CatalogMember, describeMember } from '../../admin/catalog-database.ts';
 import type { AdminService, JobProgress, StoreStatus } from '../../admin/contract.ts';
 import type { NodeStatus } from '../../admin/site-status.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -7,7 +8,7 @@ import { type Column, printBytes, printCount, printTable } from '../../command/p
 import { followProgress } from '../progress.ts';
 
 /** Prints the table of nodes, and which failures the site survives. */
-export function printNodes({ node: asked, nodes = [], survives, volumes }: StoreStatus): string {
+export function printNodes({ node: asked, nodes = [], database, survives, volumes }: StoreStatus): string {
   const volumesOf = ({ name }: NodeStatus) => volumes.filter(({ node }) => node === name);
   const usedOn = (node: NodeStatus) => volumesOf(node).reduce((sum, { usedBytes }) => sum + usedBytes, 0);
   const notesOf = ({ name, isCoordinator, isInMaintenance, disks, hasWrongClock }: NodeStatus) => [
@@ -35,7 +36,18 @@ export function printNodes({ node: asked, nodes = [], survives, volumes }: Store
     { head: 'ENDPOINT', cell: ({ endpoint }) => endpoint },
     { head: '', cell: (node) => notesOf(node).filter(Boolean).join(', ') },
   ];
-  return `${printTable(columns, nodes)}\n${oneSentencePerLine(survives?.summary ?? '')}`;
+  return `${printTable(columns, nodes)}\n${printDatabase(database)}${oneSentencePerLine(survives?.summary ?? '')}`;
+}
+
+function printDatabase(database: CatalogDatabase | undefined): string {
+  if (database === undefined) return '';
+  const columns: readonly Column<CatalogMember>[] = [
+    { head: database.engine.toUpperCase(), cell: ({ name }) => name },
+    { head: 'STATE', cell: ({ state }) => state },
+    ...(database.engine === 'etcd' ? [{ head: 'ADDRESS', cell: ({ address }: CatalogMember) => address }] : []),
+    { head: 'MACHINE OF', cell: ({ nodes }) => nodes.join(', ') || '-' },
+  ];
+  return `${printTable(columns, database.members)}\n`;
 }
 
 function oneSentencePerLine(text: string): string {
@@ -81,19 +93,27 @@ async function runChange(
   return code;
 }
 
-const stopAndForget = (node: string) => `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;
+function stopAndForget(node: string, { database }: StoreStatus): string {
+  const next = `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;
+  const member = database?.members.find(({ nodes }) => nodes.includes(node));
+  if (database === undefined || member === undefined) return next;
+  return `${next} Its machine also runs ${describeMember(database, member)}; replace that before you switch it off.`;
+}
+
+/** Older servers reject the field `force`, so it is sent only if it is set. */
+const forcing = ({ force }: { readonly force: boolean }) => (force ? { force } : {});
 
 const nodeDrain = defineCommand({
   name: 'node drain',
   text: 'move all copies away from a node, so that it can be removed',
   arguments: [nodeArgument],
-  options: ['undo', 'dryRun', 'dir', 'json'],
+  options: ['undo', 'force', 'dryRun', 'dir', 'json'],
   run: ({ args: [node = ''], options }, context) => {
-    const input = { change: 'drain', node, undo: options.undo };
-    const next = () =>
-      input.undo ? `Node ${node} stores copies again.` : `Node ${node} is empty. ${stopAndForget(node)}`;
+    const input = { change: 'drain', node, undo: options.undo, ...forcing(options) };
+    const next = (status: StoreStatus) =>
+      input.undo ? `Node ${node} stores copies again.` : `Node ${node} is empty. ${stopAndForget(node, status)}`;
     return runChange(
-      { input, start: (service) => service.drainNode({ node, undo: input.undo }), next },
+      { input, start: (service) => service.drainNode({ node, undo: input.undo, ...forcing(options) }), next },
       options,
       context,
     );
@@ -107,14 +127,14 @@ const nodeReplace = defineCommand({
     { name: 'old', text: 'name of the old node, which may be up or down' },
     { name: 'new', text: 'name of the new node; by default the same, for a machine with new disks', optional: true },
   ],
-  options: ['dryRun', 'dir', 'json'],
+  options: ['force', 'dryRun', 'dir', 'json'],
   run: ({ args: [node = '', by = node], options }, context) => {
-    const next = ({ nodes = [] }: StoreStatus) =>
-      by !== node && nodes.some(({ name }) => name === node)
-        ? `Node ${node} has no disks any more. ${stopAndForget(node)}`
+    const next = (status: StoreStatus) =>
+      by !== node && status.nodes?.some(({ name }) => name === node)
+        ? `Node ${node} has no disks any more. ${stopAndForget(node, status)}`
         : `Node ${node} was replaced.`;
-    const start = (service: AdminService) => service.replaceNode({ node, by });
-    return runChange({ input: { change: 'replace', node, by }, start, next }, options, context);
+    const start = (service: AdminService) => service.replaceNode({ node, by, ...forcing(options) });
+    return runChange({ input: { change: 'replace', node, by, ...forcing(options) }, start, next }, options, context);
   },
 });
 
@@ -137,15 +157,21 @@ const nodeMaintenance = defineCommand({
     { name: 'state', text: 'on or off' },
     { name: 'node', text: 'name from `node ls`; by default all nodes, without the check', optional: true },
   ],
-  options: ['dir', 'json'],
+  options: ['force', 'dir', 'json'],
   run: async ({ args: [first = '', second], options }, { connect, output }) => {
     // `node maintenance NODE on` is accepted too, because people write it either way.
     const [state, node] = second === 'on' || second === 'off' ? [second, first] : [first, second];
     if (state !== 'on' && state !== 'off')
       throw new CopysetError('request.invalid', `say on or off, as in \`copyset node maintenance on ${first}\``);
-    const survives = await connect(options.dir).setMaintenance({ isOn: state === 'on', ...(node && { node }) });
+    const survives = await connect(options.dir).setMaintenance({
+      isOn: state === 'on',
+      ...(node && { node }),
+      ...forcing(options),
+    });
     const subject = node === undefined ? 'All nodes are' : `Node ${node} is`;
-    const whileDown = node === undefined ? '' : ` You can stop it now. While it is down:\n${survives.summary}`;
+    const isSpare = Math.min(survives.nodesForReads, survives.nodesForWrites) >= 0;
+    const lead = isSpare ? 'You can stop it now. While it is down' : 'Without its machine';
+    const whileDown = node === undefined ? '' : ` ${lead}:\n${survives.summary}`;
     const text = state === 'on' ? `${subject} in maintenance.${whileDown}` : `${subject} out of maintenance.`;
     output.value({ node, isInMaintenance: state === 'on', survives }, () => oneSentencePerLine(text));
     return exitCodes.ok;

@@ -23,9 +23,9 @@ type Answer = View & { readonly connection: number };
 type TestedAnswer = Answer & { readonly works: boolean; readonly recorded: readonly string[] };
 
 const advice =
-  'A member that was restored from a snapshot must not be used while the original cluster exists. Stop it, and add it ' +
-  'to that cluster again. If the original is gone for good, stop its remaining members, and name only the members of ' +
-  'the new cluster in the URL';
+  'A member that was restored from a snapshot must not be used while the original cluster exists. Stop it, and add ' +
+  'it to that cluster again. If the original is gone for good, stop its remaining members, and name only the ' +
+  'members of the new cluster in the URL';
 
 export class Survey {
   readonly #options: SurveyOptions;

@@ -4,13 +4,11 @@ import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts
 import { currentInstance } from './schema.ts';
 import { type Session, serverName, serverUrls } from './session.ts';
 
-type Role = { readonly is_standby: boolean; readonly instance: string; readonly system: string };
+type Role = { readonly is_standby: boolean; readonly instance: string };
 
 const timeoutMs = 2_000;
 
-/** A standby has the system identifier of its primary. */
-const roleColumns = `pg_is_in_recovery() AS is_standby, ${currentInstance} AS instance,
-  (SELECT system_identifier::text FROM pg_control_system()) AS system`;
+const roleColumns = `pg_is_in_recovery() AS is_standby, ${currentInstance} AS instance`;
 
 /** `session` is connected to the primary. */
 export async function surveyServers(url: string, session: Session): Promise<DatabaseMembers> {
@@ -21,7 +19,7 @@ export async function surveyServers(url: string, session: Session): Promise<Data
     const address = serverName(serverUrl);
     const role = address === session.server ? primary : await askRole(serverUrl);
     const isPrimary = role?.instance === primary.instance;
-    const isOwn = isPrimary || (role?.is_standby === true && role.system === primary.system);
+    const isOwn = isPrimary || role?.is_standby === true;
     const state = role === undefined ? 'down' : isOwn ? 'up' : 'foreign';
     const counts = address === session.server || (primary.is_synchronous && !isPrimary);
     return { name: address, address, hosts: [hostOf(address)], state, counts, isInUrl: true };

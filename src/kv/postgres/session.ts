@@ -51,7 +51,9 @@ const settings = (callTimeoutMs: number) => `
   SET lock_timeout = ${Math.ceil(0.8 * callTimeoutMs)};
   SET tcp_user_timeout = ${callTimeoutMs}`;
 
-/** When a client changes to another primary, the remaining servers get this long to show that they are primaries too. */
+/**
+ * When a client changes to another primary, the remaining servers get this long to show that they are primaries too.
+ */
 const rivalWaitMs = 1_000;
 
 /**

@@ -278,6 +278,12 @@ export class Exchange {
     }
     if (this.#head.forwarded !== undefined) checkForwardedHead(this.#head);
     checkFraming(this.#head.headers);
+    // A balancer without health checks asks for this. It cannot tell one 503 from another, but it counts a closed
+    // connection as a failure of the node.
+    if (this.#head.headers.has('x-copyset-if-not-ready') && this.#context.isReady?.() === false) {
+      this.#transport.cut();
+      throw new CopysetError('not_serving', 'this server is not ready');
+    }
   }
 
   async #fail(error: CopysetError, outcome: Outcome): Promise<void> {

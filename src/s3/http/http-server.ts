@@ -65,6 +65,8 @@ export type HttpServerOptions = {
   readonly sharesBodies: boolean;
   readonly newRequestId: () => RequestId;
   readonly listen: ListenOptions;
+  /** While this returns false, a request with the header `x-copyset-if-not-ready` gets its connection closed. */
+  readonly isReady?: (() => boolean) | undefined;
   /** The next two fields decide where the server sends a browser that opens the root path. */
   readonly console?: ConsoleAddress | undefined;
   readonly domains?: readonly string[] | undefined;

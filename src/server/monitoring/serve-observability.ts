@@ -64,7 +64,7 @@ function handlerOf({ readiness, scrape, log, listen: { host } }: ObservabilityOp
 function readyPage(readiness: Readiness, query: URLSearchParams): Page {
   const reasons = readiness.reasons();
   if (reasons.length === 0) return { status: 200, text: 'ok\n' };
-  const chosen = readiness.isReadOnly ? query.get('readonlycode') : undefined;
+  const chosen = readiness.servesReads ? query.get('readonlycode') : undefined;
   const status = Number(/^[2-5]\d\d$/.exec(chosen ?? '')?.[0] ?? 503);
   return { status, text: reasons.map((reason) => `${reason}\n`).join('') };
 }
@@ -78,8 +78,8 @@ function send(response: ServerResponse, { status, text }: Page): void {
 type Readiness = {
   /** Why clients cannot be served; empty if they can. */
   reasons(): readonly string[];
-  /** Whether objects can be read, but not written. */
-  readonly isReadOnly: boolean;
+  /** Whether clients should be sent here at all. If only writes fail, they fail on the other nodes too. */
+  readonly servesReads: boolean;
 };
 
 /** Returns the problems that prevent requests from being served. Undefined entries are ignored. */
@@ -105,7 +105,7 @@ export class StoreReadiness implements Readiness {
     this.#stage = 'draining';
   }
 
-  get isReadOnly(): boolean {
+  get servesReads(): boolean {
     return this.#stage === 'serving' && this.#check().every((reason) => reason === undefined);
   }
 

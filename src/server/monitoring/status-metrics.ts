@@ -139,6 +139,14 @@ function defineNodes(gauge: StatusGauge): void {
   gauge('copyset_node_lost', '1 if the site has given up the disks of the node.', ({ nodes = [] }) =>
     nodes.map(({ name, disks }) => ({ value: Number(disks === 'lost'), labels: { node: name } })),
   );
+  const ofMembers = (name: string, help: string, wanted: string) =>
+    gauge(name, help, ({ database }) =>
+      (database?.members ?? [])
+        .filter(({ counts, state }) => counts || state !== 'down')
+        .map(({ name: member, state }) => ({ value: Number(state === wanted), labels: { member } })),
+    );
+  ofMembers('copyset_catalog_member_up', "1 if the server of the catalog's database works.", 'up');
+  ofMembers('copyset_catalog_member_foreign', '1 if another database answers at the address of the server.', 'foreign');
   const help = 'How many more nodes can fail without stopping reads, or writes; -1 if they fail already.';
   gauge('copyset_survivable_node_failures', help, ({ survives }) =>
     survives === undefined

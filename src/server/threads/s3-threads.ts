@@ -40,6 +40,7 @@ export type S3ThreadsOptions = {
   readonly limits?: Partial<S3Limits>;
   /** The number of requests in all threads that wait for memory. */
   readonly waiting: () => number;
+  readonly isReady?: () => boolean;
 };
 
 /** A thread that ended sooner than this will probably fail again, so its replacement is delayed. */
@@ -66,6 +67,7 @@ export class S3Threads implements HttpServer {
   readonly address: Address;
   readonly #options: S3ThreadsOptions;
   readonly #waiting = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  readonly #notReady = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   /** The threads that have not ended. */
   readonly threads = new Set<S3Thread>();
   readonly #stopping = new AbortController();
@@ -127,8 +129,8 @@ export class S3Threads implements HttpServer {
   #start(): S3Thread {
     const { store, record, threads, settings } = this.#options;
     const limits = divideLimits({ ...defaultS3Limits, ...this.#options.limits }, threads);
-    const waiting = this.#waiting.buffer;
-    const task = { ...settings, ...this.#account, tls: this.#certificate, limits, waiting, listen: this.address };
+    const shared = { waiting: this.#waiting.buffer, notReady: this.#notReady.buffer };
+    const task = { ...settings, ...this.#account, tls: this.#certificate, limits, ...shared, listen: this.address };
     const thread = new S3Thread(task, { store, log: record });
     this.threads.add(thread);
     void thread.ended.then(() => this.threads.delete(thread));
@@ -162,11 +164,12 @@ export class S3Threads implements HttpServer {
     }
   }
 
-  /** Regularly publishes the number of requests that wait for memory, divided by the number of threads. */
+  /** Regularly publishes the readiness, and each thread's share of the requests that wait for memory. */
   async #publishWaiting(): Promise<void> {
-    const { threads, waiting } = this.#options;
+    const { threads, waiting, isReady } = this.#options;
     while (!this.#isStopping) {
       Atomics.store(this.#waiting, 0, Math.floor(waiting() / threads));
+      Atomics.store(this.#notReady, 0, Number(isReady?.() === false));
       await this.#sleep(waitingEveryMs);
     }
   }

@@ -30,12 +30,13 @@ try {
   reports.add({ kind: 'failed', error: serializeError(error) });
 }
 
-function open({ store: port, waiting, listen, limits, ...settings }: ThreadData): Promise<StoreS3Server> {
+function open({ store: port, waiting, notReady, listen, limits, ...settings }: ThreadData): Promise<StoreS3Server> {
   const waitingHere = new Int32Array(waiting);
   return startOnStore(connectStore(port).store, settings, {
     log: (record) => reports.add({ kind: 'answered', record: serializeRecord(record) }),
     listen: { ...listen, isShared: true },
     waiting: () => Atomics.load(waitingHere, 0),
+    isReady: notReady && (() => Atomics.load(new Int32Array(notReady), 0) === 0),
     limits,
     sharesBodies: true,
   });

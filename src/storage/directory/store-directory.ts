@@ -2,7 +2,7 @@
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { SlowCalls } from '../../base/async/slow-calls.ts';
 import { deadline } from '../../base/clock.ts';
-import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import type { StoreId, VolumeId } from '../../base/ids.ts';
 import { engineCopiesOf, isUrl } from '../../config/volume-location.ts';
 import type { Disk } from '../../disk/disk.ts';
@@ -12,6 +12,7 @@ import {
   createVolume,
   type IdentifiedVolume,
   identify,
+  isUnlocked,
   openVolume,
   type VolumeContext,
   volumeAnswerTimeoutMs,
@@ -219,6 +220,17 @@ export class StoreDirectory {
     const read = () => this.identifyVolume(path, volumeAnswerTimeoutMs(path));
     const found = await this.#engineReads.poll(path, read, { waitMs: identifyTimeoutMs });
     return found === 'pending' ? undefined : found;
+  }
+
+  /** Whether a volume on a disk is at its path and no process has it open. Returns false if that cannot be tested. */
+  async isUnlocked({ id, path }: KnownVolume): Promise<boolean> {
+    try {
+      if ((await this.identifyVolume(path))?.id !== id) return false;
+      return await this.#within(identifyTimeoutMs, `locking ${path}`, isUnlocked(path));
+    } catch (error) {
+      throwIfBug(error);
+      return false;
+    }
   }
 
   /** Whether the volume is being opened or closed, even if the caller has already timed out. */

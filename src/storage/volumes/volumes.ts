@@ -12,7 +12,9 @@ import { newId, type RunId, type StoreId, type VolumeId } from '../../base/ids.t
 import type { Random } from '../../base/random.ts';
 import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
 import { isUrl } from '../../config/volume-location.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
 import type { Log } from '../../observe/log.ts';
+import { lockPath } from '../../volume/file/paths.ts';
 import type { Volume } from '../../volume/volume.ts';
 import type { KnownVolume } from '../directory/store-file.ts';
 import type { BadCopy } from '../notices.ts';
@@ -254,6 +256,17 @@ export async function sharesDiskWith(
   const places = [...others.filter((other) => !isUrl(other)), '/'];
   const [disk, ...otherDisks] = await devicesOf([path, ...places], clock);
   return places.find((_, at) => disk !== undefined && otherDisks[at] === disk);
+}
+
+/** Takes and releases the lock of the volume in a directory. Returns false if another process holds it. */
+export async function isUnlocked(path: string): Promise<boolean> {
+  try {
+    await (await openOsDisk(path).lock(lockPath)).release();
+    return true;
+  } catch (error) {
+    if (!isCopysetError(error, 'volume.locked')) throw error;
+    return false;
+  }
 }
 
 export async function areOnOneDisk(paths: readonly string[], clock: Clock): Promise<boolean> {

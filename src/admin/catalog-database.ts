@@ -1,0 +1,78 @@
+/** How `status` and `doctor` describe the PostgreSQL or etcd that holds the catalog of a site. */
+import { type Issue, issue } from './issues.ts';
+
+export type CatalogMember = {
+  readonly name: string;
+  /** `host:port` */
+  readonly address: string;
+  /** `foreign`: a server of another database answers at this address, such as a restored copy. */
+  readonly state: 'up' | 'down' | 'foreign';
+  /** Whether it counts towards `needed` while it is up. */
+  readonly counts: boolean;
+  /** Whether the option `catalog` leads to it. Nodes can use only such members. */
+  readonly isInUrl: boolean;
+  /** The nodes that are known to share its machine. It is empty if all nodes run on one machine. */
+  readonly nodes: readonly string[];
+};
+
+export type CatalogDatabase = {
+  readonly engine: 'etcd' | 'PostgreSQL';
+  readonly members: readonly CatalogMember[];
+  /** The database stops if fewer members than this are up. */
+  readonly needed: number;
+  /**
+   * - `none`: the database was set up so that the failure of one server stops it.
+   * - `quorum`: it works as long as `needed` members are up.
+   * - `unknown`: it has a synchronous standby, but a tool that Copyset cannot see must promote that standby.
+   */
+  readonly redundancy: 'none' | 'quorum' | 'unknown';
+};
+
+type Member = Omit<CatalogMember, 'nodes'>;
+type Database = Omit<CatalogDatabase, 'members'> & { readonly members: readonly Member[] };
+
+/** Returns a subject such as `member db1 of etcd` or `PostgreSQL at db1:5432`. */
+export function describeMember({ engine }: Database, { name, address }: Member): string {
+  return engine === 'etcd' ? `member ${name} of etcd` : `PostgreSQL at ${address}`;
+}
+
+export function databaseIssues(database: Database): Issue[] {
+  const { engine, members, redundancy } = database;
+  const down = members.filter(({ state, counts }) => state === 'down' && counts);
+  const foreign = members.filter(({ state }) => state === 'foreign');
+  return [
+    ...foreign.map((member) =>
+      issue('catalog.foreign_member', { member: member.name }, describeForeign(engine, member)),
+    ),
+    ...down.map(({ name, address }) => {
+      const subject = engine === 'etcd' ? `Member ${name} of etcd at ${address}` : `PostgreSQL at ${address}`;
+      const advice = 'Start it or repair the network, and stop no other server of the database until it is back.';
+      return issue('catalog.member_down', { member: name }, `${subject} does not answer. ${advice}`);
+    }),
+    ...(redundancy === 'none' ? [issue('catalog.no_redundancy', {}, withoutRedundancy[engine])] : []),
+  ];
+}
+
+const withoutRedundancy = {
+  etcd:
+    'The catalog has no redundancy, because etcd has fewer than three members. The failure of one stops the site. ' +
+    'Add members on other machines.',
+  PostgreSQL:
+    'The catalog has no redundancy, because PostgreSQL has no synchronous standby. Its failure stops the site, and ' +
+    'can lose acknowledged writes. Add a standby and set synchronous_standby_names; Patroni does both.',
+};
+
+function describeForeign(engine: Database['engine'], { address, counts }: Member): string {
+  if (engine === 'PostgreSQL')
+    return (
+      `PostgreSQL at ${address} is a second primary, such as a restored copy or a former primary. Nodes refuse to ` +
+      'start while both confirm commits. Stop it, or make it a standby again.'
+    );
+  const remedy = counts
+    ? 'Stop it, and start it with its own data, or replace that member.'
+    : 'Stop it, or remove it from the option catalog.';
+  return (
+    `etcd at ${address} belongs to another cluster than the catalog, for example because a snapshot was restored ` +
+    `there. The nodes do not use it. ${remedy}`
+  );
+}
