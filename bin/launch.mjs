@@ -28,6 +28,7 @@ const programs = {
   'bench:locks': ['bench/locks/main.ts'],
   'bench:overview': ['bench/overview/main.ts'],
   'bench:limits': ['bench/limits/main.ts'],
+  fuzz: ['test/fuzz/main.ts'],
   engines: ['tools/engines/main.ts'],
   package: ['deploy/npm/build.ts'],
   'package:debian': ['deploy/debian/build.ts'],

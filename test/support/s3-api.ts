@@ -140,6 +140,8 @@ export type TestS3ApiOptions = Pick<
 > & {
   readonly port?: number;
   readonly kv?: Kv;
+  /** Whether `kv` is a copy of the catalog of a new `startMemoryStorage` with four volumes. */
+  readonly isFormatted?: boolean;
   /** The memory budget for bodies. */
   readonly memory?: MemoryOptions;
 };
@@ -153,8 +155,8 @@ export type StartS3Api = (options?: TestS3ApiOptions) => Promise<TestS3Api>;
 
 /** Starts an S3 API with an empty bucket named `bucket`. */
 export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<TestS3Api> {
-  const { port = 0, kv, memory = {}, ...rest } = options;
-  const storage = await startMemoryStorage({ volumes: 4, ...memory, ...(kv === undefined ? {} : { kv }) });
+  const { port = 0, kv, isFormatted = false, memory = {}, ...rest } = options;
+  const storage = await startMemoryStorage({ volumes: 4, isFormatted, ...memory, ...(kv === undefined ? {} : { kv }) });
   await storage.store.createBucket('bucket', { set: { blockBytes: 2 ** 20 } });
   const records: RequestRecord[] = [];
   const parts = {
@@ -171,7 +173,7 @@ export async function startTestS3Api(options: TestS3ApiOptions = {}): Promise<Te
 }
 
 type TestS3ApiParts = Pick<S3Options, 'store' | 'clock' | 'log'> & { readonly waiting: () => number };
-type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'kv' | 'memory'>;
+type TestS3ApiChoices = Omit<TestS3ApiOptions, 'port' | 'kv' | 'isFormatted' | 'memory'>;
 
 function startHere(parts: TestS3ApiParts & Pick<S3Options, 'listen'>, choices: TestS3ApiChoices): Promise<S3Server> {
   return startS3({
