@@ -1,4 +1,5 @@
 /** What the console needs from the server that it runs in. */
+import type { EndedTokens } from '../access/ended-tokens.ts';
 import type { HandlerOptions } from '../admin/handle.ts';
 import type { RoleStatus } from '../admin/role-service.ts';
 import type { AdminForBrowsers } from '../admin/server.ts';
@@ -18,6 +19,7 @@ export type ConsoleParts = KeyGateOptions &
   AdminForBrowsers &
   Pick<HandlerOptions, 'log' | 'audit'> & {
     readonly random: Random;
+    readonly endedTokens: EndedTokens;
     readonly signOn?: SignOnParts | undefined;
     /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
     readonly secret: () => string;

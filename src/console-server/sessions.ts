@@ -8,12 +8,12 @@
  */
 import type { ServerResponse } from 'node:http';
 import type { Identity } from '../access/credentials.ts';
+import type { Token } from '../access/ended-tokens.ts';
 import { type Grant, issueTemporaryCredentials, type TemporaryCredentials } from '../access/temporary-credentials.ts';
 import { hideInternals } from '../admin-service/key-gate.ts';
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
-import { RecentIds } from '../base/recent-ids.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import type { Sender } from '../s3/sender-context.ts';
 import { Authenticator } from '../s3/signature/authenticate.ts';
@@ -38,7 +38,6 @@ export type S3Request = { readonly method: string; readonly target: string; read
 export class Sessions {
   readonly #parts: ConsoleParts;
   readonly #authenticator: Authenticator;
-  readonly #signedOut = new RecentIds({ idsPerOwner: 100, owners: 1_000 });
 
   constructor(parts: ConsoleParts) {
     this.#parts = parts;
@@ -55,11 +54,11 @@ export class Sessions {
     return user;
   }
 
-  /** Deletes the cookie. This process also refuses copies of it. */
+  /** Deletes the cookie. Copies of it are refused from now on. */
   async end(visit: Visit, response: ServerResponse, options: CallOptions): Promise<User | undefined> {
     setCookie(visit, response, { ...cookie, value: '', durationMs: 0 });
     const user = await this.find(visit, options);
-    if (user !== undefined) this.#signedOut.add(user.sender.identity.accessKeyId, user.credentials.accessKeyId);
+    if (user !== undefined) await this.#parts.endedTokens.end(tokenOf(user), {});
     return user;
   }
 
@@ -70,7 +69,10 @@ export class Sessions {
     const user = await this.#authenticate(visit, credentials, options).catch((error: unknown) =>
       isCopysetError(error, 'access.denied') ? undefined : hideInternals(error),
     );
-    return user && !this.#signedOut.has(user.sender.identity.accessKeyId, credentials.accessKeyId) ? user : undefined;
+    if (user === undefined) return undefined;
+    const mustWork = user.sender.identity.kind === 'root';
+    const hasEnded = await this.#parts.endedTokens.has(tokenOf(user), { ...options, mustWork }).catch(hideInternals);
+    return hasEnded ? undefined : user;
   }
 
   /** Like `find`, but rejects with the error that has the status 401. */
@@ -113,4 +115,8 @@ export class Sessions {
     };
     return { ...visit, credentials, sender: { ...proof, identity, ...circumstances } };
   }
+}
+
+function tokenOf({ sender, credentials: { accessKeyId, expiresAtMs } }: User): Token {
+  return { owner: `sessions of ${sender.identity.accessKeyId}`, id: accessKeyId, expiresAtMs };
 }

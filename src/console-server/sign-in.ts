@@ -5,7 +5,7 @@ import type { SignIn } from '../admin/console-contract.ts';
 import { hideInternals } from '../admin-service/key-gate.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
-import { dropOldest, RecentIds } from '../base/recent-ids.ts';
+import { dropOldest } from '../base/recent-ids.ts';
 import { readLink } from './links.ts';
 import type { ConsoleParts } from './parts.ts';
 import type { Visit } from './visit.ts';
@@ -15,7 +15,6 @@ const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };
 export class SignIns {
   readonly #parts: ConsoleParts;
   readonly #finder: CredentialFinder;
-  readonly #usedLinks = new RecentIds({ idsPerOwner: 10_000, owners: 2 });
   readonly #attempts = new Map<string, { readonly sinceMs: number; count: number }>();
 
   constructor(parts: ConsoleParts) {
@@ -33,7 +32,7 @@ export class SignIns {
     }
     window.count += 1;
     try {
-      const accessKeyId = 'link' in given ? this.#useLink(given.link) : await this.#checkKey(given, options);
+      const accessKeyId = await ('link' in given ? this.#useLink(given.link, options) : this.#checkKey(given, options));
       window.count -= 1;
       this.#parts.audit({ who: accessKeyId, action: 'console:signIn', result: 'ok', source: address });
       return accessKeyId;
@@ -55,11 +54,10 @@ export class SignIns {
     return fresh;
   }
 
-  #useLink(token: string): string {
+  async #useLink(token: string, options: CallOptions): Promise<string> {
     const link = readLink(this.#parts, token);
-    if (link === undefined || this.#usedLinks.has(link.accessKeyId, link.id))
+    if (link === undefined || !(await this.#parts.endedTokens.end({ ...link, owner: 'links' }, options)))
       throw refused('This link has expired or was used before', '`copyset console` prints a new one');
-    this.#usedLinks.add(link.accessKeyId, link.id);
     return link.accessKeyId;
   }
 

@@ -61,6 +61,7 @@ export function connectConsole(
   const { s3Url, consoleUrl, region } = options;
   return async (admin) => {
     const { createConsole } = await import('../console-server/console.ts');
+    const { EndedTokens } = await import('../access/ended-tokens.ts');
     return createConsole({
       ...{ ...access, ...admin, ...sealing(host), endpoint, s3Url, consoleUrl, version },
       signOn: options.signOn && {
@@ -68,6 +69,12 @@ export function connectConsole(
         listRoles: (call) => roles.listRoles({}, call),
         count: (result) => roleSessionCounter(monitoring.metrics)('console', result),
       },
+      endedTokens: new EndedTokens({
+        kv: storage.context.kv,
+        clock: systemClock,
+        onFailure: (error) =>
+          monitoring.log.warn('The catalog cannot say or record whether a link or a session has ended.', { error }),
+      }),
       log: monitoring.log,
       audit: monitoring.audit,
       files: fileURLToPath(new URL('../../console/dist', import.meta.url)),

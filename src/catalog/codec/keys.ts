@@ -45,6 +45,7 @@ export const keyPrefixes = {
   link: 'l',
   linkReport: 'k',
   repository: 'r',
+  endedTokens: 's',
   undo: 'u',
   verification: 'v',
   target: 't',
