@@ -1,5 +1,5 @@
 /** Verifies the JSON Web Tokens with which people and pods assume roles. Sources: RFC 7519 and RFC 8725. */
-import { createLocalJWKSet, decodeJwt, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
+import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
 import type { RoleTrust } from '../admin/role-service.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
@@ -23,6 +23,26 @@ export class TokenVerifier {
   }
 
   /**
+   * Returns what the token claims, after the checks that need no role. Throws `access.denied` like `verify`. Nothing of
+   * the result may be believed.
+   */
+  readUnverified(token: string): Claims {
+    try {
+      const claims = decodeJwt(token);
+      const { sub, exp, nbf = 0 } = claims;
+      const nowSeconds = this.#clock.wallMs() / 1000;
+      if (!algorithms.includes(decodeProtectedHeader(token).alg ?? '')) throw invalid('its algorithm is not accepted');
+      if (typeof exp !== 'number') throw invalid('it has no expiry');
+      if (exp <= nowSeconds - clockToleranceSeconds) throw new errors.JWTExpired('expired', claims);
+      if (nbf > nowSeconds + clockToleranceSeconds) throw invalid('it is not valid yet');
+      if (typeof sub !== 'string' || sub === '') throw invalid('it has no subject');
+      return { ...claims, sub };
+    } catch (cause) {
+      throw refusal(cause);
+    }
+  }
+
+  /**
    * Checks the signature, the issuer, the audience and the times. Rejects with `openid.unreachable`, or with
    * `access.denied` and the detail `what`, which is `expired_token` or `invalid_token`.
    */
@@ -30,22 +50,18 @@ export class TokenVerifier {
     try {
       return await this.#verify(token, trust);
     } catch (cause) {
-      if (isCopysetError(cause, 'openid.unreachable')) throw cause;
-      const what = cause instanceof errors.JWTExpired ? 'expired_token' : 'invalid_token';
-      const reason = cause instanceof errors.JWTExpired ? 'it has expired' : (cause as Error).message;
-      throw new CopysetError('access.denied', `The web identity token is refused: ${reason}`, { details: { what } });
+      throw isCopysetError(cause, 'openid.unreachable') ? cause : refusal(cause);
     }
   }
 
   async #verify(token: string, { issuer, audiences, ca, jwks }: RoleTrust & { readonly issuer: string }) {
     // A token of another issuer is no reason to fetch keys.
-    if (decodeJwt(token).iss !== issuer) throw new CopysetError('access.denied', 'the role does not trust its issuer');
+    if (decodeJwt(token).iss !== issuer) throw invalid('the role does not trust its issuer');
     const check = async (keys: JWTVerifyGetKey): Promise<Claims> => {
       const times = { clockTolerance: clockToleranceSeconds, currentDate: new Date(this.#clock.wallMs()) };
       const rules = { algorithms, issuer, audience: [...audiences], requiredClaims: ['exp', 'aud'], ...times };
       const { payload } = await jwtVerify(token, keys, rules);
-      if (typeof payload.sub !== 'string' || payload.sub === '')
-        throw new CopysetError('access.denied', 'it has no subject');
+      if (typeof payload.sub !== 'string' || payload.sub === '') throw invalid('it has no subject');
       return { ...payload, sub: payload.sub };
     };
     if (jwks !== undefined) return await check(createLocalJWKSet(JSON.parse(jwks)));
@@ -59,4 +75,14 @@ export class TokenVerifier {
       return await check(await keys.latest());
     }
   }
+}
+
+function invalid(reason: string): CopysetError {
+  return new CopysetError('access.denied', reason);
+}
+
+function refusal(cause: unknown): CopysetError {
+  const what = cause instanceof errors.JWTExpired ? 'expired_token' : 'invalid_token';
+  const reason = cause instanceof errors.JWTExpired ? 'it has expired' : (cause as Error).message;
+  return new CopysetError('access.denied', `The web identity token is refused: ${reason}`, { details: { what } });
 }

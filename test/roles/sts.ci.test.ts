@@ -96,14 +96,39 @@ test('expired, forged, unsigned and misdirected tokens are refused', async () =>
     'not yet valid': provider.podToken({ nbf: now + 300 }),
     garbage: 'a.b.c',
   };
-  for (const [name, token] of Object.entries(invalid))
-    expect((await assume('trainer', await token)).result, name).toBe('400 InvalidIdentityToken');
+  const needRole = ['forged', 'with its own key', 'altered', 'another audience', 'no audience', 'another issuer'];
+  for (const [name, token] of Object.entries(invalid)) {
+    const expected = needRole.includes(name) ? '403 AccessDenied' : '400 InvalidIdentityToken';
+    expect((await assume('trainer', await token)).result, name).toBe(expected);
+  }
   expect((await assume('trainer', await provider.podToken({ exp: now - 60 }))).result).toBe(
     '400 ExpiredTokenException',
   );
   expect((await assume('trainer', await provider.podToken({ sub: `${podSubject}2` }))).result).toBe('403 AccessDenied');
   expect((await assume('missing', await provider.podToken())).result).toBe('403 AccessDenied');
   expect((await assume('trainer', await provider.podToken())).result).toBe('200');
+});
+
+test('a stranger gets the same refusal whether or not a role exists, and the audit log has the reason', async () => {
+  await a.admin.createRole({ name: 'for-keys', policy: s3Policy });
+  await a.admin.createRole({ name: 'offline', policy: s3Policy, ...podTrust(), issuer: 'https://127.0.0.1:1' });
+  const stranger = { sub: 'stranger' };
+  const tokens = await Promise.all([
+    'a.b.c',
+    provider.podToken({}, newSigningKey()),
+    ...[{}, { aud: 'other' }, { exp: 1 }, { iss: 'https://127.0.0.1:1' }].map((claims) =>
+      provider.podToken({ ...stranger, ...claims }),
+    ),
+  ]);
+  for (const token of tokens) {
+    const answerFor = async (role: string) => {
+      const { result, field } = await assume(role, token);
+      return `${result} ${field('Message')?.replace(`role/${role}`, '')}`;
+    };
+    const answers = await Promise.all(['missing', 'trainer', 'for-keys', 'offline'].map(answerFor));
+    expect([...new Set(answers)]).toHaveLength(1);
+  }
+  await expect.poll(() => a.log.join()).toContain('does not trust the subject stranger');
 });
 
 test('a role trusts groups and patterns of its own issuer only, whose keys it may hold itself', async () => {
@@ -116,7 +141,7 @@ test('a role trusts groups and patterns of its own issuer only, whose keys it ma
   expect(await resultOf({ sub: 'pod:ml:any' })).toBe('200');
   expect(await resultOf({ realm: { roles: ['other', 'ml'] } })).toBe('200');
   expect(await resultOf({ sub: 'pod:web:any', groups: ['ml'], realm: { roles: 'mlops' } })).toBe('403 AccessDenied');
-  expect(await resultOf({ sub: 'pod:ml:any' }, provider.key)).toBe('400 InvalidIdentityToken');
+  expect(await resultOf({ sub: 'pod:ml:any' }, provider.key)).toBe('403 AccessDenied');
   const secret = JSON.stringify({ keys: [key.privateKey.export({ format: 'jwk' })] });
   for (const change of [{ jwks: secret }, { issuer: 'http://cluster.invalid' }, { audiences: [] }])
     await expect(a.admin.setRole({ name: 'team', ...change })).rejects.toMatchObject({ code: 'request.invalid' });
@@ -138,7 +163,7 @@ test('a new key of the provider is fetched, and its failures are bounded and cou
   own.rotate();
   const current = await own.podToken();
   await expect.poll(async () => (await assume('rotating', current)).result).toBe('200');
-  expect((await assume('rotating', old)).result).toBe('400 InvalidIdentityToken');
+  expect((await assume('rotating', old)).result).toBe('403 AccessDenied');
 
   own.fault = (response) => Boolean(response.end(Buffer.alloc(2 ** 21)));
   await expect.poll(async () => (await assume('rotating', old)).field('Message')).toMatch(/max.* size/i);

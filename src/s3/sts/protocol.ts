@@ -44,9 +44,9 @@ const renamed: Readonly<Partial<Record<S3Code, StsCode>>> = {
   MalformedPolicy: 'MalformedPolicyDocument',
 };
 
-/** Creates an error whose message is sent to the client. */
-export function stsError(code: StsCode, message: string): CopysetError {
-  return s3Error(stsCodes[code][1], message, { sts: code });
+/** Creates an error whose message is sent to the client, unless the client may only learn `shown`. */
+export function stsError(code: StsCode, message: string, shown?: string): CopysetError {
+  return s3Error(stsCodes[code][1], message, { sts: code, ...(shown !== undefined && { shown }) });
 }
 
 export function stsReply(action: string, result: XmlFields, requestId: string): Reply {
@@ -58,7 +58,8 @@ export function stsErrorReply(error: CopysetError, requestId: string): Reply {
   const failure: S3Failure = toFailure(error);
   const own = (error.details.sts as StsCode | undefined) ?? renamed[failure.code];
   const status = own === undefined ? failure.status : stsCodes[own][0];
-  const fields = { Type: status < 500 ? 'Sender' : 'Receiver', Code: own ?? failure.code, Message: failure.message };
+  const Message = String(error.details.shown ?? failure.message);
+  const fields = { Type: status < 500 ? 'Sender' : 'Receiver', Code: own ?? failure.code, Message };
   return { ...documentOf('ErrorResponse', { Error: fields, RequestId: requestId }, requestId), status };
 }
 

@@ -7,7 +7,7 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import type { BodySource } from '../../object/store.ts';
-import { holderOf, isTrusted } from '../../openid/claims.ts';
+import { type Claims, holderOf, isTrusted } from '../../openid/claims.ts';
 import type { TokenVerifier } from '../../openid/token-verifier.ts';
 import { splitTarget } from '../../sigv4/canonical.ts';
 import type { AuthorizerOptions } from '../authorizer.ts';
@@ -98,15 +98,26 @@ export class TokenService {
     // Clients send the content of the token's file as it is, with its last line break.
     const token = request.parameters.get('WebIdentityToken')?.trim() ?? '';
     if (token === '') throw stsError('ValidationError', 'WebIdentityToken is missing');
+    this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(this.#options.clock));
+    const verifier = await this.#verifier;
+    const claimed = readToken(verifier, token);
+    // Every later refusal is the same to the sender, who must not learn whether the role exists.
+    const refuse = (reason: string) => notAuthorized('The token', 'AssumeRoleWithWebIdentity', asked, reason);
     const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });
     const trust = found?.role.trust;
-    if (found === undefined || trust?.issuer === undefined)
-      throw notAuthorized('The token', 'AssumeRoleWithWebIdentity', asked);
-    this.#verifier ??= import('../../openid/token-verifier.ts').then((it) => new it.TokenVerifier(this.#options.clock));
-    const claims = await (await this.#verifier).verify(token, { ...trust, issuer: trust.issuer }).catch(refuseToken);
+    if (found === undefined) throw refuse('the role does not exist or is disabled');
+    if (trust?.issuer === undefined) throw refuse('the role trusts no issuer');
+    const claims = await verifier.verify(token, { ...trust, issuer: trust.issuer }).catch((error: unknown) => {
+      if (!isCopysetError(error, 'openid.unreachable', 'access.denied')) throw error;
+      const isForRole = trust.audiences.some((each) => [claimed.aud].flat().includes(each));
+      // Clients retry this error. Only a token that claims all that the role asks for gets it.
+      if (error.code === 'openid.unreachable' && isForRole && isTrusted(trust, claimed))
+        throw stsError('IDPCommunicationError', error.message);
+      throw refuse(error.message);
+    });
     const holder = holderOf(claims);
     request.outcome.accessKeyId = `${found.role.accessKeyId}/${holder}`;
-    if (!isTrusted(trust, claims)) throw notAuthorized(`Subject ${claims.sub}`, 'AssumeRoleWithWebIdentity', asked);
+    if (!isTrusted(trust, claims)) throw refuse(`the role does not trust the subject ${claims.sub}`);
     return {
       ...(await this.#issue(found, { ...asked, holder, subject: claims.sub }, request)),
       SubjectFromWebIdentityToken: claims.sub,
@@ -176,18 +187,22 @@ async function readBody(source: BodySource): Promise<Buffer> {
   return Buffer.concat(pieces);
 }
 
-function notAuthorized(who: string, operation: string, { roleArn }: RoleRequest) {
+/** Only the audit log gets `cause`. */
+function notAuthorized(who: string, operation: string, { roleArn }: RoleRequest, cause?: string) {
   const reason = 'the role does not exist, is disabled or does not trust it';
-  return stsError('AccessDenied', `${who} is not authorized to perform sts:${operation} on ${roleArn}: ${reason}`);
+  const shown = `${who} is not authorized to perform sts:${operation} on ${roleArn}: ${reason}`;
+  if (cause === undefined) return stsError('AccessDenied', shown);
+  return stsError('AccessDenied', `${roleArn}: ${cause}`, `${shown}. The audit log of the server has the reason`);
 }
 
-function refuseToken(error: unknown): never {
-  if (isCopysetError(error, 'openid.unreachable')) throw stsError('IDPCommunicationError', error.message);
-  if (!isCopysetError(error, 'access.denied')) throw error;
-  throw stsError(
-    error.details.what === 'expired_token' ? 'ExpiredTokenException' : 'InvalidIdentityToken',
-    error.message,
-  );
+function readToken(verifier: TokenVerifier, token: string): Claims {
+  try {
+    return verifier.readUnverified(token);
+  } catch (error) {
+    if (!isCopysetError(error, 'access.denied')) throw error;
+    const code = error.details.what === 'expired_token' ? 'ExpiredTokenException' : 'InvalidIdentityToken';
+    throw stsError(code, error.message);
+  }
 }
 
 function refuseLargeToken(error: unknown): never {
