@@ -183,7 +183,7 @@ async function refuseWhileDataIsMissing(parts: ServiceParts, call: CallOptions):
   await gatherReports(parts, call);
   for await (const { object } of findLostObjects(parts.storage, call))
     throw refusal(
-      `Some objects, such as ${object.bucket}/${object.key}, have no copy on the available disks, so the disks that ` +
+      `Some objects of bucket ${object.bucket} have no copy on the available disks, so the disks that ` +
         'are offline may have the last one. Start the nodes that are down. If they are really gone, delete the ' +
         'objects that `copyset object lost` lists, and run this command again.',
     );

@@ -6,9 +6,11 @@ import type { AdminCall } from '../admin/caller.ts';
 import type { ObjectPath, StoreStatus } from '../admin/contract.ts';
 import type { LostObject } from '../admin/object-data.ts';
 import type { OperationName } from '../admin/operations.ts';
+import type { UncopiedObject } from '../admin/target-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { isCopysetError } from '../base/errors.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
+import { hidden, withoutNamesInTexts } from './names-in-texts.ts';
 
 export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
 
@@ -43,16 +45,25 @@ export async function missingPermission(
  */
 export async function visibleReply(name: OperationName, reply: unknown, viewer: Viewer, options: CallOptions) {
   // The bucket may be gone, or its policy may take too long. Neither must fail the whole reply.
-  const hideIfUndecided = (error: unknown) =>
-    isCopysetError(error, 'not_found', 'access.denied') ? false : Promise.reject(error);
-  const isVisible = (path: ObjectPath) => mayList(viewer, path, options).catch(hideIfUndecided);
+  const ask = (path: ObjectPath) =>
+    mayList(viewer, path, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'not_found', 'access.denied')) throw error;
+      return error.code === 'not_found' ? undefined : false;
+    });
+  const isVisible = async (path: ObjectPath) => (await ask(path)) === true;
   const hide = async (lost: LostObject) =>
-    (await isVisible(lost)) ? lost : { ...lost, key: '(hidden)', versionId: undefined };
+    (await isVisible(lost)) ? lost : { ...lost, key: hidden, versionId: undefined };
+  if (listings.includes(name) || lookups.includes(name)) return reply;
   if (name === 'listConflicts') return (await isVisible(reply as ObjectPath)) ? reply : undefined;
   if (name === 'lostObjects') return hide(reply as LostObject);
+  if (name === 'listUncopied') {
+    const object = reply as UncopiedObject;
+    return (await isVisible(object)) ? object : { bucket: object.bucket, key: hidden, problem: hidden };
+  }
+  const shown = await withoutNamesInTexts(reply, (bucket) => ask({ bucket, key: '' }));
   const { lost } = name === 'status' ? (reply as StoreStatus) : {};
-  if (lost === undefined) return reply;
-  return { ...(reply as StoreStatus), lost: { ...lost, examples: await Promise.all(lost.examples.map(hide)) } };
+  if (lost === undefined) return shown;
+  return { ...(shown as StoreStatus), lost: { ...lost, examples: await Promise.all(lost.examples.map(hide)) } };
 }
 
 async function mayKnow(viewer: Viewer, path: ObjectPath, options: CallOptions): Promise<boolean> {

@@ -31,7 +31,7 @@ export type TargetStatus = {
   readonly uncopiedObjects: number;
 };
 
-export type UncopiedObject = { readonly key: string; readonly problem: string };
+export type UncopiedObject = { readonly bucket: string; readonly key: string; readonly problem: string };
 
 export type NewTarget = {
   readonly name: string;

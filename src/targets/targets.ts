@@ -65,9 +65,9 @@ export class Targets {
       },
       listTargets: (_, options = {}) => this.#list(options),
       listUncopied: async function* ({ name }, options = {}) {
-        const { id } = (await find(name, options)).record;
+        const { id, bucket } = (await find(name, options)).record;
         for await (const { record } of scanRecords(kv, retryCodec, retriesAt(id), options))
-          if (record.problem !== undefined) yield { key: record.key, problem: record.problem };
+          if (record.problem !== undefined) yield { bucket, key: record.key, problem: record.problem };
       },
       limitTarget: ({ name, bytesPerSecond }, options = {}) =>
         this.#change(name, (target) => ({ ...target, bytesPerSecond }), options),

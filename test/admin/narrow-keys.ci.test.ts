@@ -1,5 +1,7 @@
 /** A narrow key learns no names of other objects from the admin API, and cannot create keys without end. */
 import { randomBytes } from 'node:crypto';
+import { mkdtemp } from 'node:fs/promises';
+import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type AdminClient, connectAdmin } from '../../src/admin/client.ts';
 import '../../src/server/start.ts';
@@ -67,6 +69,42 @@ test('lost objects that the key may not list are reported without their names', 
   const ann = await connect();
   expect(keysOf(await Array.fromAsync(ann.lostObjects()))).toEqual(['(hidden)', 'team/a']);
   expect(keysOf((await ann.status()).lost?.examples)).toEqual(['(hidden)', 'team/a']);
+});
+
+test('objects that cannot be copied to a target are reported without the names that the key may not list', async () => {
+  const { admin, directory } = sites.a;
+  await admin.createBucket({ bucket: 'copied' });
+  // No file can have such a name.
+  for (const key of keys) await sites.a.client().putObject({ Bucket: 'copied', Key: `${key}//x`, Body: 'a' });
+  await admin.addTarget({ name: 'files', bucket: 'copied', url: join(directory, '..', 'files') });
+  await expect.poll(() => Array.fromAsync(admin.listUncopied({ name: 'files' }))).toHaveLength(2);
+  const listed = await Array.fromAsync((await connect()).listUncopied({ name: 'files' }));
+  expect(keysOf(listed).toSorted()).toEqual(['(hidden)', 'team/a//x']);
+  expect(JSON.stringify(listed)).not.toContain('other/b');
+});
+
+test('the texts of problems and the findings of jobs name no object that the key may not list', async () => {
+  const { a, b } = sites;
+  await a.admin.createBucket({ bucket: 'emptied' });
+  await a.admin.replicateBucket({ bucket: 'emptied', sites: ['a', 'b'] });
+  await expect.poll(() => b.client().headBucket({ Bucket: 'emptied' })).toBeDefined();
+  const Objects = Array.from({ length: 120 }, (_, at) => ({ Key: `other/merger/${at}` }));
+  for (const { Key } of Objects) await a.client().putObject({ Bucket: 'emptied', Key, Body: 'a' });
+  await expect.poll(async () => (await b.client().listObjectsV2({ Bucket: 'emptied' })).KeyCount).toBe(120);
+  await a.client().deleteObjects({ Bucket: 'emptied', Delete: { Objects } });
+  await expect.poll(async () => JSON.stringify(await b.admin.status())).toContain('other/merger');
+  const credentials = await a.admin.createKey({ name: 'ann', policy: narrow });
+  const atB = connectAdmin({ url: (await b.admin.status()).admin as string, credentials });
+  await expect.poll(async () => JSON.stringify(await atB.status())).toContain('data.mass_deletion');
+  expect(JSON.stringify(await atB.status())).not.toContain('merger');
+
+  // An earlier test has damaged the objects of this bucket.
+  const backup = { url: join(a.directory, '..'), secret: 'a'.repeat(64) };
+  const reports = await Array.fromAsync(a.admin.createBackup({ ...backup, url: await mkdtemp(join(backup.url, 'b')) }));
+  expect(JSON.stringify(reports)).toContain('other/b');
+  const followed = await Array.fromAsync((await connect()).followJob({ job: reports[0]?.id ?? '' }));
+  expect(followed.flatMap(({ findings = [] }) => findings)).not.toEqual([]);
+  expect(JSON.stringify(followed)).not.toContain('other/b');
 });
 
 test('a key and the keys under it can create 100 keys', async () => {

@@ -126,7 +126,7 @@ function localRecord(received: VersionRecord, { record }: LocalVersion, { fetche
     return { ...received, classId: record.classId, blocks, manifest, manifestDepth, encryption };
   }
   if (fetched.has(idOf(received))) return { ...received, classId };
-  throw new CopysetError('conflict', `a version of "${received.key}" disappeared while its change was on its way`);
+  throw new CopysetError('conflict', 'a version disappeared while its change was on its way');
 }
 
 /** Returns the bucket's record with the last received settings, or undefined if they change nothing. */

@@ -136,7 +136,10 @@ export class ContentFetcher {
     // A block is stored under the hash of its content, so wrong bytes only become garbage.
     const { ref } = await session.write([content], this.#call);
     if (ref.name !== name)
-      throw new CopysetError('block.damaged', `site ${source} sent wrong bytes for a block of "${version.key}"`);
+      throw new CopysetError(
+        'block.damaged',
+        `site ${source} sent wrong bytes for a block of s3://${this.#run.bucket.name}/${version.key}`,
+      );
   }
 }
 

@@ -37,7 +37,7 @@ export function homeWasRestored(bucket: string, home: string): CopysetError {
   );
 }
 
-/** `what` names something that only the replica has, such as `a version of "key"`. */
+/** `what` names something that only the replica has, such as `a version of s3://bucket/key`. */
 export function diverged(link: LinkEnds, what: string): CopysetError {
   return stop(
     `The replica of bucket ${link.bucket} in site ${link.replica} has ${plain(what)} that the home does not know. This`,

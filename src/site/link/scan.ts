@@ -141,7 +141,8 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     const versions = records.map(nameOf);
     const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
-      if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a version of "${version.key}"`);
+      if (run.link.rejoin?.isRunning !== true)
+        throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
       await setAside(run, version);
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
@@ -167,7 +168,8 @@ function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, ho
 }
 
 async function keepLocked(run: LinkRun, version: VersionRecord): Promise<void> {
-  if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a lock on a version of "${version.key}"`);
+  if (run.link.rejoin?.isRunning !== true)
+    throw diverged(run.ends, `a lock on a version of s3://${run.ends.bucket}/${version.key}`);
   await setAside(run, version);
 }
 
@@ -222,7 +224,8 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
 async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
   const local = await readLocal(run, version);
   if (!run.merges && local.record !== undefined && !isSameWrite(local.record, version)) {
-    if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a version of "${version.key}"`);
+    if (run.link.rejoin?.isRunning !== true)
+      throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
     await setAside(run, version);
     return true;
   }
@@ -234,7 +237,8 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
   if (run.merges) return false;
   if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
     return false;
-  if (run.link.rejoin?.isRunning !== true) throw diverged(run.ends, `a change of "${version.key}"`);
+  if (run.link.rejoin?.isRunning !== true)
+    throw diverged(run.ends, `a change of s3://${run.ends.bucket}/${version.key}`);
   await discardLocalState(run, local, version);
   return true;
 }

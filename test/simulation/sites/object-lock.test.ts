@@ -89,7 +89,7 @@ test.each(['deletes', 'tags', 'ignores'])(
       // An answer that is still on its way would bring the lock to site c.
       await sites.clock.sleep(2_000);
       sites.heal();
-      expect(await sites.stoppedIn('a')).toContain('a lock on a version of "key"');
+      expect(await sites.stoppedIn('a')).toMatch(/a lock on a version of s3:\/\/.*\/key/);
       await sites.replication('a').rejoin(bucket);
       await sites.settled('a', 'b', 'c');
       expect(await sites.text('a', 'key', setAside)).toBe('key');
