@@ -1,5 +1,6 @@
 /** Records the calls of the admin API that change something or are refused. */
 import { isCopysetError, toCopysetError } from '../base/errors.ts';
+import { withoutPasswords } from '../base/without-passwords.ts';
 import type { AuditEntry, AuditLog } from '../observe/audit.ts';
 import type { Caller } from './caller.ts';
 import type { JobProgress } from './contract.ts';
@@ -58,9 +59,4 @@ export class CallAudit {
       source: this.#caller.source,
     });
   }
-}
-
-/** Removes credentials from URLs, because an operator may put them into a volume's URL by mistake. */
-function withoutPasswords(text: string): string {
-  return text.replaceAll(/:\/\/\S*@/g, '://');
 }

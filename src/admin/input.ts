@@ -31,7 +31,7 @@ function parseObject(name: OperationName, body: Buffer): object {
 /** The messages of the library quote the value, which may be a secret, and would end up in the audit log. */
 function describe({ type, kind, expected, message }: v.BaseIssue<unknown>, field: string): string {
   if (type === 'strict_object') return expected === 'never' ? `unknown field "${field}"` : `${field} is missing`;
-  if (type === 'regex') return `${field} ${message}`;
+  if (type === 'regex' || type === 'check') return `${field} ${message}`;
   if (type === 'integer') return `${field} must be a whole number`;
   const article = kind === 'schema' && type !== 'picklist' ? 'of type ' : '';
   return expected === null ? `${field} is not valid` : `${field} must be ${article}${expected}`;

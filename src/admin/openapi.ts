@@ -60,7 +60,10 @@ export function openApiDocument(): object {
 
 function describe(name: OperationName): object {
   const { summary, reply, changes, needsAdministrator = false } = operationOf(name);
-  const { $schema: _, ...schema } = toJsonSchema(inputSchema(name), { target: 'draft-2020-12' });
+  const { $schema: _, ...schema } = toJsonSchema(inputSchema(name), {
+    target: 'draft-2020-12',
+    ignoreActions: ['check'],
+  });
   const success =
     reply === 'value'
       ? { description: 'The result.', content: { 'application/json': { schema: {} } } }

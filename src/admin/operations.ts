@@ -3,6 +3,7 @@
  * the actions of policies and the OpenAPI document are all derived from this table.
  */
 import * as v from 'valibot';
+import { hasPassword } from '../base/without-passwords.ts';
 import type { AdminService } from './contract.ts';
 import { maxPageVersions } from './locality-service.ts';
 
@@ -49,6 +50,8 @@ const volume = v.pipe(text, v.description('The id of a volume.'));
 const path = v.pipe(
   text,
   v.regex(/^(?:\/|[a-z0-9]+:\/\/)/, 'must be an absolute path or a URL'),
+  // A URL is stored in the catalog, and appears in messages that read-only keys can see.
+  v.check((url) => !hasPassword(url), 'must not contain a password or another secret; name a file with credentials'),
   v.description('A directory on the node that is called, or a URL.'),
 );
 const policy = v.pipe(text, v.description('A policy document, as JSON text.'));

@@ -52,3 +52,11 @@ test('bigints are logged as text', () => {
 test('the silent log accepts all calls', () => {
   expect(() => silentLog.with({ a: 1 }).error('x')).not.toThrow();
 });
+
+test('the password in a URL is left out, also in the cause of an error', () => {
+  const { log, lines } = recording('info');
+  const cause = new Error('cannot parse postgres://ann:hunter2@db/copyset');
+  log.warn('failed', { path: 'hdfs://ann:hunter2@host/a', error: new CopysetError('timeout', 'no answer', { cause }) });
+  expect(lines()).toMatchObject([{ path: 'hdfs://host/a' }]);
+  expect(JSON.stringify(lines())).not.toContain('hunter2');
+});

@@ -4,6 +4,7 @@
  */
 import type { Clock } from '../base/clock.ts';
 import { isCopysetError } from '../base/errors.ts';
+import { withoutPasswords } from '../base/without-passwords.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error'] as const;
 export type LogLevel = (typeof logLevels)[number];
@@ -63,6 +64,7 @@ export const silentLog: Log = {
 
 function toJson(_: string, value: unknown): unknown {
   if (typeof value === 'bigint') return value.toString();
+  if (typeof value === 'string') return withoutPasswords(value);
   return value instanceof Error ? describe(value) : value;
 }
 

@@ -1,16 +1,17 @@
 /** Opens the SQLite files in which backups keep what does not fit into memory. */
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { DatabaseSync } from 'node:sqlite';
+import type { DatabaseSync } from 'node:sqlite';
 import { hex } from '../../base/bytes.ts';
 import { systemRandom } from '../../base/random.ts';
+import { openPrivateDatabase } from '../../disk/os/private-database.ts';
 
 const cacheKiB = 16 * 1024;
 
 /** The file is unlinked at once, so that nothing is left after a crash. */
 export function openScratch(directory: string, schema: string): DatabaseSync {
   const path = pathIn(directory, `scratch-${hex(systemRandom.bytes(8))}.db`);
-  const database = new DatabaseSync(path);
+  const database = openPrivateDatabase(path);
   database.exec('PRAGMA journal_mode = MEMORY; PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE');
   database.exec(`PRAGMA cache_size = -${cacheKiB}; ${schema}`);
   rmSync(path);
@@ -21,7 +22,7 @@ export function openScratch(directory: string, schema: string): DatabaseSync {
 export function openCache(directory: string, name: string, schema: string): DatabaseSync {
   const path = pathIn(directory, name);
   const open = () => {
-    const database = new DatabaseSync(path, { timeout: 5_000 });
+    const database = openPrivateDatabase(path, { timeout: 5_000 });
     database.exec(
       `PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -${cacheKiB}; ${schema}`,
     );

@@ -2,7 +2,7 @@
  * A local record of the files that exports have written. A repeated export replaces only these files, and only if no
  * other program has changed them. If the record is lost, the export reports outdated files instead of replacing them.
  */
-import { mkdirSync } from 'node:fs';
+import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { CopysetError } from '../../base/errors.ts';
@@ -25,6 +25,7 @@ export class ExportedFiles implements Disposable {
     try {
       mkdirSync(stateDirectory, { recursive: true, mode: 0o700 });
       this.#database = new DatabaseSync(path);
+      chmodSync(path, 0o600);
       this.#database.exec(schema);
     } catch (cause) {
       const problem = `cannot open ${path}: ${(cause as Error).message}; choose another directory with --state-dir`;

@@ -147,8 +147,8 @@ export function readRecord({ directory }: SettingsCopy, file: string): Promise<s
 
 /** Saves a file on this machine for later imports, and returns its path. */
 export async function writeRecord({ directory }: SettingsCopy, file: string, text: string): Promise<string> {
-  await mkdir(directory, { recursive: true });
-  await writeFile(join(directory, file), text);
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await writeFile(join(directory, file), text, { mode: 0o600 });
   return join(directory, file);
 }
 
