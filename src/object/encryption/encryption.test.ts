@@ -7,7 +7,7 @@ import { pick, type Random, seededRandom } from '../../base/random.ts';
 import { readFormatLevel } from '../../catalog/format-level.ts';
 import { bucketKey } from '../../catalog/records/bucket.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
-import { allVersions } from '../../catalog/records/version.ts';
+import { allVersions, versionCodec } from '../../catalog/records/version.ts';
 import { scanRecords } from '../../catalog/stored.ts';
 import { readUsedKeys } from '../../catalog/used-keys.ts';
 import { chunkBytes } from '../../encryption/chunks.ts';
@@ -168,4 +168,18 @@ test('after a rewrap, an old master key is listed exactly as long as something n
   expect(await readUsedKeys(kv)).toEqual([newId]);
   const withoutOld = nodeWith(context, { ...after, keys: [currentKey(after)] });
   expect([await withoutOld.get('early'), await withoutOld.get('running')]).toEqual(['early', 'running']);
+});
+
+test('equal content shares no block if it is encrypted', async () => {
+  const random = seededRandom(1);
+  const { store, context } = await startMemoryStorage({ volumes: 3 });
+  await store.createBucket('bucket');
+  const content = random.bytes(100_000);
+  const sameKey = { kind: 'sse-c', customerKey: random.bytes(32) } as const;
+  for (const [at, chosen] of [undefined, undefined, encryption, encryption, sameKey, sameKey].entries())
+    await store.put('bucket', `${at}`, { headers, encryption: chosen, body: bodyOf(content, random) });
+  const versions = await Array.fromAsync(scanRecords(context.kv, versionCodec, allVersions));
+  const [first, second, ...encrypted] = versions.map(({ record }) => record.blocks?.[0]?.name);
+  expect(second).toBe(first);
+  expect(new Set([first, ...encrypted]).size).toBe(5);
 });
