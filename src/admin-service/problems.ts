@@ -112,9 +112,10 @@ function unusableVolume({ id, node, path, state, reason = '' }: VolumeStatus): I
 
 function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
   return issue('volume.lost', { volume: id, node }, (offer) => {
+    const there = node === undefined ? '' : ` on ${node}`;
     const remedy = isUrl(path)
       ? 'It is used again when its storage engine works.'
-      : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}.`;
+      : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
     const otherwise = `To do without it, run ${offer(`copyset volume forget ${id}`)}.`;
     return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
   });

@@ -72,6 +72,19 @@ test('a restored home goes back to its old copy', async () => {
   await put(a, 'accepted');
 });
 
+test('a site is rebuilt, and the copy of its bucket becomes independent', async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  const { a, b } = sites;
+  await replicate(b, [a]);
+  await b.stop();
+  await b.erase();
+  await b.start();
+  const after = (printed: string) => b.admin.joinSite({ invitation: /site join (\S+)/.exec(printed)?.[1] ?? '' });
+  await followAdvice('site.unreachable', a.directory, { choose: 'invite', after });
+  await followAdvice('replication.stopped', a.directory, { choose: '--stop' });
+  await put(a, 'accepted');
+});
+
 test('a standby that is down is replaced or given up, is removed from the group, and leaves it', async () => {
   await using sites = await startJoinedSites(['a', 'b', 'c']);
   const { a, b, c } = sites;
@@ -110,6 +123,10 @@ test('differences are repaired, deletes are undone, and an overdue verification 
   await expect.poll(() => keysIn(b.client(), Bucket), patiently).toHaveLength(1);
   await followAdvice('data.mass_deletion', b.directory);
   expect(await keysIn(s3, Bucket)).toHaveLength(101);
+  await expect.poll(() => keysIn(b.client(), Bucket), patiently).toHaveLength(101);
+  await s3.deleteObjects({ Bucket, Delete: { Objects } });
+  await expect.poll(() => keysIn(b.client(), Bucket), patiently).toHaveLength(1);
+  await followAdvice('data.mass_deletion', b.directory, { choose: '--accept' });
 
   skipTime(3 * dayMs);
   await followAdvice('replication.unverified', a.directory);

@@ -55,6 +55,29 @@ test('a bucket gets the volumes that it needs', async () => {
   await followAdvice('volume.kind_missing', site.directory, { fill: { PATH: path('faster') } });
 });
 
+test('a failing disk is replaced, and a lost one is forgotten', async () => {
+  const path = await testFolder();
+  await using site = await startWithObject({ volumes: 4, warnAfterMs: 1_000, lostAfterMs: 1_000, autoDrain: 'off' });
+  const [failing = '', lost = ''] = await volumePaths(site);
+  const corrupted = new Set<string>();
+  const harm = async () => {
+    const Key = `${corrupted.size}`;
+    for (const at of [1, 2, 3]) await site.client().putObject({ Bucket, Key: Key + at, Body: randomBytes(20_000) });
+    for (const [block, copy] of await copiesOn(failing)) {
+      if (!corrupted.has(block)) await flipByte(copy, 0);
+      corrupted.add(block);
+    }
+    await Array.fromAsync(site.admin.scrub());
+    return (await site.admin.status()).diskErrors?.[0]?.state;
+  };
+  await expect.poll(harm, { timeout: 60_000 }).toBe('growing');
+  await followAdvice('volume.failing', site.directory, { fill: { NEW_PATH: path('new') } });
+
+  await rename(lost, `${lost}-away`);
+  await followAdvice('volume.lost', site.directory, { choose: 'forget' });
+  expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
+});
+
 test('journals come back, or are given up', async () => {
   await using site = await startWithObject({ volumes: 3, lostAfterMs: dayMs });
   const [first = '', second = ''] = (await site.admin.status()).catalog.journals.map(({ path }) => join(path, '..'));
