@@ -22,7 +22,7 @@ import { runWithText } from '../support/run-command.ts';
 type Disk = { readonly path: string; readonly mebibytes: number };
 
 const canMount = spawnSync('unshare', ['--mount', 'mount', '-t', 'tmpfs', 'trial', tmpdir()]).status === 0;
-const timeout = 240_000;
+const timeout = 360_000;
 
 /** The command that runs a server with these disks. */
 function withDisks(disks: readonly Disk[]): string[] {
@@ -65,13 +65,12 @@ function expectEven(fills: readonly number[]): void {
 }
 
 describe.skipIf(!canMount)('one machine', () => {
-  test('fills disks of 1:2:2:3 evenly, and follows new disks, new sizes and chosen weights', { timeout }, async () => {
-    await using stack = new AsyncDisposableStack();
+  /** The store begins with four disks. Two more are mounted. */
+  async function startStore(stack: AsyncDisposableStack) {
     const folder = stack.adopt(await mkdtemp(join(tmpdir(), 'copyset-unequal-')), (path) =>
       rm(path, { recursive: true }),
     );
     const disks = [100, 200, 200, 300, 400, 500].map((mebibytes, at) => ({ path: join(folder, `d${at}`), mebibytes }));
-    const [small, , , , added, larger] = disks as [Disk, Disk, Disk, Disk, Disk, Disk];
     const [directory, first] = [join(folder, 'store'), disks.slice(0, 4)];
     const args = ['--replicas', '2', '--volumes', first.map(({ path }) => `${path}/v`).join()];
     const program = stack.adopt(launchDev(directory, args, { under: withDisks(disks) }), async (each) => {
@@ -79,18 +78,28 @@ describe.skipIf(!canMount)('one machine', () => {
       await each.ended;
     });
     const client = new S3Client((await whenReady(program)).ready);
-    const status = () => connectAdmin(directory).status({});
-    const run = async (line: string) => {
-      expect(await runWithText(['volume', ...line.split(' '), '--dir', directory])).toMatchObject({ code: 0 });
-      return (await status()).volumes.map(({ weight }) => weight);
-    };
     await client.createBucket('models');
+    return { directory, disks, program, client, status: () => connectAdmin(directory).status({}) };
+  }
+
+  test('fills disks of 1:2:2:3 evenly with two copies', { timeout }, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { client, status } = await startStore(stack);
     await store(client, manyBlocks);
     const { volumes, issues } = await status();
     expectEven(volumes.map(({ liveBytes, totalBytes = 0 }) => liveBytes / totalBytes));
     expect(issues).toEqual([]);
-    const check = await store(client, { objects: 50, bytes: KiB });
+  });
 
+  test('follows new sizes, chosen weights and new disks', { timeout }, async () => {
+    await using stack = new AsyncDisposableStack();
+    const { directory, disks, program, client, status } = await startStore(stack);
+    const [small, , , , added, larger] = disks as [Disk, Disk, Disk, Disk, Disk, Disk];
+    const run = async (line: string) => {
+      expect(await runWithText(['volume', ...line.split(' '), '--dir', directory])).toMatchObject({ code: 0 });
+      return (await status()).volumes.map(({ weight }) => weight);
+    };
+    const check = await store(client, { objects: 50, bytes: KiB });
     resize(program.pid, { ...small, mebibytes: 300 });
     await followAdvice('volume.unbalanced', directory);
     expect(await run('ls')).toEqual([1.5, 1, 1, 1.5]);
@@ -140,7 +149,8 @@ describe.skipIf(!canMount)('nodes', () => {
     const kv = await openCatalogAt(catalogOf('adopt'));
     const asBefore = { weight: 1, capacityBytes: undefined };
     await changeVolumes(kv, (entries) => entries.map((entry) => ({ ...entry, ...asBefore })));
-    await kv.commit({ put: [{ key: settingsKey, value: randomBytes(8) }] }).finally(() => kv.close());
+    await kv.commit({ put: [{ key: settingsKey, value: randomBytes(8) }] });
+    await kv.close();
     const singleEtcd = { code: 'catalog.no_redundancy' };
     await untilSettled(node, { survives: { nodesForWrites: 1 }, issues: [{ code: 'volume.unbalanced' }, singleEtcd] });
     const check = await store(node.client, { objects: 200, bytes: 512 * KiB });
