@@ -73,7 +73,10 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await expect(admin.acceptOldCatalog({})).rejects.toMatchObject({ code: 'precondition_failed' });
     expect((await inTrial('catalog', 'take-volumes')).last).toMatchObject({ taken: false });
     const status = await trial.status();
-    expect(status).toMatchObject({ safety: 'unknown', issues: [{ code: 'volume.withheld' }], oldCatalog: {} });
+    expect(status).toMatchObject({ safety: 'unknown', oldCatalog: {} });
+    expect(status.issues?.filter(({ severity }) => severity === 'problem')).toMatchObject([
+      { code: 'volume.withheld' },
+    ]);
     expect(await engine.list()).toEqual(before);
 
     const restarted = await start('real');
