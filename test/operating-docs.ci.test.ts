@@ -154,8 +154,7 @@ test('access keys', async () => {
   const [row = ''] = (await shell('copyset key ls --json')).split('\n').filter((line) => line.includes('trainer'));
   const { accessKeyId } = JSON.parse(row) as { readonly accessKeyId: string };
   const inline = (pages.get('access-keys') ?? '').matchAll(/`(copyset key [^`]*)`/g);
-  const isForThisStore = (command: string) => !command.includes('--root-secret-key-file'); // it creates its own
-  const keyCommands = [...inline].map(([, command = '']) => command).filter(isForThisStore);
+  const keyCommands = [...inline].map(([, command = '']) => command);
   const named = { ' ID': ` ${accessKeyId}`, ' NAME': ' child', ' FILE': ' trainer.json' };
   const [removing = [], others = []] = [true, false].map((isLast) =>
     keyCommands.filter((each) => each.includes(' rm ') === isLast),
@@ -164,6 +163,9 @@ test('access keys', async () => {
   for (const command of [...others, ...removing]) {
     await shell(Object.entries(named).reduce((text, [name, value]) => text.replaceAll(name, value), command));
   }
+  // The page says to restart after replacing the root key.
+  await stopServer();
+  await startServer();
 });
 
 test('the commands for building a site and for upgrading', async () => {

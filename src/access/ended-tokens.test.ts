@@ -16,7 +16,7 @@ const strict = { mustWork: false };
 test('of two nodes that end a token at once, one succeeds', async () => {
   const kv = newKv();
   const results = await Promise.all([start(kv), start(kv)].map((node) => node.end(token(1), {})));
-  expect(results.toSorted()).toEqual([false, true]);
+  expect(results.filter(Boolean)).toHaveLength(1);
 });
 
 test('ending many tokens brings none back and ends none of another owner, and expired ones are deleted', async () => {

@@ -114,7 +114,7 @@ test('a stranger gets the same refusal whether or not a role exists, and the aud
   await a.admin.createRole({ name: 'offline', policy: s3Policy, ...podTrust(), issuer: 'https://127.0.0.1:1' });
   const stranger = { sub: 'stranger' };
   const tokens = await Promise.all([
-    'a.b.c',
+    Promise.resolve('a.b.c'),
     provider.podToken({}, newSigningKey()),
     ...[{}, { aud: 'other' }, { exp: 1 }, { iss: 'https://127.0.0.1:1' }].map((claims) =>
       provider.podToken({ ...stranger, ...claims }),
