@@ -22,6 +22,7 @@ function serviceOf(memory: MemoryStorage) {
     wakeRepair,
     remove,
     positions: {},
+    directory: { knownAtStart: [], opening: [] },
     garbageObstacle: () => undefined,
     observations: () => undefined,
   };
