@@ -32,12 +32,15 @@ export class Survey {
   readonly #endpoints = new Map<string, Endpoint>();
   /** The store's cluster as it was last seen. */
   #own: View | undefined;
+  #isClosed = false;
 
   constructor(options: SurveyOptions) {
     this.#options = options;
   }
 
   endpoint(address: string): Endpoint {
+    // A survey can outlast the call that started it, and must open no connection then.
+    if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
     return getOrCreate(this.#endpoints, address, () => new Endpoint(address, this.#options));
   }
 
@@ -69,6 +72,7 @@ export class Survey {
   }
 
   close(): void {
+    this.#isClosed = true;
     for (const endpoint of this.#endpoints.values()) endpoint.close();
   }
 
