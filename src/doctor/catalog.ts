@@ -42,8 +42,9 @@ async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Dia
   using limit = deadline(systemClock, timeoutMs, `the ${check}`);
   const name = withoutSecrets(url);
   try {
-    const kv = await raceAbort(openCatalogAt(url, check), limit.signal);
-    const members = await kv.members?.({}).finally(() => kv.close());
+    await using stack = new AsyncDisposableStack();
+    const kv = stack.adopt(await raceAbort(openCatalogAt(url, check), limit.signal), (open) => open.close());
+    const members = await kv.members?.({});
     // The warning is about the catalog, and a site works without its arbiter.
     const issues = (members ? databaseIssues(members) : []).filter(
       ({ severity }) => check === 'catalog' || severity === 'problem',
