@@ -43,8 +43,8 @@ const cutOffLeases = 2;
 const patienceLeases = 4;
 /** A new owner must list the volume before it can serve it. A larger volume is not moved just to balance the load. */
 const maxBlocksToBalance = 20_000;
-/** Neither is a volume in a slow engine, because opening it takes about 30 requests, for which clients would wait. */
-const maxCheckMsToBalance = 250;
+/** Neither is a volume in a slow engine, because opening it takes about 25 requests, for which clients would wait. */
+const maxCheckMsToBalance = 400;
 
 /** Remembers since when each of some conditions has been true. */
 class Durations<Key> {

@@ -24,7 +24,7 @@ import { chooseJournalVolumes } from './journal-monitor.ts';
 import type { VolumePositions } from './volume-positions.ts';
 
 /**
- * How long to wait for a volume in a storage engine to open. That takes the volume's lease, and about 30 requests one
+ * How long to wait for a volume in a storage engine to open. That takes the volume's lease, and about 25 requests one
  * after the other.
  */
 export const maxOpeningMs = 180_000;

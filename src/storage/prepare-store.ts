@@ -3,7 +3,7 @@
  * store.
  */
 import type { AccessKey } from '../access/credentials.ts';
-import type { Clock } from '../base/clock.ts';
+import { type Clock, deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { hashAlgorithms, type NameHash, nameHashOf } from '../base/hash.ts';
 import { refuseNewerLevel } from '../catalog/format-level.ts';
@@ -52,6 +52,8 @@ export type Preparation = StoreSettings & {
 
 export const defaultCopies = 3;
 const volumesPerCommit = 50;
+/** A store that has mostly disks starts after this time, even if a volume in a storage engine opens only later. */
+const engineWaitMs = 2_000;
 const defaultNameHash: NameHash = 'blake3';
 
 /** Checks whether this program can use the store, without writing anything. */
@@ -203,7 +205,10 @@ export function entryOf(
 export async function loadRegistry(storage: Storage, directory: Pick<StoreDirectory, 'open'>): Promise<void> {
   const entries = await collectRecords(storage.repair.kv, volumeCodec, allVolumes);
   const sorted = entries.toSorted(byAge);
-  const open = async (entry: VolumeEntry) => (entry.state === 'lost' ? undefined : directory.open(entry));
+  using limit = deadline(storage.repair.clock, engineWaitMs, 'opening volumes in storage engines');
+  const hasMostlyDisks = entries.filter(({ path }) => isUrl(path)).length <= entries.length / 2;
+  const open = async (entry: VolumeEntry) =>
+    entry.state === 'lost' ? undefined : directory.open(entry, hasMostlyDisks && isUrl(entry.path) ? limit : {});
   const opened = await Promise.all(sorted.map(open));
   for (const [at, entry] of sorted.entries()) storage.registry.set(entry, opened[at]);
 }

@@ -9,7 +9,7 @@ import { dumpPostgres, eagerCollection, expectObjects, put, run } from '../failo
 import { followAdvice, untilReported } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { startDev } from '../support/dev-process.ts';
-import { fullRunTest } from '../support/full-run.ts';
+import { fullRunTest, variants } from '../support/full-run.ts';
 import { volumesIn } from '../support/remote-volumes.ts';
 import { runCommand } from '../support/run-command.ts';
 import { type ServedNode, ServedSite } from './served-site.ts';
@@ -87,7 +87,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await expect.poll(() => admin.takeVolumes({}), waiting).toMatchObject({ volumes: [{ usedAtMs: atMs }] });
     await followAdvice('volume.withheld', trial.directory);
     await expectObjects(trial, ['early']);
-    expect(await admin.acceptOldCatalog({})).toEqual({ wasOld: true });
+    await followAdvice('catalog.old', trial.directory);
     await expect.poll(async () => (await trial.status()).problems, waiting).toEqual([]);
   });
 
@@ -136,7 +136,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await expectObjects(real, ['early', 'later']);
   });
 
-  test.each(['replaced', 'added'])('from before a disk was %s gets advice that works', async (change) => {
+  test.each(variants(['replaced'], ['added']))('from before a disk was %s gets advice that works', async (change) => {
     await using stack = new AsyncDisposableStack();
     const { site, catalog, copy } = await startDatabase(stack);
     let node = await site.start('node', { catalog });
@@ -169,7 +169,8 @@ test('a clone of a single server does not take its volume in S3', async () => {
   await server.end();
   await cp(real, clone, { recursive: true });
   server = stack.use(await startDev(real));
-  expect((await connectAdmin(real).status({})).volumes.map(({ state }) => state)).toEqual(Array(3).fill('active'));
+  const states = async () => (await server.status()).volumes.map(({ state }) => state);
+  await expect.poll(states, waiting).toEqual(Array(3).fill('active'));
   await server.end();
   const before = await engine.list();
   stack.use(await startDev(clone));
