@@ -205,7 +205,10 @@ describe('at a slow endpoint', () => {
     return JSON.parse(Buffer.from(await place.client.getBytes(path, { maxBytes: 4096 })).toString()).leaseTtlMs;
   };
   const answerAfter = (ms: number) => {
-    proxy.decide = () => void skip(ms);
+    proxy.decide = () => {
+      skip(ms);
+      return undefined;
+    };
   };
 
   test('the lease grows until it can be renewed, and shrinks again', async () => {
