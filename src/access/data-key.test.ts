@@ -72,7 +72,7 @@ test('the old root key stays valid while other nodes still run with it', async (
 });
 
 async function begin(kv: Kv, runningSecret: string, rootSecret: string): Promise<void> {
-  const dataKey = await openDataKey({ kv, random }, runningSecret, { keepsDataKey: true });
+  const dataKey = await openDataKey({ kv, random }, runningSecret);
   await beginReplacement({ kv, random }, { dataKey, runningSecret, rootSecret, keepsAdminKeys: false });
 }
 
@@ -87,7 +87,6 @@ test('a replaced root key takes its data key with it, and cannot be used again',
   await begin(kv, 'first', 'second');
   await begin(kv, 'first', 'second');
   expect(await openDataKey({ kv, random }, 'first')).toEqual(old);
-  expect(await openDataKey({ kv, random }, 'second', { keepsDataKey: true })).toEqual(old);
 
   const dataKey = await openDataKey({ kv, random }, 'second');
   expect(dataKey).not.toEqual(old);

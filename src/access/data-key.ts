@@ -3,8 +3,8 @@
  * encrypts the data key. So the holder of a root key may know the data key, and replacing the first replaces both:
  *
  * 1. `beginReplacement` encrypts the data key with the new root key, too. Servers can start with either.
- * 2. The first server that starts with the new root key while no other one runs draws a new data key, which only the
- *    new root key decrypts. It then encrypts all secrets again. The old data key is kept for a crash in between.
+ * 2. The first server that starts with the new root key draws a new data key, which only the new root key decrypts. No
+ *    other server may run then. It encrypts all secrets again. The old data key is kept for a crash in between.
  * 3. site/group/finish-replacement.ts renews what the old key has exposed, and calls `endReplacement`.
  *
  * docs/decisions/replacing-secrets.md has the reasons.
@@ -32,8 +32,6 @@ export type DataKeyParts = { readonly kv: Kv; readonly random: Random };
 type OpenOptions = CallOptions & {
   /** A root key that this one replaces stays valid, because other nodes still run with it. */
   readonly keepsOldRootKey?: boolean;
-  /** The data key stays the same, because other nodes run with it. */
-  readonly keepsDataKey?: boolean;
 };
 
 /**
@@ -44,11 +42,11 @@ type OpenOptions = CallOptions & {
 export async function openDataKey(
   { kv, random }: DataKeyParts,
   rootSecret: string,
-  { keepsOldRootKey = false, keepsDataKey = false, ...options }: OpenOptions = {},
+  { keepsOldRootKey = false, ...options }: OpenOptions = {},
 ): Promise<Uint8Array | undefined> {
   const attempt = async () => {
     const stored = await readRecord(kv, dataKeyCodec, dataKeyKey, options);
-    const record = keepsOldRootKey ? undefined : recordForStart(stored?.record, { rootSecret, random, keepsDataKey });
+    const record = keepsOldRootKey ? undefined : recordForStart(stored?.record, rootSecret, random);
     return { commit: record ? commitOf(stored, record) : {}, value: record ?? stored?.record };
   };
   const record = await transact(kv, attempt, options);
@@ -61,16 +59,17 @@ export async function openDataKey(
   return dataKey;
 }
 
-type Start = { readonly rootSecret: string; readonly random: Random; readonly keepsDataKey: boolean };
-
 /** Returns undefined if the record stays as it is. */
-function recordForStart(record: DataKeyRecord | undefined, start: Start): DataKeyRecord | undefined {
-  const { rootSecret, random, keepsDataKey } = start;
+function recordForStart(
+  record: DataKeyRecord | undefined,
+  rootSecret: string,
+  random: Random,
+): DataKeyRecord | undefined {
   if (record === undefined) return { encrypted: [encryptKey(random.bytes(keyBytes), rootSecret, random)] };
   const found = findKey(record, rootSecret);
   if (found?.isNewest !== true) return undefined;
   const { replacement, replacedRootKeyIds = [] } = record;
-  if (replacement === undefined || replacement.oldDataKey !== undefined || keepsDataKey)
+  if (replacement === undefined || replacement.oldDataKey !== undefined)
     return record.encrypted.length === 1 ? undefined : { ...record, encrypted: [found.encrypted] };
   const dataKey = random.bytes(keyBytes);
   return {
@@ -110,6 +109,18 @@ export async function hasTwoRootKeys(kv: Kv, options: CallOptions = {}): Promise
 /** Resolves with undefined unless a replacement of the root key has begun and not ended. */
 export async function readReplacement(kv: Kv, options: CallOptions = {}): Promise<Replacement | undefined> {
   return (await readRecord(kv, dataKeyCodec, dataKeyKey, options))?.record.replacement;
+}
+
+/** Whether a start with this root key would draw a new data key. */
+export async function replacesDataKey(kv: Kv, rootSecret: string, options: CallOptions = {}): Promise<boolean> {
+  const record = (await readRecord(kv, dataKeyCodec, dataKeyKey, options))?.record;
+  if (record?.replacement === undefined || record.replacement.oldDataKey !== undefined) return false;
+  return findKey(record, rootSecret)?.isNewest === true;
+}
+
+/** The ids of the latest root keys that were replaced together with their data key. */
+export async function readReplacedKeyIds(kv: Kv, options: CallOptions = {}): Promise<readonly string[]> {
+  return (await readRecord(kv, dataKeyCodec, dataKeyKey, options))?.record.replacedRootKeyIds ?? [];
 }
 
 /** Tells root keys apart without revealing them. */

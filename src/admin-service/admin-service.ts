@@ -39,7 +39,7 @@ import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
-import { replacementProblems } from './replace-root-key.ts';
+import { rootKeyProblems } from './replace-root-key.ts';
 import { replicationService } from './replication-service.ts';
 import { roleService } from './role-service.ts';
 import { judgeSafety } from './safety.ts';
@@ -167,7 +167,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     ...(await uploadsAndLocks(storage, buckets, options)),
     jobs: siteJobs(parts, reports),
   };
-  const ofServices = [...backupIssues, ...services.issues, ...(await replacementProblems(parts, options))];
+  const ofServices = [...backupIssues, ...services.issues, ...(await rootKeyProblems(parts, options))];
   const ofSite = siteIssues(parts, status, byNode);
   const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...sites.issues, ...ofServices];
   return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));

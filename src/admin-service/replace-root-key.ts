@@ -1,6 +1,7 @@
 /** Begins to replace the root key, and says what is left to do. access/data-key.ts describes the steps. */
 import { adminKeysOf } from '../access/admin-keys.ts';
-import { beginReplacement, readReplacement, rootKeyIdOf } from '../access/data-key.ts';
+import { SecretBox } from '../access/credentials.ts';
+import { beginReplacement, readReplacedKeyIds, readReplacement, rootKeyIdOf } from '../access/data-key.ts';
 import type { AccessKeyService } from '../admin/contract.ts';
 import { type Issue, issue } from '../admin/issues.ts';
 import type { RootKeyReplacement } from '../admin/root-key-replacement.ts';
@@ -9,6 +10,8 @@ import { CopysetError } from '../base/errors.ts';
 import { listAccessKeys } from '../catalog/access-keys.ts';
 import { raiseFormatLevel, safeguardFormatLevel } from '../catalog/format-level.ts';
 import { readSiteState } from '../catalog/nodes.ts';
+import { allEdges, edgeCodec } from '../catalog/records/edge.ts';
+import { collectRecords } from '../catalog/stored.ts';
 import { secretKey } from '../config/value.ts';
 import type { Kv } from '../kv/kv.ts';
 import { newAccessKey } from '../storage/directory/root-key.ts';
@@ -16,6 +19,8 @@ import type { ServiceParts } from './service-parts.ts';
 
 type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'saveRootKey' | 'sites'>;
 type Input = Parameters<AccessKeyService['replaceRootKey']>[0];
+
+const maxExamples = 5;
 
 /** Calls must not overlap, because the saved key must be the one that the catalog accepts. */
 export async function replaceRootKey(parts: Parts, input: Input, options: CallOptions): Promise<RootKeyReplacement> {
@@ -28,7 +33,10 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
   const key = secretAccessKey === undefined ? newAccessKey(random) : { ...running, secretAccessKey };
   const secrets = { runningSecret: running.secretAccessKey, rootSecret: key.secretAccessKey };
   await refuseThirdKey(kv, Object.values(secrets), options);
-  if (group !== undefined) await raiseFormatLevel(kv, safeguardFormatLevel, options);
+  const wasPending = (await readReplacement(kv, options)) !== undefined;
+  await refuseUselessKey(kv, { ...secrets, dataKey, wasPending }, options);
+  // An older program would start with the new root key, but keep the data key and the administrators.
+  await raiseFormatLevel(kv, safeguardFormatLevel, { ...options, ignoresDownNodes: true });
 
   // The catalog is about to forget the key of an earlier call, so no start may find that key any more.
   await saveRootKey?.(undefined);
@@ -40,6 +48,7 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
   return {
     accessKeyId: key.accessKeyId,
     needsRestart,
+    isWithdrawn: wasPending && !needsRestart,
     isSaved: saveRootKey !== undefined,
     adminKeys: adminKeys.map(({ accessKeyId, name }) => ({ accessKeyId, name })),
     otherSites: group?.sites.map(({ name }) => name).filter((name) => name !== group.self) ?? [],
@@ -65,6 +74,27 @@ function checkSecret(
   );
 }
 
+type Change = {
+  readonly runningSecret: string;
+  readonly rootSecret: string;
+  readonly dataKey: Uint8Array | undefined;
+  readonly wasPending: boolean;
+};
+
+/** Refuses a root key that would not shut out a thief. */
+async function refuseUselessKey(kv: Kv, change: Change, options: CallOptions): Promise<void> {
+  const { runningSecret, rootSecret, dataKey, wasPending } = change;
+  const refuse = (message: string) => new CopysetError('precondition_failed', message);
+  if (dataKey === undefined) throw refuse('Start the store with its previous root key, then replace it');
+  const replaced = await readReplacedKeyIds(kv, options);
+  const advice = 'Write a new secret to the file with `openssl rand -hex 20`, and use that at every site';
+  if (rootSecret !== runningSecret && replaced.includes(rootKeyIdOf(rootSecret)))
+    throw refuse(`That root key has been replaced, and cannot be used again. ${advice}`);
+  // Earlier versions kept the data key and the administrators, so a thief may have obtained the running key too.
+  if (rootSecret === runningSecret && !wasPending && replaced.length === 0)
+    throw refuse(`That is the current root key, and the secret between nodes has never been replaced. ${advice}`);
+}
+
 /** A node that has restarted with the key of an earlier call could not start again after this call. */
 async function refuseThirdKey(kv: Kv, secrets: readonly string[], options: CallOptions): Promise<void> {
   const ids = secrets.map(rootKeyIdOf);
@@ -78,17 +108,33 @@ async function refuseThirdKey(kv: Kv, secrets: readonly string[], options: CallO
   );
 }
 
-/** Returns a problem for `status` as long as a root key that is being replaced opens something. */
-export async function replacementProblems(
-  { storage, account }: Pick<Parts, 'storage' | 'account'>,
-  options: CallOptions,
-): Promise<Issue[]> {
-  const replacement = await readReplacement(storage.context.kv, options);
-  if (replacement === undefined) return [];
-  const state =
-    replacement.rootKeyId === rootKeyIdOf(account().key.secretAccessKey)
-      ? 'The root key is being replaced, but this server still accepts the old one.'
-      : 'This node has the new root key, but the secret between the nodes is still the old one.';
-  const advice = 'Stop all servers of this site, and then start them with the new root key.';
-  return [issue('root_key.not_replaced', {}, `${state} ${advice}`)];
+/** Returns the problems of the root key for `status`. */
+export async function rootKeyProblems(parts: Parts, options: CallOptions): Promise<Issue[]> {
+  const problems = await unknownKeyProblems(parts, options);
+  if ((await readReplacement(parts.storage.context.kv, options)) === undefined) return problems;
+  const message =
+    'The root key is being replaced, but this server still accepts the old one. ' +
+    'Stop all servers of this site, and then start them with the new root key.';
+  return [...problems, issue('root_key.not_replaced', {}, message)];
+}
+
+/** A root key that cannot decrypt the data key is a problem as long as that shuts out an access key, role or edge. */
+async function unknownKeyProblems({ storage, account, dataKey }: Parts, options: CallOptions): Promise<Issue[]> {
+  if (dataKey !== undefined) return [];
+  const { kv } = storage.context;
+  const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
+  const keys = await listAccessKeys(kv, options);
+  const edges = await collectRecords(kv, edgeCodec, allEdges, options);
+  const refused = [
+    ...keys.filter((key) => !box.canDecrypt(key.accessKeyId, key.encryptedSecret)).map((key) => key.accessKeyId),
+    ...edges.filter((edge) => !box.canDecrypt(edge.id, edge.encryptedSecret)).map((edge) => `edge ${edge.name}`),
+  ];
+  if (refused.length === 0) return [];
+  const more = refused.length > maxExamples ? ` and ${refused.length - maxExamples} more` : '';
+  const message =
+    'The root key was changed without being announced, so these access keys, roles and edges are refused: ' +
+    `${refused.slice(0, maxExamples).join(', ')}${more}. Stop all servers of this site, and start them with the ` +
+    'previous root key. You can then replace it as docs/operating/replace-secrets.md describes. If the previous root ' +
+    'key is lost, remove what is refused and create it again.';
+  return [issue('root_key.unknown', {}, message)];
 }

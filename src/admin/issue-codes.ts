@@ -95,6 +95,10 @@ export const issueCodes = {
     'The root key is being replaced, and the old one still opens the site.',
     'Stop all servers of the site, and then start them with the new root key.',
   ),
+  'root_key.unknown': problem(
+    'The root key was changed without being announced, so other access keys are refused.',
+    'Start the site with the previous root key. If that is lost, remove the refused keys and create them again.',
+  ),
 
   'encryption.key_missing': problem('A server lacks a master key.', 'Give it the complete master key file.'),
   'encryption.keys_failed': problem('The master key file or the key service cannot be used.', 'Repair it.'),

@@ -3,6 +3,8 @@ export type RootKeyReplacement = {
   readonly accessKeyId: string;
   /** False if the site runs with this key already, and nothing is left to do. */
   readonly needsRestart: boolean;
+  /** Whether the call has ended an earlier one by naming the old secret, which therefore stays valid. */
+  readonly isWithdrawn: boolean;
   /** Whether the next start finds the key by itself. Otherwise it must be put into the configuration. */
   readonly isSaved: boolean;
   /** The keys and roles that the restart will disable. */

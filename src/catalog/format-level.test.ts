@@ -43,6 +43,15 @@ test('the level rises only when all nodes support it, and then this program refu
   expect((await kv.get(storeKey))?.value[0], 'the record version, which version 0.1 refuses').toBe(3);
 });
 
+test('a call that ignores nodes that are down still waits for an older node that runs', async () => {
+  const kv = await newStore();
+  await kv.commit({ put: [{ key: nodeKeys('old').lease, value: leaseCodec.encode(lease) }] });
+  await expect(raiseFormatLevel(kv, next, { ignoresDownNodes: true })).rejects.toThrow('old. Upgrade them, or stop');
+  await recordStoppedNode(kv, 'old', undefined);
+  await raiseFormatLevel(kv, next, { ignoresDownNodes: true });
+  expect(await readFormatLevel(kv)).toBe(next);
+});
+
 test('the level does not rise while a node is joining', async () => {
   const kv = await newStore();
   await kv.commit({ put: [{ key: lockKeys.lease, value: leaseCodec.encode(lease) }] });

@@ -3,7 +3,8 @@
  * writes a format that its predecessor cannot read only if the store's *format level* allows it.
  *
  * 1. Every node reports the highest level that it supports in its heartbeat.
- * 2. The operator raises the level. That succeeds only if all nodes support it, including those that are down.
+ * 2. The operator raises the level. That succeeds only if all nodes support it, including those that are down. Only
+ *    the replacement of the root key does not wait for those, because they may have been stolen.
  * 3. From then on, programs that do not support the level refuse to open the store.
  */
 import type { CallOptions } from '../base/async/abort.ts';
@@ -23,7 +24,7 @@ export const groupFormatLevel = 2;
 /** The level that object lock, encryption and event notifications need. */
 export const featureFormatLevel = 3;
 
-/** The level of safeguards that older programs would ignore, such as a replaced root key in a group of sites. */
+/** The level of safeguards that older programs would ignore, such as a replaced root key. */
 export const safeguardFormatLevel = 4;
 
 /** Call this before the first use of a feature that older programs would ignore. Rejects like `raiseFormatLevel`. */
@@ -42,22 +43,35 @@ export function refuseNewerLevel({ formatLevel = 1 }: StoreEntry): void {
   throw new CopysetError('format.unknown_version', `${problem} ${supportedFormatLevel}`);
 }
 
+type RaiseOptions = CallOptions & {
+  /** A node that is down and does not support the level cannot start again until it is upgraded. */
+  readonly ignoresDownNodes?: boolean;
+};
+
 /**
  * Does nothing if the store has this level already. Rejects with `precondition_failed` if a node does not support the
  * level, and with `conflict` if a node is joining.
  */
-export async function raiseFormatLevel(kv: Kv, formatLevel: number, options: CallOptions = {}): Promise<void> {
+export async function raiseFormatLevel(
+  kv: Kv,
+  formatLevel: number,
+  { ignoresDownNodes = false, ...options }: RaiseOptions = {},
+): Promise<void> {
   const store = await readStore(kv, options);
   if ((store.record.formatLevel ?? 1) >= formatLevel) return;
   // A node checks the level and takes its lease while it holds this lock.
   const lock = await kv.get(lockKeys.lease, options);
   const { nodes } = await readSiteState(kv, options);
-  const older = nodes.filter(({ heartbeat }) => (heartbeat.formatLevel ?? 1) < formatLevel).map(({ name }) => name);
+  const older = nodes
+    .filter(({ isLive, heartbeat }) => (isLive || !ignoresDownNodes) && (heartbeat.formatLevel ?? 1) < formatLevel)
+    .map(({ name }) => name);
+  const otherwise = ignoresDownNodes
+    ? 'stop them and wait until `copyset node ls` shows them as down'
+    : 'remove them with `copyset node forget`';
   if (older.length > 0)
     throw new CopysetError(
       'precondition_failed',
-      `These nodes do not support format level ${formatLevel}: ${older.join(', ')}. Upgrade them, or remove them ` +
-        'with `copyset node forget`.',
+      `These nodes do not support format level ${formatLevel}: ${older.join(', ')}. Upgrade them, or ${otherwise}.`,
       { details: { what: 'format_level' } },
     );
   const sameLock: Expectation = lock === undefined ? absent(lockKeys.lease) : { kind: 'value', ...lock };

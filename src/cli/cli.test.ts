@@ -96,6 +96,7 @@ const service: AdminService = {
   replaceRootKey: recorded({
     accessKeyId: 'NEWROOT',
     needsRestart: true,
+    isWithdrawn: false,
     isSaved: true,
     adminKeys: [],
     otherSites: [],

@@ -1,5 +1,8 @@
+import { mkdtempDisposable, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { parseHdfsLocation } from './location.ts';
+import { parseHdfsLocation, readToken } from './location.ts';
 
 test('a URL names the name nodes, the path and the options', () => {
   const options = 'user=ann&replication=2&blocksize=128&capacity=10&token-file=/etc/token&tls=true&ca=/etc/ca.pem';
@@ -27,4 +30,13 @@ test.each([
   ['hdfs://host/x?blocksize=134217728', 'blocksize must be a whole number from 1 to 65536'],
 ])('%s is rejected', (text, why) => {
   expect(() => parseHdfsLocation(text)).toThrow(why);
+});
+
+test('a file with another secret, such as a new root key, does not pass for a token', async () => {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'copyset-token-'));
+  const file = join(folder.path, 'token');
+  const read = (text: string) => writeFile(file, `${text}\n`).then(() => readToken(file));
+  const token = Buffer.from('\x02id\x08password\x12WEBHDFS delegation\x07nn:8020').toString('base64url');
+  expect([await read(token), await read(JSON.stringify({ Token: { urlString: token } }))]).toEqual([token, token]);
+  await expect(read('0123456789abcdef0123456789abcdef01234567')).rejects.toThrow('must contain the response');
 });

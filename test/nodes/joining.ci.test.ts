@@ -66,7 +66,7 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
   });
 
   fullRunTest(
-    'works with two root keys while one replaces the other, and takes back a node that has lost its data directory',
+    'works with the old root key until all nodes stop, and takes back a node that has lost its data directory',
     async () => {
       await using site = await ServedSite.create(catalog('keys'));
       const disk = (name: string) => ({ args: ['--volumes', join(site.folder, `disk-${name}`)] });
@@ -87,13 +87,13 @@ describe.skipIf(missing !== undefined)(`a site${missing ? `, skipped: ${missing}
       expect(await copyset(...replacing)).toMatchObject({ code: 0 });
 
       await a.stop();
-      const renewed = await site.start('a', { ...disk('a'), secret });
+      const restarted = await site.start('a', disk('a'));
       await b.stop();
       await rm(b.directory, { recursive: true });
       const unchanged = await site.start('b', disk('b'));
       await c.stop();
-      await renewed.client.put('models', 'weights', randomBytes(100_000));
-      await Promise.all([renewed.stop(), unchanged.stop()]);
+      await restarted.client.put('models', 'weights', randomBytes(100_000));
+      await Promise.all([restarted.stop(), unchanged.stop()]);
       const again = await Promise.all(names.map((name) => site.start(name, { ...disk(name), secret })));
       const [first] = again as [ServedNode];
       await untilSafe(first);

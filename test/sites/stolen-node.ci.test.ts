@@ -8,7 +8,9 @@ import { expect, test } from 'vitest';
 import type { AccessKey } from '../../src/access/credentials.ts';
 import { readDataKey } from '../../src/access/data-key.ts';
 import { connectAdmin } from '../../src/admin/client.ts';
+import { groupFormatLevel } from '../../src/catalog/format-level.ts';
 import { readSiteState } from '../../src/catalog/nodes.ts';
+import { heartbeatCodec, nodeKeys } from '../../src/catalog/records/lease.ts';
 import { nodeSecretOf } from '../../src/cluster/site-secret.ts';
 import type { Kv } from '../../src/kv/kv.ts';
 import { tlsClient } from '../../src/rpc/handshake.ts';
@@ -81,10 +83,9 @@ test.skipIf(missing !== undefined)(
     const toWest = stolen.group && findRoute(stolen.group, 'west');
     const opensNode = (node: ServedNode) => opensNodePort(kv, node.name, nodeSecretOf(stolen.dataKey));
     await lost.stop();
-    await expect
-      .poll(async () => (await runHere('node', 'forget', 'stolen', '--dir', a.directory)).err, waiting)
-      .toBe('');
-    expect([await opensNode(a), await connectsAs(toWest)], 'removal alone stops no thief').toEqual([true, true]);
+    // The stolen node last ran an older version, and is forgotten only after the command.
+    const older = heartbeatCodec.encode({ count: 1, formatLevel: groupFormatLevel });
+    await kv.commit({ put: [{ key: nodeKeys('stolen').heartbeat, value: older }] });
 
     const file = join(site.folder, 'new-secret');
     await writeFile(file, secret);
@@ -93,19 +94,19 @@ test.skipIf(missing !== undefined)(
     const announced = { needsRestart: true, isSaved: false, adminKeys: [{ name: 'boss' }], otherSites: ['west'] };
     for (const node of [a, b]) expect(await replace(node.directory)).toMatchObject(announced);
     expect(JSON.stringify((await a.status()).problems)).toContain('still accepts the old one');
+    await expect
+      .poll(async () => (await runHere('node', 'forget', 'stolen', '--dir', a.directory)).err, waiting)
+      .toBe('');
+    expect([await opensNode(a), await connectsAs(toWest)], 'removal alone stops no thief').toEqual([true, true]);
 
-    // A restart of one node after the other is not enough, and `status` says so.
+    // A node with the new root key would give it to the stolen administrator key, for example in a backup.
     await a.stop();
-    a = await start('a', { secret });
-    await b.stop();
-    b = await start('b', { secret });
-    expect(JSON.stringify((await b.status()).problems)).toContain('the secret between the nodes is still the old one');
-    expect(await opensNode(b)).toBe(true);
+    const early = await site.launch('a', { args: ['--volumes', '1', '--replicas', '2'], secret });
+    await expect.poll(() => early.err, waiting).toContain('while these nodes run with the old one: b.');
+    expect(await early.ended).not.toBe(0);
+    a = await start('a');
     await remedyByHand('root_key.not_replaced', a.directory, async () => {
       await Promise.all([a.stop(), b.stop('SIGKILL')]);
-      const outdated = await site.launch('stolen', { args: ['--volumes', '0'] });
-      expect(await outdated.ended).not.toBe(0);
-      expect(outdated.err).toContain('This root key has been replaced');
       [a, b] = await Promise.all([start('a', { secret }), start('b', { secret })]);
     });
 
@@ -119,6 +120,7 @@ test.skipIf(missing !== undefined)(
     expect(await readDataKey(kv, oldRoot.secretAccessKey)).toBeUndefined();
     const again = await site.launch('stolen', { args: ['--volumes', '0'] });
     expect(await again.ended).not.toBe(0);
+    expect(again.err).toContain('runs with another root key');
 
     // This write is forwarded to east, is copied between its nodes, and is replicated back.
     const body = randomBytes(100_000);

@@ -113,12 +113,16 @@ const replaceRoot = defineCommand({
 });
 
 function nextSteps(replacement: RootKeyReplacement, path: string | undefined): string[] {
-  const { accessKeyId, needsRestart, isSaved, adminKeys, otherSites } = replacement;
+  const { accessKeyId, needsRestart, isWithdrawn, isSaved, adminKeys, otherSites } = replacement;
+  if (isWithdrawn) return ['The replacement is withdrawn. The old root key stays valid.'];
   if (!needsRestart) return ['This site runs with that root key already. Nothing is being replaced.'];
   const names = adminKeys.map((key) => (key.name === key.accessKeyId ? key.name : `${key.accessKeyId} (${key.name})`));
   return [
     !isSaved && `Set root-secret-key-file to ${path} in the configuration of every server of this site.`,
     `Stop all servers of this site, and then start them, to use the new root key ${accessKeyId}.`,
+    path === undefined &&
+      'Afterwards, check that root-key.json in the data directory has this id. Do not repeat the command to check: ' +
+        'without a file, it makes another key each time.',
     otherSites.length > 0 &&
       `Do the same with the same secret at these sites: ${otherSites.join(', ')}. ` +
         'Sites with different root keys do not replicate.',

@@ -5,7 +5,7 @@ import { connectsAs, stealSecrets } from '../../../test/support/stolen-secrets.t
 import { SecretBox } from '../../access/credentials.ts';
 import { beginReplacement, readDataKey, readReplacement } from '../../access/data-key.ts';
 import { systemRandom as random } from '../../base/random.ts';
-import { addAccessKey, listAccessKeys } from '../../catalog/access-keys.ts';
+import { addAccessKey, changeAccessKey, listAccessKeys } from '../../catalog/access-keys.ts';
 import { parseInvitation, printInvitation } from './invitation.ts';
 import { findRoute, invitationKey } from './pair-keys.ts';
 
@@ -98,6 +98,17 @@ test('full administrators are disabled at each site as soon as it has the new ro
   expect(await c.users()).toEqual(['boss', 'viewer']);
   await replace(a);
   await expect.poll(() => c.users()).toEqual(['viewer']);
+});
+
+test('an administrator that is enabled at the home afterwards works at every site', async () => {
+  await using group = await startGroup();
+  const { a, b, c } = group;
+  const boss = await a.addKey('boss', allow('admin:*'));
+  for (const site of [b, c]) await expect.poll(() => site.users()).toEqual(['boss']);
+  await replace(b, a);
+  await changeAccessKey(a.group.keyCatalog, boss, { isDisabled: false });
+  await replace(c);
+  for (const site of [a, b, c]) await expect.poll(() => site.users()).toEqual(['boss']);
 });
 
 test('a start that fails at any commit is completed by the next one', async () => {

@@ -22,10 +22,11 @@ export async function finishReplacement(records: GroupRecords, options: CallOpti
   const ownsKeys = group === undefined || isHome(group);
   if (ownsKeys) await endRoleSessions(records, options);
   const keys = replacement.keepsAdminKeys === true ? [] : adminKeysOf(await listAccessKeys(kv, options));
-  // Another site than the home can disable keys only for itself.
+  // Another site than the home changes only its copies. The home overwrites them once it has the new root key too, and
+  // has then disabled the keys itself. So a key that is enabled there later works at every site.
+  const catalog = ownsKeys ? keyCatalog(records.parts) : kv;
   for (const { accessKeyId } of keys) {
-    if (ownsKeys) await changeAccessKey(keyCatalog(records.parts), accessKeyId, { isDisabled: true }, options);
-    else await changeAccessKey(kv, accessKeyId, { isDisabledHere: true }, options);
+    await changeAccessKey(catalog, accessKeyId, { isDisabled: true }, options);
     log.warn('A full administrator is disabled, because the root key was replaced.', { accessKeyId });
   }
   await endReplacement(kv, options);
