@@ -127,7 +127,9 @@ test('a replica that is older than the tombstones stops until it rejoins', () =>
     await sites.until('the tombstone is dropped', () => countRecords(sites.home, 'tombstone') === 0);
     await sites.clock.sleep(5_000);
     await restore();
-    expect(await sites.stopped()).toMatch(/"deleted" that the home does not know.*copyset bucket rejoin runs/);
+    expect(await sites.stopped()).toMatch(
+      /s3:\/\/runs\/deleted that the home does not know.*copyset bucket rejoin runs/,
+    );
     expect((await sites.store('b').headBucket(bucket)).replicaOf?.isIncomplete).toBe(true);
     expect(await sites.replication('b').rejoin(bucket)).toMatchObject({ setAside: 1, undoneDeletes: 0 });
     await sites.inSync('b');
