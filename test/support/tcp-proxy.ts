@@ -9,14 +9,17 @@ export class TcpProxy {
   tamper: ((chunk: Buffer) => void) | undefined;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
+  readonly #targets = new Set<Socket>();
+  readonly #targetHost: string;
   #isBlackhole = false;
 
-  private constructor(targetPort: number) {
+  private constructor(targetPort: number, targetHost: string) {
+    this.#targetHost = targetHost;
     this.#server = createServer({ noDelay: true }, (client) => this.#accept(client, targetPort)).listen(0, '127.0.0.1');
   }
 
-  static async start(targetPort: number): Promise<TcpProxy> {
-    const proxy = new TcpProxy(targetPort);
+  static async start(targetPort: number, targetHost = '127.0.0.1'): Promise<TcpProxy> {
+    const proxy = new TcpProxy(targetPort, targetHost);
     await once(proxy.#server, 'listening');
     return proxy;
   }
@@ -36,6 +39,14 @@ export class TcpProxy {
     this.#isBlackhole = false;
   }
 
+  /** Requests still arrive, but the answers on the present connections wait until the returned function is called. */
+  holdAnswers(): () => void {
+    for (const target of this.#targets) target.pause();
+    return () => {
+      for (const target of this.#targets) target.resume();
+    };
+  }
+
   /** Closes all connections. New ones work. */
   cut(): void {
     for (const socket of this.#sockets) socket.destroy();
@@ -49,8 +60,9 @@ export class TcpProxy {
   #accept(client: Socket, port: number): void {
     this.#sockets.add(client.on('error', () => undefined));
     if (this.#isBlackhole) return;
-    const target = connect({ host: '127.0.0.1', port, noDelay: true }).on('error', () => undefined);
+    const target = connect({ host: this.#targetHost, port, noDelay: true }).on('error', () => undefined);
     this.#sockets.add(target);
+    this.#targets.add(target);
     const chunks: Buffer[] = [];
     this.recorded.push(chunks);
     client.on('data', (chunk: Buffer) => this.tamper?.(chunk));

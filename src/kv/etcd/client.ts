@@ -2,9 +2,13 @@
  * Calls etcd's KV and Watch services on one endpoint at a time. If that endpoint does not answer, the next call uses
  * the next one; the caller decides whether to retry. A connection is used only after it has been shown to lead to the
  * store's own cluster (own-cluster.ts).
+ *
+ * If a call takes long and another member is clearly faster, later calls go to that member. Calls that were sent are
+ * neither cancelled nor repeated, so the move cannot make the outcome of a commit unknown, or apply it twice.
  */
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { RangeResult } from '../kv.ts';
 import type { DatabaseMembers } from '../members.ts';
@@ -16,6 +20,11 @@ import { Survey, type SurveyOptions } from './survey.ts';
 /** An endpoint, and the number of its connection that was checked. */
 type Checked = { readonly endpoint: Endpoint; readonly connection: number };
 
+/** A call that takes longer starts a comparison of the members. This must be a small part of a node's lease. */
+const slowCallMs = 200;
+/** The pause after a comparison, which keeps its cost low while the whole cluster is slow. */
+const comparisonPauseMs = 1_000;
+
 export class EtcdClient {
   readonly options: SurveyOptions;
   readonly #survey: Survey;
@@ -23,6 +32,8 @@ export class EtcdClient {
   #current = 0;
   #checked: Checked | undefined;
   #checking: Promise<Checked> | undefined;
+  /** No call is timed before this time. Only one is timed at once, which saves a timer for each of the others. */
+  #nextTimingMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: SurveyOptions) {
     if (options.endpoints.length === 0) throw new CopysetError('request.invalid', 'no etcd endpoint is given');
@@ -80,6 +91,7 @@ export class EtcdClient {
   }
 
   close(): void {
+    this.#checked = undefined;
     this.#survey.close();
   }
 
@@ -90,7 +102,9 @@ export class EtcdClient {
   ): Promise<Answer> {
     const checked = this.#connected() ?? (await this.#connect(options));
     try {
-      const answer = await checked.endpoint.call(call, request, options);
+      const answering = checked.endpoint.call(call, request, options);
+      if (this.options.clock.monotonicMs() >= this.#nextTimingMs) void this.#leaveIfSlow(checked, answering);
+      const answer = await answering;
       refuseOtherConnection(checked);
       return answer;
     } catch (error) {
@@ -117,14 +131,28 @@ export class EtcdClient {
     const { endpoints } = this.options;
     const wanted = endpoints[this.#current] as string;
     try {
-      const { address, connection } = await this.#survey.ownMember(wanted);
-      this.#current = endpoints.indexOf(address);
-      this.#checked = { endpoint: this.#survey.endpoint(address), connection };
-      return this.#checked;
+      return this.#use(await this.#survey.ownMember(wanted));
     } catch (error) {
       this.#leave(wanted, error);
       throw error;
     }
+  }
+
+  #use({ address, connection }: { readonly address: string; readonly connection: number }): Checked {
+    this.#current = this.options.endpoints.indexOf(address);
+    this.#checked = { endpoint: this.#survey.endpoint(address), connection };
+    return this.#checked;
+  }
+
+  /** Switches to a faster member, if the call is slow and there is one. */
+  async #leaveIfSlow(checked: Checked, call: Promise<unknown>): Promise<void> {
+    const { clock, endpoints } = this.options;
+    this.#nextTimingMs = Number.POSITIVE_INFINITY;
+    if (endpoints.length === 1) return;
+    const isFast = await settlesWithin(call, slowCallMs, { clock });
+    const faster = isFast ? undefined : await this.#survey.fasterMember(checked.endpoint.address);
+    if (faster !== undefined && this.#checked === checked) this.#use(faster);
+    this.#nextTimingMs = clock.monotonicMs() + (isFast ? 0 : comparisonPauseMs);
   }
 
   /** Switches to the next endpoint if the error shows that the current one does not answer. */

@@ -3,6 +3,7 @@
  * members are recorded in the cluster. A snapshot therefore says where its original is, even if the URL does not.
  */
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
+import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import type { DatabaseMembers } from '../members.ts';
@@ -21,6 +22,9 @@ export type SurveyOptions = EndpointOptions & {
 type Answer = View & { readonly connection: number };
 /** `recorded` is empty unless the member works. */
 type TestedAnswer = Answer & { readonly works: boolean; readonly recorded: readonly string[] };
+
+/** A member is clearly faster if the other one needs twice its time for a read, plus this much. */
+const fasterByMs = 100;
 
 const advice =
   'A member that was restored from a snapshot must not be used while the original cluster exists. Stop it, and add ' +
@@ -58,6 +62,29 @@ export class Survey {
     const chosen = working.find(({ address }) => address === wanted) ?? working[0] ?? (own[0] as TestedAnswer);
     await this.#remember(chosen);
     return chosen;
+  }
+
+  /**
+   * Returns the first endpoint of the store's cluster that answers a linearizable read clearly faster than `current`,
+   * or undefined if there is none. It never rejects.
+   */
+  fasterMember(current: string): Promise<Answer | undefined> {
+    const { clock, endpoints } = this.#options;
+    const compare = async (address: string) => {
+      // This call also connects and logs in, which must not count as the member's time.
+      const answer = await this.#list(address);
+      if (this.#own === undefined || !haveSameMembers(answer, this.#own)) return undefined;
+      const startMs = clock.monotonicMs();
+      const rival = Promise.allSettled([this.#readAddresses(current)]);
+      await this.#readAddresses(address);
+      const leadMs = clock.monotonicMs() - startMs + fasterByMs;
+      return (await settlesWithin(rival, leadMs, { clock })) ? undefined : answer;
+    };
+    const { promise, resolve } = Promise.withResolvers<Answer | undefined>();
+    const others = endpoints.filter((address) => address !== current);
+    const comparisons = others.map((address) => compare(address).then((answer) => answer && resolve(answer)));
+    void Promise.allSettled(comparisons).then(() => resolve(undefined));
+    return promise;
   }
 
   async members(): Promise<DatabaseMembers> {
@@ -134,13 +161,18 @@ export class Survey {
   async #test(address: string): Promise<TestedAnswer> {
     const answer = await this.#list(address);
     try {
-      const request = { key: this.#options.addressesKey };
-      const { kvs } = await this.endpoint(address).call(generated(KV.method.range), request, { needsLeader: true });
-      return { ...answer, works: true, recorded: fromUtf8(kvs[0]?.value ?? utf8(''))?.match(/[^,]+/g) ?? [] };
+      return { ...answer, works: true, recorded: await this.#readAddresses(address) };
     } catch (error) {
       if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
       return { ...answer, works: false, recorded: [] };
     }
+  }
+
+  /** The read is linearizable, so only a member that has a leader and is up to date answers it. */
+  async #readAddresses(address: string): Promise<string[]> {
+    const request = { key: this.#options.addressesKey };
+    const { kvs } = await this.endpoint(address).call(generated(KV.method.range), request, { needsLeader: true });
+    return fromUtf8(kvs[0]?.value ?? utf8(''))?.match(/[^,]+/g) ?? [];
   }
 
   /** A write that fails, for example at the quota, is repeated by the next survey. */
