@@ -24,8 +24,10 @@ export class ByteWriter {
     return this;
   }
 
-  /** Writes a non-negative safe integer as LEB128. */
+  /** Writes a non-negative safe integer as LEB128. Throws `bug` for a number that could not be read again. */
   varint(value: number): this {
+    if (!(value >= 0 && value <= Number.MAX_SAFE_INTEGER))
+      throw new CopysetError('bug', `the number ${value} cannot be stored in a record`);
     if (this.#length + maxVarintBytes > this.#bytes.byteLength) this.#reserve(maxVarintBytes);
     let rest = value;
     for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) this.#bytes[this.#length++] = (rest % 0x80) | 0x80;

@@ -51,6 +51,14 @@ describe('new volumes', () => {
     expect(weights(weighNewVolumes([disk(10), disk(30)], first(engine('s3://b/v'))))).toEqual([1, 3]);
   });
 
+  test('on a file system without a fixed size count as a typical volume, also when they are reweighed', () => {
+    const volumes = [disk(2 ** 33), disk(2 ** 20), disk(100), disk(200), disk(400)];
+    for (const entries of [first(...volumes), reweighVolumes(volumes)]) {
+      expect(weights(entries)).toEqual([1, 1, 0.5, 1, 2]);
+      expect(entries.slice(0, 2).map(({ capacityBytes }) => capacityBytes)).toEqual([undefined, undefined]);
+    }
+  });
+
   test('get 1 in a store whose weights are from an earlier version', () => {
     const added = weighNewVolumes([disk(1), disk(16)], [disk(4).entry]);
     expect(added.map(({ weight, capacityBytes }) => [weight, capacityBytes])).toEqual([

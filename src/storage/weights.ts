@@ -24,6 +24,9 @@ type Weighed = { readonly weight: number; readonly capacityBytes: number };
 /** A weight that is off by less than this fraction stays as it is, so that rounding never moves data. */
 const tolerance = 0.01;
 
+/** A file system that reports this size has no fixed one. Amazon EFS reports 8 EiB, and JuiceFS 1 PiB. */
+const unlimitedBytes = 2 ** 50;
+
 /** Asks the volumes for their file systems. The result has no size for a volume that does not answer. */
 export function measureVolumes(
   volumes: readonly VolumeToMeasure[],
@@ -116,7 +119,7 @@ function hasCapacity({ path }: VolumeEntry): boolean {
 function capacityOf(volume: MeasuredVolume, all: readonly MeasuredVolume[]): number | undefined {
   const { entry, totalBytes = 0 } = volume;
   if (isUrl(entry.path)) return configuredCapacityOf(entry.path);
-  if (!(totalBytes > 0 && Number.isFinite(totalBytes))) return undefined;
+  if (!(totalBytes > 0 && totalBytes < unlimitedBytes)) return undefined;
   return Math.floor(totalBytes / all.filter((other) => other === volume || shareFileSystem(volume, other)).length);
 }
 

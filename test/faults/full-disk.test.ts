@@ -7,10 +7,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { connectAdmin } from '../../src/admin/client.ts';
 import { remedyByHand } from '../support/advice.ts';
 import { startDev } from '../support/dev-process.ts';
 import { fullRunTest } from '../support/full-run.ts';
-import { SmallDisk, whyNoMounts } from '../support/mounts.ts';
+import { mountHugeDisk, SmallDisk, whyNoMounts } from '../support/mounts.ts';
 import { bucket, KnownObjects } from './known-objects.ts';
 
 const mebibytes = 64;
@@ -51,6 +52,16 @@ describe.skipIf(whyNoMounts !== undefined)(`full disks (${whyNoMounts ?? 'with s
     await remedyByHand('volume.full', join(folder, 'store'), () => disk.empty());
     await objects.waitForRepairs();
     await objects.verify();
+  });
+
+  test('a volume that can never get full has a typical weight, and the store starts again', async () => {
+    const store = join(folder, 'store');
+    resources.use(mountHugeDisk(join(store, 'volumes', 'v1')));
+    const first = resources.use(await startDev(store));
+    await connectAdmin(store).reweightVolumes({});
+    await first.end();
+    const { volumes } = await resources.use(await startDev(store)).status();
+    expect(volumes.map(({ weight }) => weight)).toEqual([1, 1, 1, 1]);
   });
 
   test('all volumes', async () => {

@@ -60,6 +60,13 @@ export class SmallDisk {
   }
 }
 
+/** A file system at `path` that reports 7 EiB, like one without a fixed size. */
+export function mountHugeDisk(path: string): Disposable {
+  mkdirSync(path, { recursive: true });
+  run('mount', ['-t', 'tmpfs', '-o', 'size=7E', 'huge', path]);
+  return { [Symbol.dispose]: () => run('umount', [path]) };
+}
+
 /**
  * Provides the directory `source` at `path` through a process. While that is stopped, every call to the directory
  * hangs.

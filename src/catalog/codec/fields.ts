@@ -1,4 +1,5 @@
 /** The field types of records and their encoding. */
+import { assert } from '../../base/assert.ts';
 import { type BlockName, blockNameBytes, decodeBlockName } from '../../base/block-name.ts';
 import { ByteReader, type ByteWriter, decodeVarint } from '../../base/byte-stream.ts';
 import { fromUtf8, hex } from '../../base/bytes.ts';
@@ -20,9 +21,9 @@ function decodeText(bytes: Uint8Array): string {
   return text;
 }
 
-/** A safe integer >= 0. */
+/** A safe integer >= 0. A negative difference between two clocks, or any other value below 1, is stored as 0. */
 export const uintField: FieldCodec<number> = {
-  write: (writer, value) => writer.varint(value),
+  write: (writer, value) => writer.varint(value >= 1 ? value : 0),
   decode: decodeVarint,
 };
 
@@ -44,7 +45,11 @@ export function idField<Id extends string>(): FieldCodec<Id> {
 /** One of a fixed list of words, stored as its index. The order is frozen; append new words. */
 export function enumField<const Words extends readonly string[]>(words: Words): FieldCodec<Words[number]> {
   return {
-    write: (writer, value) => writer.byte(words.indexOf(value)),
+    write: (writer, value) => {
+      const index = words.indexOf(value);
+      if (index < 0) throw new CopysetError('bug', `${value} is none of the values ${words.join(', ')}`);
+      writer.byte(index);
+    },
     decode: (bytes) => {
       const word = words[bytes[0] ?? words.length];
       if (word === undefined)
@@ -119,7 +124,10 @@ export const checksumField: FieldCodec<ObjectChecksum> = {
 export type BlockRef = { readonly name: BlockName; readonly bytes: number };
 
 export const blockRefField: FieldCodec<BlockRef> = {
-  write: (writer, { name, bytes }) => writer.hex(name).varint(bytes),
+  write: (writer, { name, bytes }) => {
+    assert(name.length === 2 * blockNameBytes, 'a block name has its full length');
+    writer.hex(name).varint(bytes);
+  },
   decode: (bytes) => {
     const reader = new ByteReader(bytes);
     return { name: decodeBlockName(reader.bytes(blockNameBytes)), bytes: reader.varint() };

@@ -72,6 +72,22 @@ describe('a record', () => {
     );
   });
 
+  test.each([
+    { number: 2 ** 53 },
+    { list: [2 ** 63] },
+    { list: [2 ** 1023] },
+    { blocks: [{ name: '00'.repeat(33), bytes: -1 }] },
+    { blocks: [{ name: '00', bytes: 1 }] },
+    { word: 'third' },
+    { text: undefined },
+  ])('with %j is not encoded, because it could not be decoded', (change) => {
+    expect(() => codec.encode({ ...some, ...change } as never)).toThrow(expect.objectContaining({ code: 'bug' }));
+  });
+
+  test('has 0 in place of a negative number', () => {
+    expect(codec.decode(codec.encode({ ...some, number: -1 })).number).toBe(0);
+  });
+
   test('keeps unknown fields and writes them back', () => {
     const newer = defineRecord('test', 3, { ...fields, added: optional(201, textField) });
     fc.assert(

@@ -90,9 +90,10 @@ function encodeRecord(
   record: Readonly<Record<string, unknown>>,
 ): Uint8Array {
   const writer = new ByteWriter().byte(version);
-  for (const { key, tag, codec } of fields) {
+  for (const { key, tag, codec, optional } of fields) {
     const value = record[key];
     if (value !== undefined) writer.varint(tag).within(codec, value);
+    else if (!optional) throw new CopysetError('bug', `a record cannot be stored without its field ${key}`);
   }
   for (const unknown of (record.unknownFields as readonly UnknownField[] | undefined) ?? []) {
     writer.varint(unknown.tag).block(unknown.bytes);
