@@ -44,6 +44,15 @@ export async function hasMark(kv: Kv, { writer, count }: HistoryMark, options: C
   return ((await readRecord(kv, markCodec, writerMarkKey(writer), options))?.record.count ?? 0) >= count;
 }
 
+/** Like `hasMark`, but a mark that an operator has only accepted does not count. */
+export async function hasOwnMark(kv: Kv, { writer, count }: HistoryMark, options: CallOptions): Promise<boolean> {
+  return ownCountOf((await readRecord(kv, markCodec, writerMarkKey(writer), options))?.record) >= count;
+}
+
+function ownCountOf(record: { readonly count: number; readonly ownCount?: number | undefined } | undefined): number {
+  return record?.ownCount ?? record?.count ?? 0;
+}
+
 /** Adds a mark if `previous` is still the newest one of its writer. Resolves with whether it did. */
 export async function addMark(
   kv: Kv,
@@ -75,7 +84,8 @@ export async function acceptMissingMarks(kv: Kv, options: CallOptions = {}): Pro
   for await (const missing of scanRecords(kv, markCodec, allMissingMarks, options)) {
     const key = writerMarkKey(missing.record.writer);
     const known = await readRecord(kv, markCodec, key, options);
-    const put = (known?.record.count ?? 0) < missing.record.count ? [{ key, value: missing.value }] : [];
+    const value = markCodec.encode({ ...missing.record, ownCount: ownCountOf(known?.record) });
+    const put = (known?.record.count ?? 0) < missing.record.count ? [{ key, value }] : [];
     const expect = [unchanged(missing), asRead(key, known)];
     await kv.commit({ expect, put, delete: [missing.key], isEssential: true }, options);
   }

@@ -4,6 +4,7 @@
  * form, its claim, which keeps copies of the catalog away. See docs/decisions/old-catalogs.md.
  */
 import type { CallOptions } from '../base/async/abort.ts';
+import { isCopysetError } from '../base/errors.ts';
 import { decodeLine, encodeLine } from './identity.ts';
 
 export const markFileName = 'catalog-mark.json';
@@ -20,12 +21,31 @@ type Mark = { readonly writer: string; readonly count: number; readonly atMs: nu
 
 const lineKind = { format: 'copyset-catalog-mark', version: 1 };
 
-export function encodeMark({ writer, count, atMs }: Mark): Uint8Array {
-  return encodeLine(lineKind, { writer, count, atMs });
+/** `afterMark` is the `nameOfMark` of the mark that the volume had when the claim was made. */
+type Claim = Mark & { readonly afterMark?: string | undefined };
+
+export function nameOfMark({ writer, count }: Mark): string {
+  return `${writer}/${count}`;
+}
+
+export function encodeMark({ writer, count, atMs, afterMark }: Claim): Uint8Array {
+  return encodeLine(lineKind, { writer, count, atMs, ...(afterMark !== undefined && { afterMark }) });
 }
 
 /** Throws `format.damaged` or `format.unknown_version`, with the name of the file in the message. */
-export function decodeMark(bytes: Uint8Array, fileName: string): Mark {
-  const { writer, count, atMs } = decodeLine(bytes, lineKind, fileName);
-  return { writer: String(writer), count: Number(count), atMs: Number(atMs) };
+export function decodeMark(bytes: Uint8Array, fileName: string): Claim {
+  const { writer, count, atMs, afterMark } = decodeLine(bytes, lineKind, fileName);
+  const mark = { writer: String(writer), count: Number(count), atMs: Number(atMs) };
+  return typeof afterMark === 'string' ? { ...mark, afterMark } : mark;
+}
+
+/** Returns undefined if the file is missing or damaged. */
+export async function readIntactMark(file: MarkFile, fileName: string, call: CallOptions): Promise<Claim | undefined> {
+  const bytes = await file.read(call);
+  try {
+    return bytes && decodeMark(bytes, fileName);
+  } catch (error) {
+    if (!isCopysetError(error, 'format.damaged')) throw error;
+    return undefined;
+  }
 }

@@ -111,6 +111,17 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await followAdvice('volume.withheld', (await start('trial', copied)).directory);
   });
 
+  fullRunTest('takes no volume that an earlier release has used since, which left the claim as it was', async () => {
+    await using stack = new AsyncDisposableStack();
+    const { engine, start, real, copy } = await startRealSite(stack);
+    const stale = await engine.client.get('volumes', 'v1/catalog-claim.json');
+    const copied = await copy();
+    await put(real, 'later');
+    await real.stop();
+    await engine.client.put('volumes', 'v1/catalog-claim.json', stale?.body as Buffer);
+    await followAdvice('volume.withheld', (await start('trial', copied)).directory);
+  });
+
   fullRunTest('can be tried on a copy of the volumes, as restore-the-catalog.md says', async () => {
     await using stack = new AsyncDisposableStack();
     const { site, engine, real, copy } = await startRealSite(stack);

@@ -5,7 +5,7 @@
 import type { VolumeId } from '../../base/ids.ts';
 import { idField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
-import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
   writer: required(1, idField<string>()),
@@ -15,7 +15,11 @@ const fields = {
 };
 
 export type HistoryMark = RecordOf<typeof fields>;
-export const markCodec = defineRecord('history mark', 1, fields);
+export const markCodec = defineRecord('history mark', 1, {
+  ...fields,
+  /** If an operator has accepted marks of this writer that the catalog lacked: the count that it had before. */
+  ownCount: optional(5, uintField),
+});
 
 const tags = { newest: 0, ofWriter: 1, missing: 2, claim: 3, withheld: 4 } as const;
 

@@ -12,13 +12,14 @@ import { BackgroundJob } from '../../jobs/background-job.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
 import { withVolumeTimeout } from '../../replica/volume-registry.ts';
-import { encodeMark, type MarkFile } from '../../volume/mark-file.ts';
+import { encodeMark, type MarkFile, markFileName, nameOfMark, readIntactMark } from '../../volume/mark-file.ts';
 import type { Volume } from '../../volume/volume.ts';
 
 type ClaimWriterOptions = {
   readonly kv: Kv;
   readonly volume: Volume;
-  readonly file: MarkFile;
+  readonly claimFile: MarkFile;
+  readonly markFile: MarkFile;
   /** The pause between two claims while no blocks are written. */
   readonly idlePauseMs: number;
   readonly clock: Clock;
@@ -40,6 +41,8 @@ export class ClaimWriter {
   readonly #turn = new Semaphore('claims on a volume', 1, 2);
   /** The last claim, if the catalog certainly has it as the newest of its writer. */
   #last: HistoryMark | undefined;
+  /** What the volume's mark file holds, once that is known. */
+  #onVolume: { readonly mark: HistoryMark | undefined } | undefined;
   #dueMs = Number.NEGATIVE_INFINITY;
   /** The time at which the claims made so far would have been made at their usual pace. */
   #paidMs = 0;
@@ -60,6 +63,11 @@ export class ClaimWriter {
     if (this.#paidMs > nowMs + claimsAtOnce * busyPauseMs) return;
     this.#paidMs = Math.max(this.#paidMs, nowMs) + busyPauseMs;
     this.#job.wake();
+  }
+
+  /** Call this after a mark was written to the volume. */
+  noteMark(mark: HistoryMark): void {
+    this.#onVolume = { mark };
   }
 
   /** Leaves a last claim and stops. Without that claim, the stop is like a crash. */
@@ -88,9 +96,16 @@ export class ClaimWriter {
 
   /** The check keeps a process that has lost the volume from overwriting the claim of the next owner. */
   async #renew(call: CallOptions): Promise<void> {
-    const { volume, file } = this.#options;
-    const [claim] = await allDone([this.#commitNext(call), volume.check(call)]);
-    await file.write(encodeMark(claim), call);
+    const { volume, claimFile } = this.#options;
+    const [mark, claim] = await allDone([this.#markOnVolume(call), this.#commitNext(call), volume.check(call)]);
+    await claimFile.write(encodeMark({ ...claim, afterMark: mark && nameOfMark(mark) }), call);
+  }
+
+  async #markOnVolume(call: CallOptions): Promise<HistoryMark | undefined> {
+    if (this.#onVolume !== undefined) return this.#onVolume.mark;
+    const mark = await readIntactMark(this.#options.markFile, markFileName, call);
+    this.#onVolume ??= { mark };
+    return mark;
   }
 
   /** After an unknown outcome, a new writer id is used, so that a late commit cannot lower a count. */

@@ -7,19 +7,30 @@
  * 3. Otherwise the volume is *withheld*: nothing is written to it, and the catalog records that for `status`.
  * 4. If the operator confirms that the other site is gone, the claim is added to the catalog.
  *
+ * Earlier releases write only marks, and leave the claim as it is. So each claim names the mark that the volume had,
+ * and any other mark counts as a later claim.
+ *
  * See docs/decisions/old-catalogs.md.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { VolumeId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
-import { hasMark } from '../../catalog/history.ts';
+import { hasOwnMark } from '../../catalog/history.ts';
 import type { HistoryMark } from '../../catalog/records/history-mark.ts';
 import { hasClaim, stopWithholding, withhold } from '../../catalog/volume-claims.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
-import { claimFileName, decodeMark, type MarkFile, markFileName } from '../../volume/mark-file.ts';
+import {
+  claimFileName,
+  decodeMark,
+  type MarkFile,
+  markFileName,
+  nameOfMark,
+  readIntactMark,
+} from '../../volume/mark-file.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { ClaimWriter } from './claim-writer.ts';
@@ -64,15 +75,22 @@ export class VolumeClaims {
   }
 
   /** Step 1. Resolves after the first claim, with the volume through which all calls must go. */
-  async hold(volume: Volume, file: MarkFile): Promise<Volume> {
+  async hold(volume: Volume, files: Files): Promise<Volume> {
     // The server has stopped while the volume was opened, and is about to close it.
     if (this.#catalog === undefined) return volume;
     const { kv, hasJournals } = this.#catalog;
     const idlePauseMs = hasJournals ? idlePausesMs.journals : idlePausesMs.database;
-    const writer = new ClaimWriter({ ...this.#parts, kv, volume, file, idlePauseMs });
+    const writer = new ClaimWriter({ ...this.#parts, kv, volume, ...files, idlePauseMs });
     this.#writers.add(writer);
     await writer.started;
     return wrapVolume(volume, {
+      markFile: {
+        read: (options) => files.markFile.read(options),
+        write: async (bytes, options) => {
+          await files.markFile.write(bytes, options);
+          writer.noteMark(decodeMark(bytes, markFileName));
+        },
+      },
       put: (block, options) => {
         writer.noteWrite();
         return volume.put(block, options);
@@ -90,19 +108,16 @@ export function isWithheld(error: unknown): boolean {
   return isCopysetError(error, 'volume.foreign') && error.details.what === 'claim';
 }
 
-/** A volume has no claim if only earlier releases have used it. Its mark is the best evidence then. */
+/** Returns the evidence that the volume was used with another copy of the catalog, if there is any. */
 async function findForeignClaim(kv: Kv, files: Files, call: CallOptions): Promise<HistoryMark | undefined> {
-  const claim = decodeIfIntact(await files.claimFile.read(call), claimFileName);
-  if (claim !== undefined) return (await hasClaim(kv, claim, call)) ? undefined : claim;
-  const mark = decodeIfIntact(await files.markFile.read(call), markFileName);
-  return mark === undefined || (await hasMark(kv, mark, call)) || (await hasClaim(kv, mark, call)) ? undefined : mark;
-}
-
-function decodeIfIntact(bytes: Uint8Array | undefined, fileName: string): HistoryMark | undefined {
-  try {
-    return bytes && decodeMark(bytes, fileName);
-  } catch (error) {
-    if (!isCopysetError(error, 'format.damaged')) throw error;
-    return undefined;
+  const [claim, mark] = await allDone([
+    readIntactMark(files.claimFile, claimFileName, call),
+    readIntactMark(files.markFile, markFileName, call),
+  ]);
+  if (mark !== undefined && nameOfMark(mark) !== claim?.afterMark) {
+    // An operator who has confirmed this mark has also confirmed the claim, which is older.
+    if (await hasClaim(kv, mark, call)) return undefined;
+    if (!(await hasOwnMark(kv, mark, call))) return mark;
   }
+  return claim === undefined || (await hasClaim(kv, claim, call)) ? undefined : claim;
 }

@@ -98,7 +98,7 @@ function inEngine<P extends Place>(engine: {
         const claimFile = engine.mark(located.place, claimFileName);
         const admit = async (call: CallOptions) => claims?.admit(volume.volumeId, { claimFile, markFile }, call);
         const opened = Object.assign(await engine.open({ ...volume, ...located, limits, admit }), { markFile });
-        return (await claims?.hold(opened, claimFile)) ?? opened;
+        return (await claims?.hold(opened, { claimFile, markFile })) ?? opened;
       } catch (error) {
         located.place.client.close();
         throw error;
