@@ -55,10 +55,15 @@ function dateWarning({ systemMs, countedMs, isMajority }: UnconfirmedDate): Issu
   const effect = isAhead
     ? 'Only running time counts towards expiry and retention, so that a wrong date removes nothing.'
     : 'New objects get the later date, so that they do not expire early.';
+  const code = isAhead ? 'clock.ahead' : 'clock.behind';
+  if (!isMajority)
+    return issue(code, {}, `${fact} ${effect} Start the other nodes, and check the clocks of all nodes.`);
   return issue(
-    isAhead ? 'clock.ahead' : 'clock.behind',
+    code,
     {},
-    (offer) => `${fact} ${effect} Correct the clock, or if it is right, run ${offer(`copyset clock confirm ${day}`)}.`,
+    (offer) =>
+      `${fact} ${effect} Correct the clock. Only if today really is ${day}, run ` +
+      `${offer(`copyset clock confirm ${day}`)}; confirming a wrong date can remove objects early.`,
   );
 }
 

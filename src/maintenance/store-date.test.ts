@@ -91,3 +91,11 @@ test('a majority overrules the future date of the first node, but not that of an
   expect((await start(0, three)).days()).toEqual({ new: 0, passed: 0 });
   expect((await start(-365, three)).days()).toEqual({ new: 0, passed: -365 });
 });
+
+test('a node that runs without the others cannot confirm its date', async () => {
+  const start = newStore();
+  await start(0, three);
+  const first = await start(365, alone);
+  await expect(first.date.confirm('2031-01-01')).rejects.toThrow('Too few nodes');
+  expect(first.days().passed).toBe(0);
+});

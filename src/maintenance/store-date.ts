@@ -118,14 +118,15 @@ export class StoreDate {
 
   /**
    * Accepts the system clock for the whole site. `day` is the operator's date as `YYYY-MM-DD`, in any time zone.
-   * Rejects with `precondition_failed` if the clock has another date, or is far from those of the other nodes.
+   * Rejects with `precondition_failed` if the clock has another date, or if no majority of the nodes agrees with it.
    */
   confirm(day: string, call: CallOptions = {}): Promise<void> {
     const confirm = async () => {
       for (let tries = 0; tries < maxAttempts; tries++) {
         const stored = await this.#read(call);
-        const [atMs, { isWrong, agreeing }] = [Math.floor(this.#options.clock.wallMs()), this.#vote()];
+        const [atMs, { isWrong, isMajority, agreeing }] = [Math.floor(this.#options.clock.wallMs()), this.#vote()];
         if (isWrong) throw refusal("This node's clock differs from those of the other nodes. Correct it");
+        if (!isMajority) throw refusal('Too few nodes vouch for this clock. Start the others, and check their clocks');
         requireDay(day, atMs);
         const confirmations = (stored?.record.confirmations ?? 0) + 1;
         if (await this.#write(stored, { ...stored?.record, atMs, witnesses: agreeing, confirmations }, call)) return;

@@ -60,7 +60,8 @@ describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${m
     await Promise.all([wrong, b, c].map((node) => node.stop()));
     clock.set(10 * 24);
     const alone = await startWrong();
-    expect((await untilReported('clock.ahead', alone.directory)).message).toContain('too few nodes');
+    const warning = await untilReported('clock.ahead', alone.directory);
+    expect(warning).toMatchObject({ message: expect.stringContaining('too few nodes'), commands: [] });
     clock.set(365 * 24);
     using aloneClient = clientOf(alone);
     await runPass(aloneClient, () => alone.status());
