@@ -16,6 +16,8 @@ type Comparison = (wanted: string) => ((given: string, context: RequestContext) 
 
 /** What a comparison or a variable costs besides its characters. */
 const stepsPerCall = 10;
+/** The engine finds a single character much faster than a loop compares characters. */
+const searchedPerStep = 16;
 
 const comparisons: Readonly<Record<string, Comparison>> = {
   StringEquals: (wanted) => (given, context) => substitute(wanted, context) === given,
@@ -115,18 +117,27 @@ export function parseCondition(
   const ifMissing = isOptional || set === 'ForAllValues' || (isNegated && set !== 'ForAnyValue');
   // Without a set operator, a negated operator means that none of several values matches.
   const needsAll = set === 'ForAllValues' || (set === undefined && isNegated);
+  const hasVariables = values.some((value) => value.includes('${'));
   const holds = (context: RequestContext) => {
-    const given = context(key);
+    const given = lookUp(key, context);
     if (given === unread) return undefined;
     if (given === undefined) return ifMissing;
     const passes = (value: string) => {
       context.steps?.spend(tests.length * (stepsPerCall + value.length));
       return tests.some((matches) => matches(value, context)) !== isNegated;
     };
-    if (typeof given === 'string') return passes(given);
-    return needsAll ? given.every(passes) : given.some(passes);
+    if (typeof given !== 'string') return needsAll ? given.every(passes) : given.some(passes);
+    // A long list of addresses or referers is searched once, however many objects the request names.
+    if (hasVariables || context.steps === undefined) return passes(given);
+    return context.steps.remembered(tests, given, () => passes(given));
   };
   return { key, holds };
+}
+
+function lookUp(key: ContextKey, context: RequestContext): ReturnType<RequestContext> {
+  // Finding a tag compares its name with those of all tags, in two spellings.
+  context.steps?.spend((isTagKey(key) ? 20 : 2) * stepsPerCall + key.length);
+  return context(key);
 }
 
 /** A policy may write a copy source as `bucket/key` or `/bucket/key`. Requests are always compared as `bucket/key`. */
@@ -139,7 +150,7 @@ function nullCondition(key: ContextKey, values: readonly string[], refuse: (reas
   const wanted = new Set(values.map((value) => value.toLowerCase()));
   if (wanted.difference(new Set(['true', 'false'])).size > 0) throw refuse('Null must be true or false');
   const holds = (context: RequestContext) => {
-    const given = context(key);
+    const given = lookUp(key, context);
     return given === unread ? undefined : wanted.has(String(given === undefined));
   };
   return { key, holds };
@@ -209,9 +220,23 @@ const [anyText, anyCharacter] = [0x2a, 0x3f];
 /** The number of UTF-16 units of a code point. */
 const widthOf = (point: number) => (point > 0xffff ? 2 : 1);
 
+/** The first position at which a pattern that begins with `first` can match, or else the end of the text. */
+function nextStart(first: string, text: string, from: number): number {
+  // A search for a surrogate could find one half of a character.
+  if (first === '*' || first === '?' || first >= '\ud800') return from;
+  const at = text.indexOf(first, from);
+  return at < 0 ? text.length : at;
+}
+
 /** Backtracks only to the last `*` on a mismatch, so the time is at most the product of the two lengths. */
 function matches({ text: pattern, isLiteral }: Pattern, text: string, { steps }: RequestContext): boolean {
-  let [at, patternAt, starAt, resumeAt, unpaid] = [0, 0, -1, 0, stepsPerCall];
+  let [at, patternAt, starAt, resumeAt, unpaid] = [
+    0,
+    0,
+    -1,
+    0,
+    stepsPerCall + Math.floor(pattern.length / searchedPerStep),
+  ];
   for (; ; unpaid++) {
     const wanted = pattern.codePointAt(patternAt);
     const found = text.codePointAt(at);
@@ -226,9 +251,10 @@ function matches({ text: pattern, isLiteral }: Pattern, text: string, { steps }:
       at += widthOf(found);
     } else if (starAt >= 0) {
       steps?.spend(unpaid);
-      unpaid = 0;
       patternAt = starAt + 1;
-      resumeAt += widthOf(text.codePointAt(resumeAt) as number);
+      const from = resumeAt + widthOf(text.codePointAt(resumeAt) as number);
+      resumeAt = nextStart(pattern.charAt(patternAt), text, from);
+      unpaid = 2 + Math.floor((resumeAt - from) / searchedPerStep);
       at = resumeAt;
     } else break;
   }

@@ -204,12 +204,17 @@ function parseConditions(value: unknown, toPattern: (text: string) => string): r
 
 /** Evaluates the policy for a request. `Deny` overrides `Allow`. Returns undefined if no statement applies. */
 export function effectOf(policy: Policy, request: AccessRequest): Statement['effect'] | undefined {
-  const effects = policy.statements.filter((statement) => applies(statement, request)).map(({ effect }) => effect);
+  const { bucket, key } = request.resource;
+  const text = key === undefined ? (bucket ?? '') : `${bucket}/${key}`;
+  const effects = policy.statements
+    .filter((statement) => applies(statement, request, text))
+    .map(({ effect }) => effect);
   return effects.includes('Deny') ? 'Deny' : effects[0];
 }
 
 /** Whether the statements whose conditions hold allow every action of the admin API on `*`, and deny nothing at all. */
 export function allowsAllAdministration({ statements }: Policy, context: RequestContext): boolean {
+  context.steps?.spend(stepsPerStatement * statements.length);
   const applying = statements.filter(({ conditions }) => conditions.every(({ holds }) => holds(context)));
   if (applying.some(({ effect }) => effect === 'Deny')) return false;
   const general = applying.filter(({ resources, isNotResource }) => !isNotResource && resources.includes('*'));
@@ -221,12 +226,12 @@ export function testsExistingTags(policy: Policy | undefined): boolean {
 }
 
 /** Whether the policy could allow the action on any object of the bucket. */
-export function couldAllow({ statements }: Policy, { action, resource: { bucket = '' }, principal }: AccessRequest) {
+export function couldAllow({ statements }: Policy, request: AccessRequest) {
+  const { bucket = '' } = request.resource;
   return statements.some(
     (statement) =>
       statement.effect === 'Allow' &&
-      statement.actions.has(action) &&
-      includesPrincipal(statement, principal) &&
+      concerns(statement, request) &&
       (statement.isNotResource || statement.resources.some((pattern) => couldMatchObject(pattern, `${bucket}/`))),
   );
 }
@@ -239,9 +244,18 @@ function couldMatchObject(pattern: string, prefix: string): boolean {
   return start.startsWith(prefix) || (start !== pattern && prefix.startsWith(start));
 }
 
-function applies(statement: Statement, { action, resource: { bucket, key }, principal, context }: AccessRequest) {
-  if (!statement.actions.has(action) || !includesPrincipal(statement, principal)) return false;
-  const text = key === undefined ? (bucket ?? '') : `${bucket}/${key}`;
+const stepsPerStatement = 20;
+
+/** Whether the statement names the action and the sender. */
+function concerns(statement: Statement, { action, principal, context }: AccessRequest): boolean {
+  context.steps?.spend(stepsPerStatement + 4 * statement.principals.length);
+  return statement.actions.has(action) && includesPrincipal(statement, principal);
+}
+
+/** `text` is the request's resource, as `bucket` or `bucket/key`. */
+function applies(statement: Statement, request: AccessRequest, text: string): boolean {
+  if (!concerns(statement, request)) return false;
+  const { context } = request;
   const isNamed = statement.resources.some((pattern) => matchesPattern(pattern, text, context));
   if (statement.effect === 'Allow' && statement.isNotResource && hasUnknownVariable(statement, context)) return false;
   // While a condition is undecided, the request is refused only if no body could make it allowed.

@@ -36,7 +36,8 @@ export function tagValue(key: TagKey, { existingTags = {}, requestTags = {} }: T
   const names = Object.keys(tags);
   if (key === requestedKeys) return names.length === 0 ? undefined : names;
   const wanted = key.slice(key.indexOf('/') + 1);
-  const name = names.includes(wanted) ? wanted : names.find((each) => each.toLowerCase() === wanted.toLowerCase());
+  const lower = wanted.toLowerCase();
+  const name = names.includes(wanted) ? wanted : names.find((each) => each.toLowerCase() === lower);
   return name === undefined ? undefined : tags[name];
 }
 

@@ -2,8 +2,10 @@
  * Admits calls of the admin API that arrive over the network. They are signed like S3 requests, so that any S3 signer
  * works, but only in the strictest form: in the Authorization header, and with the hash of the body.
  */
+
 import type { IncomingMessage } from 'node:http';
 import type { Credentials } from '../access/credentials.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import type { Authenticated, Authorize, Gate } from '../admin/caller.ts';
 import type { AccessKeyService } from '../admin/contract.ts';
 import { operations } from '../admin/operations.ts';
@@ -73,7 +75,8 @@ async function authenticate(
   if (claimedAccessKeyId(head) !== (identity.session ?? identity).accessKeyId)
     throw denied('The Authorization header is ambiguous', 'begin it with the Credential');
   caller.who = identity.accessKeyId;
-  const context = contextOf({ ...sender, client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() }, {});
+  const circumstances = { client, nowMs: parts.clock.wallMs(), accountId: parts.accountId() };
+  const context = contextOf({ ...sender, ...circumstances, steps: new StepBudget() }, {});
   const rights = rightsOf({ ...parts, identity, context });
   const authorize: Authorize = async (call, callOptions) => {
     if (call.bodySha256 !== mode.sha256)

@@ -6,9 +6,11 @@
  *
  * The secret is sealed, so a stolen cookie cannot sign requests to the S3 port.
  */
+
 import type { ServerResponse } from 'node:http';
 import type { Identity } from '../access/credentials.ts';
 import type { Token } from '../access/ended-tokens.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import { type Grant, issueTemporaryCredentials, type TemporaryCredentials } from '../access/temporary-credentials.ts';
 import { hideInternals } from '../admin-service/key-gate.ts';
 import { assert } from '../base/assert.ts';
@@ -113,7 +115,7 @@ export class Sessions {
       nowMs: this.#parts.clock.wallMs(),
       accountId: this.#parts.accountId(),
     };
-    return { ...visit, credentials, sender: { ...proof, identity, ...circumstances } };
+    return { ...visit, credentials, sender: { ...proof, identity, ...circumstances, steps: new StepBudget() } };
   }
 }
 

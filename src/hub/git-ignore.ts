@@ -22,6 +22,9 @@ type Rule = {
   readonly names: Pattern<Pattern<Characters>>;
 };
 
+/** Less than a policy gets for each object, because all paths are tested without a pause. */
+const stepsPerPath = 10_000;
+
 /** Returns the paths that Git would ignore. Throws status 400 if there are too many rules, or if they take too long. */
 export function ignoredPaths(text: string, paths: readonly string[], steps: StepBudget): Set<string> {
   if (text.length > maxRulesLength) throw tooComplex();
@@ -42,7 +45,7 @@ export function ignoredPaths(text: string, paths: readonly string[], steps: Step
   };
   const top: Folder = { isExcluded: false, below: new Map() };
   const isIgnored = (path: string) => {
-    steps.beginDecision();
+    steps.beginDecision(stepsPerPath);
     const names = path.split('/').map((name) => Array.from(name));
     let folder = top;
     // No rule can include a file again if one of its folders is excluded.

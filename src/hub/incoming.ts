@@ -2,11 +2,11 @@
  * Clients upload large files before the commit that names them. Such a file waits in the repository's folder
  * `incoming/`, under its SHA-256. It becomes an object only after that hash has been verified.
  */
+import { mapBounded } from '../base/async/promises.ts';
+import { afterTurn } from '../base/clock.ts';
 import { type CopysetError, throwIfBug } from '../base/errors.ts';
 import { startHash } from '../base/hash.ts';
-import { memoize } from '../base/memoize.ts';
 import { MiB } from '../base/units.ts';
-import type { Commit } from '../hub-format/documents.ts';
 import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../hub-format/layout.ts';
 import type { Body, CompletedPart, ObjectHeaders, PooledBuffer } from '../object/store.ts';
 import { hubError } from './errors.ts';
@@ -117,41 +117,67 @@ type ContentQuery = {
   readonly sha256: string;
   /** If set, content of another size is not found. */
   readonly size?: number | undefined;
+};
+
+type SearchOptions = {
   /** Whether to search all commits, which is slow. Otherwise only those of the first branches and tags are searched. */
   readonly inAllCommits?: boolean;
 };
 
 const maxSearchedRefs = 8;
+const lookupsAtOnce = 16;
 
-const pathsByHash = memoize((commit: Commit) => new Map(commit.files.map(({ sha256, path }) => [sha256, path])));
+/** A local catalog answers without I/O, so other requests would not get a turn. */
+const nextTurn = () => new Promise<void>(afterTurn);
 
 /**
- * Finds an object with this hash that the sender may read, in `incoming/` or in a commit of the repository. Other
- * repositories are never searched, because knowing a hash must not give access to the content.
+ * Finds for each query an object with its hash that the sender may read, in `incoming/` or in a commit of the
+ * repository. Other repositories are never searched, because knowing a hash must not give access to the content. Each
+ * call reads each commit once, so ask for many files together.
  */
-export async function findContent(
+export async function findContents(
   call: Pick<HubCall, 'bucket' | 'may'>,
   repository: Repository,
-  query: ContentQuery,
-): Promise<Content | undefined> {
+  queries: readonly ContentQuery[],
+  { inAllCommits = false }: SearchOptions = {},
+): Promise<(Content | undefined)[]> {
   const { store, name, options } = call.bucket;
-  for await (const key of candidates(call.bucket, repository, query)) {
+  const found = new Map<ContentQuery, Content>();
+  const missing = Map.groupBy(queries, ({ sha256 }) => sha256);
+  const look = async ([sha256, key]: readonly [string, string]) => {
+    await nextTurn();
     const info = await orMissing(store.head(name, key, options));
-    if (info?.headers.metadata[hashMetadata] !== query.sha256 || info.bytes !== (query.size ?? info.bytes)) continue;
-    if (await call.may('s3:GetObject', key)) return { key, size: info.bytes };
+    if (info?.headers.metadata[hashMetadata] !== sha256) return;
+    const { fitting = [], others } = Object.groupBy(missing.get(sha256) ?? [], ({ size = info.bytes }) =>
+      size === info.bytes ? 'fitting' : 'others',
+    );
+    if (fitting.length === 0 || !(await call.may('s3:GetObject', key))) return;
+    for (const query of fitting) found.set(query, { key, size: info.bytes });
+    if (others === undefined) missing.delete(sha256);
+    else missing.set(sha256, others);
+  };
+  const incoming = [...missing.keys()].map((sha256) => [sha256, incomingKey(repository, sha256)] as const);
+  await mapBounded(incoming, lookupsAtOnce, look);
+  for await (const id of missing.size === 0 ? [] : commitsToSearch(call.bucket, repository, inAllCommits)) {
+    await nextTurn();
+    const keys = new Map<string, string>();
+    for (const { sha256, path } of (await call.bucket.readCommit(repository, id))?.files ?? [])
+      if (sha256 !== undefined && missing.has(sha256)) keys.set(sha256, revisionPrefix(repository, id) + path);
+    await mapBounded([...keys], lookupsAtOnce, look);
+    if (missing.size === 0) break;
   }
-  return undefined;
+  return queries.map((query) => found.get(query));
 }
 
-async function* candidates(bucket: HubBucket, repository: Repository, { sha256, inAllCommits }: ContentQuery) {
-  yield incomingKey(repository, sha256);
+async function* commitsToSearch(bucket: HubBucket, repository: Repository, inAllCommits: boolean) {
   const { branches, tags, unlisted = [] } = repository.document;
+  const skipped = new Set(unlisted.map(({ commit }) => commit));
   const ofRefs = [...new Set([...branches, ...tags].map(({ commit }) => commit))].slice(0, maxSearchedRefs);
-  for (const ids of inAllCommits === true ? [ofRefs, commitIds(bucket, repository)] : [ofRefs]) {
+  for (const ids of inAllCommits ? [ofRefs, commitIds(bucket, repository)] : [ofRefs]) {
     for await (const id of ids) {
-      const commit = unlisted.some((each) => each.commit === id) ? undefined : await bucket.readCommit(repository, id);
-      const path = commit && pathsByHash(commit).get(sha256);
-      if (path !== undefined) yield revisionPrefix(repository, id) + path;
+      if (skipped.has(id)) continue;
+      skipped.add(id);
+      yield id;
     }
   }
 }

@@ -1,14 +1,15 @@
 /** Decides what the sender of a request may do. These are the S3 permissions for the keys that the request uses. */
 import { anonymous } from '../access/credentials.ts';
-import type { StepBudget } from '../access/step-budget.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import type { CopysetError } from '../base/errors.ts';
+import { getOrCreate } from '../base/memoize.ts';
 import type { BucketInfo } from '../object/store.ts';
 import type { Authorizer } from '../s3/authorizer.ts';
 import type { ScopedPermission } from '../s3/existing-tags.ts';
 import { encryptionValues } from '../s3/fields/encryption.ts';
 import { parseHubTarget, type SideCall } from '../s3/hub-api.ts';
 import { HeaderFields } from '../s3/request.ts';
-import { type Sender, stepsOf } from '../s3/sender-context.ts';
+import type { Sender } from '../s3/sender-context.ts';
 import { type TokenHolder, tokenAdvice } from './authenticate.ts';
 import { hubError } from './errors.ts';
 import type { HubAction } from './route.ts';
@@ -29,9 +30,12 @@ type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
 export class Permissions {
   /** The error for the last permission that was checked, if that one was refused. */
   lastRefusal: (() => CopysetError) | undefined;
+  /** All checks of the request spend this one budget. */
+  readonly steps = new StepBudget();
   readonly #request: SideCall;
   readonly #parts: Parts;
   readonly #sender: Sender;
+  readonly #sendersByMethod = new Map<string, Sender>();
 
   constructor(request: SideCall, parts: Parts) {
     const { head, client } = request;
@@ -44,11 +48,8 @@ export class Permissions {
     this.#sender = {
       ...{ head: { ...head, headers: new HeaderFields(visible) }, query: new Map(), client, nowMs, accountId },
       ...{ identity: holder?.credential.identity ?? anonymous, mode: { kind: 'unsigned' }, seed: undefined },
+      steps: this.steps,
     };
-  }
-
-  get steps(): StepBudget {
-    return stepsOf(this.#sender);
   }
 
   /** See `HubCall.may`. */
@@ -59,7 +60,10 @@ export class Permissions {
   /** See `HubCall.require`. */
   async require(action: HubAction, keys: readonly string[]): Promise<void> {
     const refusal = await this.#check(action, keys);
-    if (refusal !== undefined) throw refusal();
+    if (refusal === undefined) return;
+    // If the budget has run out, the error must say so instead of naming a permission.
+    this.steps.spend(0);
+    throw refusal();
   }
 
   async #check(action: HubAction, keys: readonly string[]): Promise<(() => CopysetError) | undefined> {
@@ -85,7 +89,9 @@ export class Permissions {
     );
     const options = { signal: this.#request.signal };
     // Conditions ask whether a request is a read, which its method does not say in this API.
-    const sender = { ...this.#sender, head: { ...this.#sender.head, method: methods[action] } };
+    const method = methods[action];
+    const withMethod = () => ({ ...this.#sender, head: { ...this.#sender.head, method } });
+    const sender = getOrCreate(this.#sendersByMethod, method, withMethod);
     const allowed = await authorizer.allows(sender, permissions, options);
     const refused = permissions.filter((_, at) => !allowed[at]);
     if (action !== 's3:PutObject' || encryption?.kind === undefined) return keys[allowed.indexOf(false)];

@@ -13,6 +13,7 @@ import {
   publicAcls,
 } from '../access/decide.ts';
 import type { Policy } from '../access/policy.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import type { CannedAcl } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
@@ -72,6 +73,8 @@ export type AuthorizedRequest = Authenticated & {
   /** The name of this site, if the bucket is replicated. */
   readonly ownSite: string | undefined;
   readonly may: (permission: Permission) => boolean;
+  /** The budget that `may` spends. It is missing if no policy applies. */
+  readonly steps?: StepBudget;
   /**
    * Whether the sender may list the bucket with the requested key as the prefix. Only such a sender may learn that the
    * key does not exist.
@@ -164,7 +167,7 @@ export class Authorizer {
     }
     const nowMs = this.#clock.wallMs();
     const input = { target, query: request.query, headers, store: this.#store, signal: options.signal, nowMs };
-    const sender = { ...request, client, nowMs, accountId: this.#accountId() };
+    const sender = { ...request, client, nowMs, accountId: this.#accountId(), steps: new StepBudget() };
     const scope = { resource, values: await conditionValuesOf(operation, input) };
     const rights = new Rights(sender, policies, scope);
     const scoped = permissions.map((permission) => ({ ...scope, ...permission }));
@@ -178,7 +181,8 @@ export class Authorizer {
     if (sites !== undefined) requireCompleteSources(sites);
     this.#checkExpectedOwner(headers);
     const may = (permission: Permission) => rights.may(permission);
-    return { ...request, target, client, operation, ownSite, limits, may, mayList: () => rights.mayList(permissions) };
+    const mayList = () => rights.mayList(permissions);
+    return { ...request, target, client, operation, ownSite, limits, may, mayList, steps: sender.steps };
   }
 
   /** Says for each permission whether a request of this sender would get it. The ACLs of objects are not read. */
@@ -198,7 +202,10 @@ export class Authorizer {
     const refuseInvalid = (error: unknown) =>
       isCopysetError(error, 'access.denied', 'request.invalid') ? false : Promise.reject(error);
     const answers: boolean[] = [];
-    for (const permission of permissions) answers.push(await isAllowed(permission).catch(refuseInvalid));
+    for (const permission of permissions) {
+      await sender.steps.pause();
+      answers.push(await isAllowed(permission).catch(refuseInvalid));
+    }
     return answers;
   }
 

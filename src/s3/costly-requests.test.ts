@@ -64,6 +64,24 @@ test('the largest ordinary policy has enough steps for 1,000 long keys', async (
   expect(text.match(/<Deleted>/g)?.length).toBe(1000);
 });
 
+test('two policies of the largest size with wildcards and addresses have enough steps for 1,000 keys', async () => {
+  await using s3 = await startTestS3Api();
+  const projects = (count: number) => Array.from({ length: count }, (_, at) => `arn:aws:s3:::bucket/*/project-${at}/*`);
+  const key = await s3.createKey('team', [{ Effect: 'Allow', Action: 's3:*', Resource: projects(500).toReversed() }]);
+  const blocked = Array.from({ length: 500 }, (_, at) => `10.${at >> 8}.${at & 255}.0/24`);
+  await putPolicy(
+    s3,
+    { Effect: 'Deny', Resource: undefined, NotResource: projects(280) },
+    { Effect: 'Deny', Condition: { IpAddress: { 'aws:SourceIp': blocked } } },
+  );
+  const folder = 'events/year=2026/month=12/day=28';
+  const name = (at: number) =>
+    `warehouse/project-${at % 280}/${folder}/part-${at}-3f1c9a52-7b1e-4c55-9d0a-5e6f7a8b9c0d.c000.snappy.parquet`;
+  const body = deletion(Array.from({ length: 1000 }, (_, at) => name(at)));
+  const { text } = await s3.ask({ method: 'POST', target: '/bucket?delete', body, key });
+  expect(text.match(/<Deleted>/g)?.length).toBe(1000);
+});
+
 test('a deeply nested policy, and XML with very many attributes, are refused as malformed', async () => {
   await using s3 = await startTestS3Api();
   const statement = { Effect: 'Allow', Principal: '*', ...objects, Condition: { StringLike: { 'aws:Referer': 0 } } };
@@ -113,4 +131,18 @@ test('without a key, the addresses of one IPv6 network count as one client', () 
   const shares = (...addresses: string[]) => new Set(addresses.map((address) => shareOf({ key: '', address }))).size;
   expect(shares('2001:db8::1', '2001:db8:0:0:1:2:3:4', '2001:DB8::ffff:0:0:1')).toBe(1);
   expect(shares('2001:db8::1', '2001:db8:0:1::1', '192.0.2.1', '::ffff:192.0.2.1', '::ffff:192.0.2.2')).toBe(4);
+});
+
+test('a long error for which there is no memory is replaced by SlowDown, not by a closed connection', async () => {
+  await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
+  const ask = { method: 'POST', target: '/bucket?delete', body: deletion(['"'.repeat(3000 * KiB)]) };
+  const notReading = await s3.connect();
+  notReading.pause();
+  notReading.sendHead(ask.method, ask.target, s3.sign(ask).headers);
+  notReading.send(ask.body);
+  // The error repeats the unknown action.
+  const Statement = { Effect: 'Allow', Principal: '*', ...objects, Action: '&'.repeat(19 * KiB) };
+  const policy = JSON.stringify({ Statement });
+  const longError = async () => errorCode(await s3.put('/bucket?policy', policy));
+  await expect.poll(longError, { timeout: 20_000 }).toBe('SlowDown');
 });

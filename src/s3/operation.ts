@@ -7,6 +7,7 @@
 
 import type { Action, ConditionValues, Resource } from '../access/action.ts';
 import type { Identity } from '../access/credentials.ts';
+import type { StepBudget } from '../access/step-budget.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
 import type { CopysetError } from '../base/errors.ts';
@@ -41,6 +42,8 @@ export type Call<T extends Target = Target> = {
   readonly now: () => number;
   /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
   readonly may: (permission: Permission) => boolean;
+  /** The budget that `may` spends. A handler that checks many permissions pauses between them. */
+  readonly steps?: StepBudget | undefined;
   readonly signal: AbortSignal;
 };
 

@@ -174,3 +174,9 @@ describe('virtual-hosted requests', () => {
     expect(() => targetAt('x.s3.example.com', '/key')).toThrow('Invalid bucket name');
   });
 });
+
+test('a header that is repeated very often is not copied for each repetition', () => {
+  // Copying would take hours.
+  const headers = new HeaderFields(Array.from({ length: 1_000_000 }, (_, at) => (at % 2 === 0 ? 'X-Amz-A' : 'b')));
+  expect(headers.all('x-amz-a').length).toBe(500_000);
+});

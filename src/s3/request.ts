@@ -31,7 +31,7 @@ export class HeaderFields {
   /** The distinct header names, in lower case. */
   readonly names: readonly string[];
   /** The value of each header, or a list of values if the header was sent more than once. */
-  readonly #values = new Map<string, string | readonly string[]>();
+  readonly #values = new Map<string, string | string[]>();
 
   /** `rawHeaders` contains names alternating with their values, as in node:http. */
   constructor(rawHeaders: readonly string[]) {
@@ -41,7 +41,8 @@ export class HeaderFields {
       const sent = rawHeaders[at + 1] as string;
       const value = sent.endsWith(' ') || sent.endsWith('\t') ? withoutSpaceAtEnd(sent) : sent;
       const earlier = this.#values.get(name);
-      this.#values.set(name, earlier === undefined ? value : [earlier, value].flat());
+      if (Array.isArray(earlier)) earlier.push(value);
+      else this.#values.set(name, earlier === undefined ? value : [earlier, value]);
     }
     this.names = [...this.#values.keys()];
   }

@@ -100,6 +100,7 @@ export class S3Api {
       query,
       url,
       may,
+      steps: authorized.steps,
       body,
       identity,
       headers,

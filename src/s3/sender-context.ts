@@ -5,10 +5,10 @@
 
 import { type ConditionValues, type RequestContext, type SenderKey, unread } from '../access/action.ts';
 import { rootArn } from '../access/credentials.ts';
-import { StepBudget } from '../access/step-budget.ts';
+import type { StepBudget } from '../access/step-budget.ts';
 import { isExistingTagKey, isTagKey, tagValue } from '../access/tag-keys.ts';
 import { plainAddress } from '../base/ip-range.ts';
-import { memoize } from '../base/memoize.ts';
+import { getOrCreate, memoize } from '../base/memoize.ts';
 import { parseAmzDate } from '../sigv4/canonical.ts';
 import { headerText } from './request.ts';
 import type { Authenticated } from './signature/authenticate.ts';
@@ -18,6 +18,8 @@ export type Sender = Authenticated & {
   readonly client: Client;
   readonly nowMs: number;
   readonly accountId: string;
+  /** The budget for all policies and patterns of the request. */
+  readonly steps: StepBudget;
 };
 
 /**
@@ -26,15 +28,15 @@ export type Sender = Authenticated & {
  */
 export function contextOf(sender: Sender, values: ConditionValues, awaitsBody = false): RequestContext {
   const read: RequestContext = (key) => {
-    if (isSenderKey(key)) return readers[key](sender);
+    if (isSenderKey(key)) return getOrCreate(valuesOf(sender), key, () => ({ value: readers[key](sender) })).value;
     if (awaitsBody && (isTagKey(key) ? !isExistingTagKey(key) : key.startsWith('s3:object-lock-'))) return unread;
     return isTagKey(key) ? tagValue(key, values) : values[key];
   };
-  return Object.assign(read, { steps: stepsOf(sender) });
+  return Object.assign(read, { steps: sender.steps });
 }
 
-/** Returns the budget for all policies and patterns of a request. Each request must have one `Sender` object. */
-export const stepsOf: (sender: Sender) => StepBudget = memoize(() => new StepBudget());
+/** Each value is computed once, because decoding a long header costs far more than a condition is charged. */
+const valuesOf = memoize<Sender, Map<SenderKey, { readonly value: string | undefined }>>(() => new Map());
 
 function isSenderKey(key: string): key is SenderKey {
   return Object.hasOwn(readers, key);

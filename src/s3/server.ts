@@ -8,7 +8,7 @@ import { libc } from '../base/libc.ts';
 import type { Random } from '../base/random.ts';
 import type { Forward } from '../object/forwarded-request.ts';
 import { checkFromEdge } from './edge-requests.ts';
-import { startFastHttpServer } from './http/fast/connection.ts';
+import { startFastHttpServer } from './http/fast/http-server.ts';
 import { Llhttp } from './http/fast/request-parser.ts';
 import { serveForwarded } from './http/forwarded-server.ts';
 import type {

@@ -6,8 +6,16 @@ import { type Transfer, TransferMemory } from './transfer-memory.ts';
 const newMemory = (maxWaitMs: number) =>
   new TransferMemory({ clock: systemClock, capacityBytes: 2 * MiB, largestBytes: MiB, maxWaitMs });
 
-function transferOf(key: string, clientWait = { isWaiting: false, totalMs: 0 }, cut = (): void => undefined): Transfer {
-  return { requester: { key, address: '192.0.2.1' }, signal: new AbortController().signal, link: { clientWait, cut } };
+function transferOf(
+  key: string,
+  clientWait = { isWaiting: false, totalMs: 0 },
+  interrupt = (): void => undefined,
+): Transfer {
+  return {
+    requester: { key, address: '192.0.2.1' },
+    signal: new AbortController().signal,
+    link: { clientWait, interrupt },
+  };
 }
 
 test('bodies that arrive side by side all finish, although together they are far larger than the memory', async () => {

@@ -5,12 +5,13 @@
  * 1. Bytes are charged when they arrive, so announcing a body costs nothing.
  * 2. If the sender's share of that memory is used up, the transfer waits for its whole size in a second pool. It then
  *    needs nothing more, so half-received bodies cannot wait for each other forever.
- * 3. A transfer that is slow while it holds such a reservation is cut off as soon as another client has waited for it.
+ * 3. A transfer that is slow while it holds such a reservation is ended as soon as another client has waited for it.
  */
 import { type Requester, shareOf } from '../base/async/fair-shares.ts';
 import { MemoryBudget } from '../base/async/memory-budget.ts';
 import type { Permit } from '../base/async/semaphore.ts';
 import type { Clock } from '../base/clock.ts';
+import { CopysetError } from '../base/errors.ts';
 import { KiB } from '../base/units.ts';
 import type { BodySource } from '../object/store.ts';
 
@@ -18,8 +19,8 @@ import type { BodySource } from '../object/store.ts';
 type Link = {
   /** Whether the server waits for the client now, and for how long it has done so in total. */
   readonly clientWait: { readonly isWaiting: boolean; readonly totalMs: number };
-  /** Closes the connection, which aborts the request. */
-  cut(): void;
+  /** Ends the wait for the client. The client gets this error, unless the response has begun. */
+  interrupt(reason: CopysetError): void;
 };
 
 export type Transfer = { readonly requester: Requester; readonly signal: AbortSignal; readonly link: Link };
@@ -110,12 +111,16 @@ export class TransferMemory {
     if (granted !== undefined) return granted;
     const cutSlow = () => {
       for (const { transfer, isSlow } of this.#reserved)
-        if (isSlow() && shareOf(transfer.requester) !== shareOf(requester)) transfer.link.cut();
+        if (isSlow() && shareOf(transfer.requester) !== shareOf(requester)) transfer.link.interrupt(displaced());
       cancel = this.#clock.timer(slow.afterMs / 2, cutSlow);
     };
     let cancel = this.#clock.timer(slow.afterMs / 2, cutSlow);
     return await budget.acquire(wanted, { signal, ...(maxWaitMs && { maxWaitMs }) }).finally(() => cancel());
   }
+}
+
+function displaced(): CopysetError {
+  return new CopysetError('busy', 'the transfer was slow, and other clients were waiting for its memory');
 }
 
 /** Returns the same body, whose pieces are charged to `hold` as they arrive. */

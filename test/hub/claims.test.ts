@@ -10,7 +10,7 @@ import { signForm, submit } from '../forms/forms.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { Reader, startUpstream } from './mirror-setup.ts';
 import { allow, hubRequests, model, publicPolicy, tokenOf } from './read-requests.ts';
-import { lines, Uploader } from './uploader.ts';
+import { lines, startWithModel, Uploader } from './uploader.ts';
 
 const site = await TestSite.start('main', { threads: process.platform === 'linux' ? 1 : 0 });
 afterAll(() => site[Symbol.asyncDispose]());
@@ -181,4 +181,13 @@ test('an S3 client can neither begin nor change the upload whose parts the reade
     resume();
   }
   expect(await reader.download('acme/poisoned/resolve/main/w.bin').digest).toBe(Metadata['hub-hash']);
+});
+
+test('a .gitignore that was replaced through S3 does not make clients leave files out', async () => {
+  await using hub = await startWithModel();
+  const { commitOid } = (await hub.commit([lines.file('.gitignore', '*.log\n')])).body;
+  const ask = async (path: string) => (await hub.send('POST', 'preupload/main', { files: [{ path, size: 5 }] })).body;
+  expect(await ask('a.log')).toMatchObject({ files: [{ shouldIgnore: true }] });
+  await hub.api.put(`/bucket/${revisionPrefix(model, commitOid)}.gitignore`, '*.bin\n');
+  expect(await ask('a.bin')).toMatchObject({ files: [{ shouldIgnore: false }] });
 });

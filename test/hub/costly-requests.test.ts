@@ -3,10 +3,10 @@ import { expect, test } from 'vitest';
 import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { KiB, MiB } from '../../src/base/units.ts';
-import { commitKey, repositoryKey } from '../../src/hub-format/layout.ts';
+import { commitKey, commitsPrefix, repositoryKey } from '../../src/hub-format/layout.ts';
 import { startTestS3Api } from '../support/s3-api.ts';
 import { allow, model } from './read-requests.ts';
-import { lines, startWithModel, Uploader } from './uploader.ts';
+import { lines, pointerOf, startWithModel, Uploader } from './uploader.ts';
 
 type Hub = Awaited<ReturnType<typeof startWithModel>>;
 
@@ -113,4 +113,70 @@ test.each([
   await using api = await startTestS3Api({ hubBuckets });
   expect((await Uploader.of(api).create()).status).toBe(status);
   expect((await api.put('/bucket/key', 'S3 is not affected')).status).toBe(200);
+});
+
+async function addModels({ api }: Hub, count: number) {
+  const { text } = await api.get(`/bucket/${repositoryKey(model)}`);
+  const put = (at: number) => api.put(`/bucket/${repositoryKey({ ...model, id: `other/m${at}` })}`, text);
+  await Promise.all(Array.from({ length: count }, (_, at) => put(at)));
+}
+
+test('all permission checks of a request share one budget', async () => {
+  await using hub = await startWithModel();
+  await addModels(hub, 10);
+  const all = { Principal: '*', Action: 's3:*', Resource: ['arn:aws:s3:::bucket', 'arn:aws:s3:::bucket/*'] };
+  const Condition = { StringLike: { 'aws:Referer': `*\${aws:UserAgent}b` } };
+  const Statement = [
+    { ...all, Effect: 'Allow' },
+    { ...all, Effect: 'Deny', Condition },
+  ];
+  await hub.api.put('/bucket?policy', JSON.stringify({ Version: '2012-10-17', Statement }));
+  // Each check takes a fifth of the budget.
+  const headers = { referer: 'a'.repeat(2000), 'user-agent': 'a'.repeat(1000) };
+  const slow = await fetch(`${hub.endpoint}/api/models`, { headers });
+  expect([slow.status, await slow.text()]).toEqual([403, expect.stringContaining('takes too long')]);
+  expect(await (await fetch(`${hub.endpoint}/api/models`)).json()).toHaveLength(11);
+});
+
+test('a key with the largest ordinary policy can search and commit', async () => {
+  await using hub = await startWithModel();
+  await addModels(hub, 20);
+  const Resource = Array.from({ length: 490 }, (_, at) => `arn:aws:s3:::bucket/*/project-${at}/*`);
+  Resource.push('arn:aws:s3:::bucket', 'arn:aws:s3:::bucket/*/team/*');
+  const team = Uploader.of(hub.api, await hub.api.createKey('team', [{ Effect: 'Allow', Action: 's3:*', Resource }]));
+  expect((await team.send('GET', '/api/models')).body).toHaveLength(1);
+  const files = Array.from({ length: 300 }, (_, at) => lines.file(`data/train/part-${at}.json`, ''));
+  expect((await team.commit(files)).status).toBe(200);
+});
+
+/** Counts from now on how often the server looks for the document of a commit. */
+function countCommitReads({ store }: Hub) {
+  const head = store.head.bind(store);
+  const reads = { count: 0 };
+  const counting: typeof head = (bucket, key, options) => {
+    if (key.startsWith(commitsPrefix(model))) reads.count += 1;
+    return head(bucket, key, options);
+  };
+  Object.assign(store, { head: counting });
+  return reads;
+}
+
+test('an LFS batch walks the refs and reads each commit once, however many files it names', async () => {
+  await using hub = await startWithModel();
+  const reads = countCommitReads(hub);
+  const objects = Array.from({ length: 200 }, (_, at) => pointerOf(`${at}`));
+  const batch = await hub.send('POST', '/team/model.git/info/lfs/objects/batch', { operation: 'upload', objects });
+  expect([batch.body.objects.length, reads.count]).toEqual([200, 1]);
+});
+
+test('a commit does not search the history again for each file that it copies', async () => {
+  await using hub = await startWithModel();
+  await hub.upload('weights');
+  await hub.commit([lines.large('old', 'weights')]);
+  await hub.commit([lines.deletedFile('old')]);
+  const reads = countCommitReads(hub);
+  const copy = (at: number) => ({ key: 'lfsFile', value: { path: `copy-${at}`, oid: pointerOf('weights').oid } });
+  const changes = Array.from({ length: 50 }, (_, at) => [copy(at), lines.file(`small-${at}`, '')]).flat();
+  expect((await hub.commit(changes)).status).toBe(200);
+  expect(reads.count).toBeLessThan(20);
 });

@@ -1,10 +1,12 @@
 /** Interrupts a change at each of its calls of the store, with a failure or with another change. */
+
 import { expect, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../src/base/errors.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { commit, type FileChange } from '../../src/hub/changes/commit.ts';
+import { commit } from '../../src/hub/changes/commit.ts';
 import { deleteRepository, prune } from '../../src/hub/changes/discard.ts';
+import type { FileChange } from '../../src/hub/changes/file-changes.ts';
 import { createRef } from '../../src/hub/changes/refs.ts';
 import { createRepository, readAgain, type Writer } from '../../src/hub/changes/repository.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';

@@ -24,8 +24,9 @@ import { commitKey, hashMetadata, repositoryKey, revisionPrefix } from '../../hu
 import type { ObjectInfo } from '../../object/store.ts';
 import { hubError, isHubError } from '../errors.ts';
 import { bodyOf, orMissing, type Repository } from '../hub-bucket.ts';
-import { findContent, headersWithHash, incomingKey } from '../incoming.ts';
+import { findContents, headersWithHash, incomingKey, type LargeFile } from '../incoming.ts';
 import { requireRoom } from '../quota.ts';
+import { type FileChange, missingContent, withSizes } from './file-changes.ts';
 import { forgetCommits, inParallel, purgeBelow, removeCommit } from './removal.ts';
 import {
   changeRepository,
@@ -38,12 +39,6 @@ import {
   type Writer,
 } from './repository.ts';
 import { blobId, checkPath, TreeChanges } from './tree.ts';
-
-/** One change to the files. A large file must be in `incoming/` or in an earlier commit. */
-export type FileChange =
-  | { readonly kind: 'small'; readonly path: string; readonly content: Uint8Array }
-  | { readonly kind: 'large'; readonly path: string; readonly sha256: string; readonly size?: number | undefined }
-  | { readonly kind: 'deletion'; readonly path: string; readonly of: 'file' | 'folder' };
 
 export type CommitRequest = Pick<Commit, 'title' | 'description' | 'author'> & {
   readonly branch: string;
@@ -76,8 +71,6 @@ export async function commit(writer: Writer, repository: Repository, request: Co
     await draft.removeUnlessVisible().catch(throwIfBug);
   }
 }
-
-type LargeChange = FileChange & { readonly kind: 'large' };
 
 class Draft {
   readonly id: string;
@@ -125,7 +118,7 @@ class Draft {
   async *#smallFiles() {
     const batch = new Map<string, { file: HubFile; content: Uint8Array }>();
     let [count, pathBytes, batchBytes] = [0, 0, 0];
-    for await (const change of this.#request.changes) {
+    for await (const change of withSizes(this.#writer, this.#repository, this.#request.changes)) {
       const { path } = change;
       checkPath(this.#repository, path);
       pathBytes += path.length;
@@ -133,7 +126,7 @@ class Draft {
         throw hubError('TooLarge', 'The commit has too many changes. Split it into several commits');
       if (change.kind !== 'small') this.#digest.update(JSON.stringify(change));
       if (change.kind === 'deletion') this.#changes.delete(change.of, path);
-      if (change.kind === 'large') this.#changes.add(await this.#largeFile(change));
+      if (change.kind === 'large') this.#changes.add(this.#largeFile(change));
       if (change.kind !== 'small') continue;
       const file = { path, size: change.content.byteLength, oid: blobId(change.content) };
       this.#digest.update(JSON.stringify(file));
@@ -149,20 +142,17 @@ class Draft {
     yield batch.values();
   }
 
-  async #largeFile(change: LargeChange): Promise<HubFile> {
-    const { path, sha256 } = change;
-    // A client that copies a file does not send its size.
-    const size = change.size ?? (await this.#findContent(this.#repository, change)).size;
+  #largeFile({ path, sha256, size }: LargeFile & { readonly path: string }): HubFile {
     const file = { path, size, oid: blobId(Buffer.from(lfsPointer({ sha256, size }))), sha256 };
     this.#large.add(file);
     return file;
   }
 
-  async #findContent(repository: Repository, { path, sha256, size }: Omit<LargeChange, 'kind'>) {
-    const content = await findContent(this.#writer, repository, { sha256, size, inAllCommits: true });
-    if (content !== undefined) return content;
-    const problem = `The content of ${path} (SHA-256 ${sha256}) is not in ${repository.id}`;
-    throw hubError('BadRequest', `${problem}, or this key may not read it. Upload the file again`);
+  async #findAgain(file: LargeFile & { readonly path: string }) {
+    const repository = await readAgain(this.#writer.bucket, this.#repository);
+    const [content] = await findContents(this.#writer, repository, [file], { inAllCommits: true });
+    if (content === undefined) throw missingContent(repository, file);
+    return content;
   }
 
   /** Resolves with the head of the branch after the commit. */
@@ -215,6 +205,12 @@ class Draft {
       this.#stored.delete(path);
     };
     await eachBounded(outdated, inParallel, remove, bucket.options);
+    const missing = files.filter(({ path }) => !this.#stored.has(path));
+    await requireRoom(bucket, missing);
+    const large = missing.filter((file) => this.#large.has(file));
+    const queries = large.map((file) => ({ sha256: hashOf(file), size: file.size }));
+    const found = await findContents(this.#writer, repository, queries, { inAllCommits: true });
+    const contents = new Map(large.map((file, at) => [file, found[at]]));
     const store = async (file: HubFile) => {
       const { path, sha256, size } = file;
       const source = revisionPrefix(repository, head.id) + path;
@@ -223,15 +219,12 @@ class Draft {
         return;
       }
       // Another commit may take the content from `incoming/` into a branch between the search and the copy.
-      for (let current = repository, races = 0; races < maxRaces; races++) {
-        const content = races === 0 && (await findContent(this.#writer, current, { sha256, size }));
-        if (!content) current = await readAgain(bucket, repository);
-        if (await this.#copy((content || (await this.#findContent(current, { path, sha256, size }))).key, file)) return;
+      for (let races = 0; races < maxRaces; races++) {
+        const content = (races === 0 && contents.get(file)) || (await this.#findAgain({ path, sha256, size }));
+        if (await this.#copy(content.key, file)) return;
       }
       throw tooManyChanges(repository);
     };
-    const missing = files.filter(({ path }) => !this.#stored.has(path));
-    await requireRoom(bucket, missing);
     await eachBounded(missing, inParallel, store, bucket.options);
   }
 

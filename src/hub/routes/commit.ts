@@ -6,13 +6,14 @@ import { type Commit, hashOf } from '../../hub-format/documents.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { charged } from '../../s3/transfer-memory.ts';
-import { commit, type FileChange } from '../changes/commit.ts';
+import { commit } from '../changes/commit.ts';
+import type { FileChange } from '../changes/file-changes.ts';
 import { reserveCommit } from '../changes/memory.ts';
 import { findBranch } from '../changes/repository.ts';
 import { checkPath } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';
 import { ignoredPaths } from '../git-ignore.ts';
-import { orMissing, type Repository, readBytes } from '../hub-bucket.ts';
+import { type Repository, readBytes } from '../hub-bucket.ts';
 import { fileAt } from '../lookup.ts';
 import { requireRoom } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
@@ -22,6 +23,7 @@ import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';
 import { userName } from '../user-name.ts';
 import { findWritable, repositoryUrl } from '../writable.ts';
+import { openFile } from './download.ts';
 
 /** Text up to this size travels in the commit itself. */
 const maxSmallBytes = MiB;
@@ -60,11 +62,10 @@ async function preupload(call: HubCall): Promise<Reply> {
 }
 
 async function storedGitIgnore(call: HubCall, repository: Repository, head: Commit): Promise<string | undefined> {
-  const { store, name, options } = call.bucket;
   const key = `${revisionPrefix(repository, head.id)}.gitignore`;
   const file = fileAt(head, '.gitignore');
   if (file === undefined || file.size > maxSmallBytes || !(await call.may('s3:GetObject', key))) return undefined;
-  const reader = await orMissing(store.get(name, key, options));
+  const reader = await openFile(call, { key, file });
   return reader && (await readBytes(reader.buffers, maxSmallBytes, key)).toString();
 }
 

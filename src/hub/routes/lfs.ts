@@ -16,7 +16,7 @@ import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import {
-  findContent,
+  findContents,
   headersWithHash,
   incomingKey,
   type LargeFile,
@@ -57,9 +57,11 @@ async function batch(call: HubCall): Promise<Reply> {
   const mayUseParts = transfers.includes('multipart');
   if (objects.reduce((sum, each) => sum + partsOf(each.size).count, 0) > maxPartsPerBatch)
     throw hubError('TooLarge', 'These files are too large for one request. Upload fewer files at a time');
-  const answers = await mapBounded(objects, 16, async (object) => {
-    const file = { sha256: object.oid, size: object.size };
-    if ((await findContent(call, repository, file)) !== undefined) return object;
+  const files = objects.map(({ oid, size }) => ({ sha256: oid, size }));
+  const contents = await findContents(call, repository, files);
+  const answers = await mapBounded(files, 16, async (file, at) => {
+    const object = { oid: file.sha256, size: file.size };
+    if (contents[at] !== undefined) return object;
     return {
       ...object,
       authenticated: true,
@@ -126,7 +128,7 @@ async function completeFile(call: HubCall): Promise<Reply> {
         await store.abortUpload(upload, options);
         throw wrongContent(file);
       }
-      const isRepeated = isCopysetError(error, 'not_found') && (await findContent(call, repository, file));
+      const isRepeated = isCopysetError(error, 'not_found') && (await findContents(call, repository, [file]))[0];
       if (!isRepeated) throw error;
     }
     return {};

@@ -14,6 +14,8 @@ import { repositoryEntry } from './metadata.ts';
 const maxRepositories = 100;
 /** One request looks at this many folders. */
 const maxExamined = 20_000;
+/** One request spends about a second on policies at most. */
+const maxSteps = 250_000_000;
 const maxWords = 32;
 
 /** These filters need the contents of model cards. A list that ignored them would be wrong. */
@@ -31,11 +33,18 @@ async function listRepositories(call: HubCall): Promise<Reply> {
   const entries: object[] = [];
   for await (const place of candidates(call)) {
     const entry = words.every((word) => place.id.toLowerCase().includes(word)) && (await describe(call, place));
-    const isCostly = call.bucket.documentBytes > maxDocumentBytes;
+    // Without a budget, every repository would look forbidden, and the list would be wrong.
+    call.steps.spend(0);
+    const isCostly = call.bucket.documentBytes > maxDocumentBytes || call.steps.spent > maxSteps / 2;
     if (entry && (entries.push(entry) === limit || isCostly))
       return pageReply(call, entries, { query: { cursor: repositoryPrefix(place) } });
     if (call.bucket.documentBytes > 2 * maxDocumentBytes)
       throw hubError('BadRequest', 'The search has passed too many damaged repositories; name an `author`');
+    if (call.steps.spent > maxSteps)
+      throw hubError(
+        'BadRequest',
+        'The search has passed too many repositories that you may not see; name an `author`',
+      );
   }
   return pageReply(call, entries, undefined);
 }

@@ -63,6 +63,6 @@ export async function* assemble(session: XetSession, file: ShardFile): AsyncGene
   if (filled > 0) yield { bytes: batch.subarray(0, filled), release: () => undefined };
 }
 
-export function nextTurn(): Promise<void> {
+function nextTurn(): Promise<void> {
   return new Promise(afterTurn);
 }

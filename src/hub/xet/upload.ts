@@ -10,7 +10,7 @@
  * 4. The client commits the files by their SHA-256, as it does after an LFS upload.
  */
 import { MemoryBudget } from '../../base/async/memory-budget.ts';
-import { eachBounded, mapBounded } from '../../base/async/promises.ts';
+import { eachBounded } from '../../base/async/promises.ts';
 import type { Clock } from '../../base/clock.ts';
 import { throwIfBug } from '../../base/errors.ts';
 import { newId, parseId } from '../../base/ids.ts';
@@ -19,13 +19,13 @@ import type { Reply } from '../../s3/operation.ts';
 import { charged } from '../../s3/transfer-memory.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
-import { findContent, storeIncoming } from '../incoming.ts';
+import { findContents, storeIncoming } from '../incoming.ts';
 import { isQuotaError } from '../quota.ts';
 import { jsonReply } from '../replies.ts';
 import type { HubCall, Route } from '../route.ts';
 import { slowJsonReply } from '../slow-reply.ts';
 import { findWritable } from '../writable.ts';
-import { assemble, checkExpansion, nextTurn } from './assemble.ts';
+import { assemble, checkExpansion } from './assemble.ts';
 import { XetSession } from './session.ts';
 import { maxShardBytes, readShard, type Shard, type ShardFile } from './shard.ts';
 import { eventsReply, type Progress } from './shard-reply.ts';
@@ -104,11 +104,7 @@ async function giveUp(session: XetSession, error: unknown): Promise<never> {
 }
 
 async function findMissing(call: HubCall, { repository }: Upload, files: readonly ShardFile[]): Promise<ShardFile[]> {
-  const found = await mapBounded(files, filesAtOnce, async (file) => {
-    // A local catalog answers without I/O, so other requests would not get a turn.
-    await nextTurn();
-    return await findContent(call, repository, file);
-  });
+  const found = await findContents(call, repository, files);
   return files.filter((_, at) => found[at] === undefined);
 }
 

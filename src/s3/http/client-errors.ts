@@ -3,9 +3,11 @@
  * earlier requests and closes the connection.
  */
 import type { Socket } from 'node:net';
+import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { RequestId } from '../../base/ids.ts';
-import { type S3Failure, s3Error, toFailure } from '../errors.ts';
+import { s3Error, toFailure } from '../errors.ts';
+import type { S3Limits } from '../limits.ts';
 import { writeErrorXml } from '../xml.ts';
 import type { S3Log } from './request-record.ts';
 
@@ -40,9 +42,17 @@ function reason(error: ParserError): string {
 
 type RefusalContext = { readonly requestId: RequestId; readonly log: S3Log };
 
-export function refuse(socket: Socket, error: CopysetError, context: RefusalContext): void {
-  recordRefusal(error, { ...context, remoteAddress: socket.remoteAddress ?? '' });
-  sendFinalError(socket, toFailure(error), context.requestId);
+type ServerParts = {
+  readonly clock: Clock;
+  readonly limits: Pick<S3Limits, 'lingerMs'>;
+  readonly log: S3Log;
+  readonly newRequestId: () => RequestId;
+};
+
+export function refuse(socket: Socket, error: CopysetError, server: ServerParts): void {
+  const requestId = server.newRequestId();
+  recordRefusal(error, { requestId, log: server.log, remoteAddress: socket.remoteAddress ?? '' });
+  sendFinalError(socket, error, { ...server, requestId });
 }
 
 /** Logs and counts a refusal that belongs to no request. */
@@ -56,8 +66,16 @@ export function recordRefusal(
   log({ ...nothing, ...unread, requestId, remoteAddress, status, code, error });
 }
 
-/** Sends the response and closes the connection. */
-function sendFinalError(socket: Socket, { status, code, message }: S3Failure, requestId: string): void {
+/**
+ * Sends the response, and closes the connection when the client has done so, or after `lingerMs`. Closing it at once
+ * would reset it if the client is still sending. nginx would then miss the response, and count a failure of this node.
+ */
+export function sendFinalError(
+  socket: Socket,
+  error: CopysetError,
+  { clock, limits, requestId }: Pick<ServerParts, 'clock' | 'limits'> & { readonly requestId: RequestId },
+): void {
+  const { status, code, message } = toFailure(error);
   if (!socket.writable) {
     socket.destroy();
     return;
@@ -70,5 +88,7 @@ function sendFinalError(socket: Socket, { status, code, message }: S3Failure, re
     'content-type: application/xml',
     `content-length: ${Buffer.byteLength(body)}`,
   ];
-  socket.end([...head, '', body].join('\r\n'), () => socket.destroy());
+  const cancel = clock.timer(limits.lingerMs, () => socket.destroy());
+  socket.once('close', cancel).on('error', () => undefined); // A 'close' event follows every error.
+  socket.end([...head, '', body].join('\r\n'));
 }

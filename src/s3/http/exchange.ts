@@ -25,7 +25,7 @@ import { declaration } from '../xml.ts';
 import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
-import type { LoadLimiter } from './load-limiter.ts';
+import { type LoadLimiter, refuseAsOverloaded } from './load-limiter.ts';
 import type { Outcome } from './request-record.ts';
 import { checkForwardedHead, checkFraming, originForm } from './request-syntax.ts';
 import { bodyBytes, sendBuffers, sendStream, withoutDeclaration } from './send-body.ts';
@@ -293,11 +293,23 @@ export class Exchange {
     const isLate = transport.hasBegun || transport.signal.aborted;
     try {
       if (isLate) transport.cut();
-      else await this.#send(reply);
-      if (!isLate) outcome.status = reply.status;
+      else outcome.status = await this.#sendError(reply);
     } catch {
       // The client has disconnected. The original error is the one that is logged.
       transport.cut();
+    }
+  }
+
+  /** Resolves with the status that was sent. A long error needs memory, and the refusal of that must get through. */
+  async #sendError(reply: Reply): Promise<number> {
+    try {
+      await this.#send(reply);
+      return reply.status;
+    } catch (error) {
+      if (this.#transport.hasBegun || !isCopysetError(error, 'busy')) throw error;
+      const refusal = this.#errorReply(error);
+      await this.#send(refusal, false);
+      return refusal.status;
     }
   }
 
@@ -309,31 +321,27 @@ export class Exchange {
   }
 
   /** Sends the reply. Returns undefined instead of a promise if everything was sent without waiting. */
-  #send(reply: Reply): Promise<void> | undefined {
+  #send(reply: Reply, isCounted = true): Promise<void> | undefined {
     const sending =
       reply.body.kind === 'buffers'
         ? sendBuffers(this.#transport, reply.body, () => this.#begin(reply))
-        : this.#sendWhole(reply);
+        : this.#sendWhole(reply, isCounted);
     return sending === undefined ? this.#transport.end() : sending.then(() => this.#transport.end());
   }
 
-  #sendWhole(reply: Reply): Promise<void> | undefined {
+  #sendWhole(reply: Reply, isCounted: boolean): Promise<void> | undefined {
     if (reply.body.kind === 'stream') return sendStream(this.#transport, reply.body.buffers, () => this.#begin(reply));
     const bytes = reply.body.kind === 'bytes' && this.#head.method !== 'HEAD' ? reply.body.bytes : undefined;
     // The reply to a write counts too. If it is refused, the client repeats the request as after a lost reply.
     const isLarge = bytes !== undefined && bytes.byteLength > uncountedBytes;
-    if (isLarge && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
+    if (isCounted && isLarge && this.requester !== undefined) return this.#sendCounted(reply, bytes, this.requester);
     this.#begin(reply);
     return bytes && this.#transport.send(bytes);
   }
 
   async #sendCounted(reply: Reply, bytes: Uint8Array, requester: Requester): Promise<void> {
-    const { signal } = this.#transport;
-    using _held = await this.#context.s3Api.holdResponse(bytes.byteLength, {
-      requester,
-      signal,
-      link: this.#transport,
-    });
+    const transfer = { requester, signal: this.#transport.signal, link: this.#transport };
+    using _held = await this.#context.s3Api.holdResponse(bytes.byteLength, transfer);
     this.#begin(reply);
     await this.#transport.send(bytes);
   }
@@ -388,13 +396,4 @@ export class Exchange {
       firstByteMs: this.#firstByteMs,
     });
   }
-}
-
-/**
- * Throws `busy`, but first lets the server read a body that arrived with the head, so that the connection can be
- * reused.
- */
-async function refuseAsOverloaded(): Promise<never> {
-  await Promise.resolve();
-  throw new CopysetError('busy', 'the server has more requests than it can process in time');
 }

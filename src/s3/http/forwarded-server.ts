@@ -52,6 +52,7 @@ class ForwardedTransport implements Transport {
   sentBytes = 0;
   readonly #body: AsyncIterable<PooledBuffer>;
   readonly #call: LinkedAbort;
+  readonly #interrupted = new AbortController();
 
   constructor(
     { method, target, headers, site, domains, clientAddress, isSecure, edge }: ForwardedRequest,
@@ -70,7 +71,8 @@ class ForwardedTransport implements Transport {
   async *readBody(): AsyncGenerator<PooledBuffer> {
     const buffers = this.#body[Symbol.asyncIterator]();
     for (;;) {
-      const next = await this.clientWait.during(raceAbort(buffers.next(), this.signal));
+      const arrival = raceAbort(raceAbort(buffers.next(), this.signal), this.#interrupted.signal);
+      const next = await this.clientWait.during(arrival);
       if (next.done === true) return;
       this.receivedBytes += next.value.bytes.byteLength;
       yield next.value;
@@ -91,6 +93,11 @@ class ForwardedTransport implements Transport {
 
   end(): undefined {
     this.replyBody.end();
+  }
+
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#interrupted.abort(reason);
   }
 
   cut(): void {

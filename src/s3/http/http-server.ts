@@ -52,6 +52,8 @@ export type HttpConnection = ConnectionUse & {
   /** Resolves when the connection has no running request. Calling `cut` ensures that this happens. */
   readonly finished: Promise<void>;
   cut(reason: CopysetError): void;
+  /** Like `cut`, but if no response has begun, the client gets this error and a moment to read it. */
+  evict(reason: CopysetError, requestId: RequestId): void;
 };
 
 export type HttpServerOptions = {
@@ -76,10 +78,15 @@ export type HttpServerOptions = {
 
 type ListenerParts = Pick<HttpServerOptions, 'clock' | 'limits' | 'log' | 'newRequestId'> & { readonly server: Server };
 
+/** Evicted connections that are still open can exceed the limit by this fraction. */
+const evictedFraction = 1 / 16;
+
 /** Starts, drains and aborts a server, and limits its connections. Both HTTP servers use it. */
 export class Listener<C extends HttpConnection = HttpConnection> implements HttpServer {
   /** The open connections. A server registers a connection with `add`, and deletes it from this set when it closes. */
   readonly connections = new Set<C>();
+  /** The latest connections that were evicted, oldest first. They may still be open. */
+  readonly #evicted: C[] = [];
   readonly #parts: ListenerParts;
   #address: HttpServer['address'] | undefined;
   #closed: Promise<void> | undefined;
@@ -106,11 +113,15 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
         `all ${limits.maxConnections} connections are in use, so some were closed`,
       );
       const victims = chooseConnectionsToClose([...this.connections]);
+      const requestId = newRequestId();
       for (const victim of victims) {
         this.connections.delete(victim);
-        victim.cut(error);
+        this.#evicted.push(victim);
+        victim.evict(error, requestId);
       }
-      recordRefusal(error, { remoteAddress: victims[0]?.address ?? '', requestId: newRequestId(), log });
+      while (this.#evicted.length > Math.ceil(limits.maxConnections * evictedFraction))
+        this.#evicted.shift()?.cut(error);
+      recordRefusal(error, { remoteAddress: victims[0]?.address ?? '', requestId, log });
     }
     this.connections.add(connection);
   }
@@ -138,6 +149,7 @@ export class Listener<C extends HttpConnection = HttpConnection> implements Http
 
   async #close(): Promise<void> {
     this.#closed ??= new Promise((resolve) => this.#parts.server.close(() => resolve()));
+    for (const connection of this.#evicted.splice(0)) connection.cut(stopping());
     const connections = [...this.connections];
     for (const connection of connections) if (!connection.isBusy) connection.cut(stopping());
     await this.#closed;

@@ -6,6 +6,7 @@
  * An access key that has less than its fair share of the requests in progress is served even under overload, so that
  * the key that causes the overload cannot stop the others.
  */
+import { CopysetError } from '../../base/errors.ts';
 
 type WorkOptions = {
   /** This many concurrent requests are always accepted, because the achievable throughput is not known in advance. */
@@ -94,4 +95,13 @@ export class LoadLimiter {
     this.#done = 0;
     this.#windowSinceMs = nowMs;
   }
+}
+
+/**
+ * Throws `busy`, but first lets the server read a body that arrived with the head, so that the connection can be
+ * reused.
+ */
+export async function refuseAsOverloaded(): Promise<never> {
+  await Promise.resolve();
+  throw new CopysetError('busy', 'the server has more requests than it can process in time');
 }

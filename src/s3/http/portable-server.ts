@@ -2,9 +2,11 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import { createServer as createHttpsServer, Server as HttpsServer } from 'node:https';
 import type { Socket } from 'node:net';
+import { TLSSocket } from 'node:tls';
 import type { CopysetError } from '../../base/errors.ts';
+import type { RequestId } from '../../base/ids.ts';
 import { http } from '../../base/node-http.ts';
-import { bodyFailure, headFailure, type ParserError, refuse, tunnelFailure } from './client-errors.ts';
+import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from './client-errors.ts';
 import { Exchange, type ExchangeContext } from './exchange.ts';
 import { HttpDate } from './http-date.ts';
 import {
@@ -77,7 +79,7 @@ class PortableHttpServer {
     server.on('request', (request, response) => this.#start(request, response, false));
     server.on('checkContinue', (request, response) => this.#start(request, response, true));
     server.on('checkExpectation', (request, response) => this.#start(request, response, false));
-    server.on('connect', (_, socket) => this.#refuse(socket as Socket, tunnelFailure()));
+    server.on('connect', (_, socket) => this.#refuse(socket.resume() as Socket, tunnelFailure()));
     server.prependListener('connection', (socket: Socket) => this.#accept(socket));
     server.prependListener(tls === undefined ? 'connection' : 'secureConnection', (socket) => this.#beginHttp(socket));
     server.on('clientError', (error: ParserError, socket) => {
@@ -88,7 +90,7 @@ class PortableHttpServer {
   }
 
   #refuse(socket: Socket, error: CopysetError): void {
-    refuse(socket, error, { requestId: this.#options.newRequestId(), log: this.#options.log });
+    refuse(socket, error, this.#options);
   }
 
   /**
@@ -212,6 +214,19 @@ class PortableConnection implements HttpConnection {
     this.socket.destroy();
   }
 
+  evict(reason: CopysetError, requestId: RequestId): void {
+    const isInHandshake = this.#context.tls !== undefined && !(this.socket instanceof TLSSocket);
+    if (isInHandshake || this.#transports[0]?.hasBegun === true) this.cut(reason);
+    else if (!this.socket.writableEnded) {
+      [this.#isOver, this.#isMalformed] = [true, true]; // Further input gets no response.
+      sendFinalError(this.socket, reason, { ...this.#context, requestId });
+      for (const transport of this.#transports) {
+        transport.abort(reason);
+        transport.failBody(reason);
+      }
+    }
+  }
+
   /**
    * Called when no byte was sent or received for `idleTimeoutMs`. The timeout restarts if the server caused the delay.
    */
@@ -219,7 +234,7 @@ class PortableConnection implements HttpConnection {
     const [current] = this.#transports;
     const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
     if (isServerSlow) this.socket.setTimeout(idleTimeoutMs);
-    else if (current?.canRefuse) current.failBody(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
+    else if (current?.canRefuse) current.interrupt(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
     else this.socket.destroy();
   }
 

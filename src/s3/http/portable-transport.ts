@@ -31,6 +31,7 @@ export class PortableTransport implements Transport {
   readonly #gone = new AbortController();
   readonly #cut = new AbortController();
   #proceeded = false;
+  #isBroken = false;
 
   constructor(request: IncomingMessage, response: ServerResponse, options: PortableOptions) {
     const { method = '', url: target = '', rawHeaders } = request;
@@ -70,7 +71,13 @@ export class PortableTransport implements Transport {
 
   /** Ends the body with an error. */
   failBody(reason: CopysetError): void {
+    this.#isBroken = true;
     this.#cut.abort(reason);
+  }
+
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#cut.abort(reason);
   }
 
   /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
@@ -130,7 +137,8 @@ export class PortableTransport implements Transport {
   }
 
   cut(): void {
-    this.#response.destroy();
+    // The connection may have sent a final error in place of this response, and then closes itself.
+    if (!this.#request.socket.writableEnded) this.#response.destroy();
   }
 
   #onClose(resolve: () => void): void {
@@ -149,7 +157,7 @@ export class PortableTransport implements Transport {
    */
   async #linger(): Promise<void> {
     const { clock, limits } = this.#options;
-    if (this.awaitsContinue || this.#cut.signal.aborted) return;
+    if (this.awaitsContinue || this.#isBroken) return;
     const { promise: ended, resolve } = Promise.withResolvers<void>();
     this.#request.once('close', resolve).once('end', resolve).resume();
     await settlesWithin(ended, limits.lingerMs, { clock });

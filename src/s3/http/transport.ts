@@ -58,7 +58,15 @@ export type Transport = {
    * can receive the response.
    */
   end(): Promise<void> | undefined;
-  /** Closes the connection immediately, so that the response does not look complete. */
+  /**
+   * Gives up on a client for which the server waits. The body fails with `reason`, so the client gets an error
+   * response. If the response has begun, the connection is closed instead.
+   */
+  interrupt(reason: CopysetError): void;
+  /**
+   * Closes the connection immediately, so that the response does not look complete. Before a response has begun, nginx
+   * counts this as a failure of the node, so a client must not be able to cause it then.
+   */
   cut(): void;
 };
 

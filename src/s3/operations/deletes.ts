@@ -75,6 +75,7 @@ const deleteObjects = {
     }
     let failure: CopysetError | undefined;
     const outcomes = await mapBounded(objects, hasStandby ? maxParallelWithStandby : maxParallel, async (object) => {
+      await call.steps?.pause();
       if (failure !== undefined) return [];
       const outcome = await deleteOne(call, object);
       if (endsRequest(outcome.error)) failure ??= outcome.error;

@@ -1,7 +1,9 @@
 /** The operations of STS: AssumeRole, AssumeRoleWithWebIdentity and GetCallerIdentity. */
+
 import { hash } from 'node:crypto';
 import { type FoundRole, findRole, type Identity, type Role, rootArn, type Session } from '../../access/credentials.ts';
 import { mayAssumeRoles } from '../../access/decide.ts';
+import { StepBudget } from '../../access/step-budget.ts';
 import { type Grant, issueTemporaryCredentials } from '../../access/temporary-credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { isCopysetError } from '../../base/errors.ts';
@@ -84,7 +86,8 @@ export class TokenService {
         'Temporary credentials cannot assume a role, because that would extend their life',
       );
     const { clock, accountId } = this.#options;
-    const context = contextOf({ ...signed, client: request.client, nowMs: clock.wallMs(), accountId: accountId() }, {});
+    const circumstances = { client: request.client, nowMs: clock.wallMs(), accountId: accountId() };
+    const context = contextOf({ ...signed, ...circumstances, steps: new StepBudget() }, {});
     if (!mayAssumeRoles(signed.identity, context))
       throw stsError('AccessDenied', `The policy of access key ${accessKeyId} or of a parent denies sts:AssumeRole`);
     const found = await findRole(this.#options.credentials, asked.name, { signal: request.signal });

@@ -67,12 +67,31 @@ const connections = (start: StartS3Api) =>
       expect(s3Api.records[0]).toMatchObject({ status: 503, code: 'SlowDown', remoteAddress: '127.0.0.1' });
     });
 
+    test('are not reset while the body of a malformed request is still arriving', async () => {
+      await using s3Api = await start({ limits: { lingerMs: 600_000 } });
+      const connection = await s3Api.connect();
+      connection.pause();
+      connection.send('PUT /bucket/key HTTP/1.1\r\nno(name: a\r\n\r\n');
+      await expect.poll(() => s3Api.records.length).toBe(1);
+      // After a reset, one of these writes would fail, and the response would be lost.
+      for (let at = 0; at < 3; at++) {
+        connection.send(Buffer.alloc(64 * KiB));
+        await s3Api.get('/');
+      }
+      expect(connection.isClosed).toBe(false);
+      connection.resume();
+      expect((await connection.receive()).status).toBe(400);
+    });
+
     test('that one key keeps busy make room for another key', async () => {
       await using s3Api = await start({ limits: { maxConnections: 8 } });
       const stalled = await times(8, (at) => begin(s3Api, requestWithLength('PUT', `/bucket/${at}`, 1)));
       await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(8);
       expect((await s3Api.ask({ method: 'GET', target: '/', key: await anotherKey(s3Api) })).status).toBe(200);
       await expect.poll(() => closedAmong(stalled)).toBe(1);
+      // nginx would count a close without a response as a failure of the node.
+      expect((await stalled.find(({ isClosed }) => isClosed)?.receive())?.status).toBe(503);
+      await expect.poll(() => s3Api.storage.context.memory.inUse).toBe(7);
     });
   });
 
@@ -104,6 +123,18 @@ const announcements = (start: StartS3Api) =>
       for (let round = 0; round < 3; round++) expect((await s3Api.post('/bucket?delete', body)).status).toBe(200);
       // Silent clients hold nothing, so there was no reason to end their requests.
       if (sentBytes === 0) expect(s3Api.records.filter(({ status }) => status !== 200)).toEqual([]);
+    });
+
+    test('gets an error response when it must give its memory to another key', async () => {
+      await using s3Api = await start({ limits: { maxDocumentBytes: MiB, heldDocumentBytes: MiB, lingerMs: 10 } });
+      const key = await anotherKey(s3Api);
+      const stalled = await begin(s3Api, { ...requestWithLength('POST', '/bucket?delete', MiB), key });
+      stalled.send(Buffer.alloc(MiB - 1, ' '));
+      const answer = stalled.receive();
+      const body = `<Delete><Object><Key>a</Key></Object></Delete>${' '.repeat(900 * KiB)}`;
+      do expect((await s3Api.post('/bucket?delete', body)).status).toBe(200);
+      while (!(await settlesWithin(answer, 50, { clock: systemClock })));
+      expect((await answer).body.toString()).toContain('SlowDown');
     });
 
     test('does not block uploads together with other keys', async () => {

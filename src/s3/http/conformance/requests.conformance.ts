@@ -195,7 +195,7 @@ const clientsThatStop = (startTestS3Api: StartS3Api) =>
     });
 
     test('in the middle of a body are disconnected, and nothing is stored', async () => {
-      await using s3Api = await startTestS3Api({ limits: { idleTimeoutMs: 100 } });
+      await using s3Api = await startTestS3Api({ limits: { idleTimeoutMs: 100, lingerMs: 10 } });
       const connection = await sendHead(s3Api, putHello);
       connection.send('hel');
       await connection.closed();

@@ -1,106 +1,21 @@
-/**
- * The `fast` HTTP server. It uses raw sockets that share a read buffer, parses heads with llhttp and usually sends a
- * response with one write. It behaves like the portable server but needs much less CPU time.
- */
-import { createServer, type Server, Socket } from 'node:net';
-import { startTogether } from '../../../base/async/gather.ts';
+/** One connection of the `fast` HTTP server. */
+import { Socket } from 'node:net';
 import { CopysetError } from '../../../base/errors.ts';
-import { libc, pageBytes } from '../../../base/libc.ts';
-import { type SocketHandle, takeHandle } from '../../../base/socket-handle.ts';
+import type { RequestId } from '../../../base/ids.ts';
+import { libc } from '../../../base/libc.ts';
+import type { SocketHandle } from '../../../base/socket-handle.ts';
 import type { PooledBuffer } from '../../../object/store.ts';
-import { bodyFailure, headFailure, type ParserError, refuse, tunnelFailure } from '../client-errors.ts';
+import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
 import { Exchange, type ExchangeContext } from '../exchange.ts';
-import { HttpDate } from '../http-date.ts';
-import { type HttpConnection, type HttpServer, type HttpServerOptions, Listener } from '../http-server.ts';
-import { LoadLimiter } from '../load-limiter.ts';
+import type { HttpConnection } from '../http-server.ts';
 import { tooSlow } from '../transport.ts';
-import { BufferPool, type FillingBuffer } from './buffer-pool.ts';
+import type { BufferPool, FillingBuffer } from './buffer-pool.ts';
 import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
 import { type ConnectionContext, FastTransport } from './transport.ts';
-import { FileSender, WriteBuffer, Writer } from './writer.ts';
-
-const readBytes = 64 * 1024;
-/** A pooled buffer has one extra page, because the first block starts at an offset within its page. */
-const bufferBytes = 256 * 1024 + pageBytes;
-const maxBetweenChecksMs = 1_000;
-const trimEveryMs = 2_000;
-/** This is far fewer than the load limiter always accepts, so a burst of quick requests does not look like overload. */
-const maxStartedTogether = 16;
-
-export async function startFastHttpServer(llhttp: Llhttp, options: HttpServerOptions): Promise<HttpServer> {
-  const { listener } = new FastHttpServer(llhttp, options);
-  await listener.listen(options.listen);
-  return listener;
-}
-
-class FastHttpServer {
-  readonly listener: Listener<FastConnection>;
-  readonly #shared: SharedState;
-  readonly #stopped = new AbortController();
-  #isChecking = false;
-
-  constructor(llhttp: Llhttp, options: HttpServerOptions) {
-    const { clock } = options;
-    this.listener = new Listener({ ...options, server: this.#createServer() });
-    this.#shared = {
-      context: {
-        ...options,
-        date: new HttpDate(clock),
-        work: new LoadLimiter(options.limits),
-        isDraining: () => this.listener.isDraining,
-      },
-      llhttp,
-      readBuffer: Buffer.allocUnsafeSlow(readBytes),
-      buffers: new BufferPool({
-        bufferBytes,
-        maxFreeBytes: options.limits.keptBufferBytes,
-        isShared: options.sharesBodies,
-      }),
-      writeBuffer: new WriteBuffer(),
-      gatherRequests: startTogether(maxStartedTogether),
-      onClose: (connection) => {
-        this.listener.connections.delete(connection);
-        this.#stopIfDrained();
-      },
-    };
-  }
-
-  #createServer(): Server {
-    const server = createServer({ pauseOnConnect: true, allowHalfOpen: true, noDelay: true });
-    return server.on('connection', (accepted) => this.#accept(accepted)).on('close', () => this.#stopIfDrained());
-  }
-
-  /** Cancels the timer of `#check`, which would otherwise keep the process alive after the server has stopped. */
-  #stopIfDrained(): void {
-    if (this.listener.isDraining && this.listener.connections.size === 0) this.#stopped.abort();
-  }
-
-  #accept(accepted: Socket): void {
-    this.listener.add(new FastConnection(this.#shared, takeHandle(accepted)));
-    if (!this.#isChecking) void this.#check();
-  }
-
-  /** Checks the timeouts of all connections with a single timer, until no connection is left. */
-  async #check(): Promise<void> {
-    const { clock, limits } = this.#shared.context;
-    const { headTimeoutMs, keepAliveTimeoutMs, idleTimeoutMs } = limits;
-    const everyMs = Math.min(maxBetweenChecksMs, headTimeoutMs / 4, keepAliveTimeoutMs / 4, idleTimeoutMs / 4);
-    this.#isChecking = true;
-    let trimmedAtMs = clock.monotonicMs();
-    while (this.listener.connections.size > 0 && !this.#stopped.signal.aborted) {
-      await clock.sleep(everyMs, this.#stopped).catch(() => undefined); // Only the signal rejects.
-      const nowMs = clock.monotonicMs();
-      for (const connection of this.listener.connections) connection.check(nowMs);
-      if (nowMs - trimmedAtMs < trimEveryMs) continue;
-      trimmedAtMs = nowMs;
-      this.#shared.buffers.trim();
-    }
-    this.#isChecking = false;
-  }
-}
+import { FileSender, type WriteBuffer, Writer } from './writer.ts';
 
 /** The state that all connections of the server have in common. */
-type SharedState = {
+export type SharedState = {
   readonly context: ExchangeContext;
   readonly llhttp: Llhttp;
   /** All connections read heads and small bodies into this buffer, and process or copy them before the next read. */
@@ -127,7 +42,7 @@ const copiedBodyBytes = 4 * 2 ** 20;
  *
  *   head -> (body) -> response -> head ... -> closed
  */
-class FastConnection implements HttpConnection {
+export class FastConnection implements HttpConnection {
   readonly #shared: SharedState;
   readonly #socket: Socket;
   readonly #parser: RequestParser;
@@ -143,6 +58,8 @@ class FastConnection implements HttpConnection {
   #isPaused = false;
   #hasEnded = false;
   #isOver = false;
+  /** Whether an error was sent in place of the response. `sendFinalError` then closes the socket. */
+  #isEvicted = false;
   #requests = 0;
   /** The start of the current head timeout or keep-alive timeout. */
   sinceMs: number;
@@ -163,7 +80,7 @@ class FastConnection implements HttpConnection {
       writer,
       files: libc && new FileSender({ libc, socket: this.#socket, handle, writer }),
       onReadable: () => this.#resumeReading(),
-      cut: (reason) => this.cut(reason),
+      cut: (reason) => (this.#isEvicted ? undefined : this.cut(reason)),
     };
     this.#listen(limits.idleTimeoutMs);
   }
@@ -188,6 +105,15 @@ class FastConnection implements HttpConnection {
     this.#isOver = true;
     this.#abort(reason);
     this.#socket.destroy();
+  }
+
+  evict(reason: CopysetError, requestId: RequestId): void {
+    if (this.#current?.hasBegun === true) this.cut(reason);
+    else if (!this.#socket.writableEnded) {
+      [this.#isOver, this.#isEvicted] = [true, true];
+      sendFinalError(this.#socket, reason, { ...this.#shared.context, requestId });
+      this.#abort(reason);
+    }
   }
 
   /** Called regularly. Closes the connection if the client exceeds the head, keep-alive or write timeout. */
@@ -239,7 +165,7 @@ class FastConnection implements HttpConnection {
     const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
     const wasActive = this.#shared.context.clock.monotonicMs() - this.sinceMs < idleTimeoutMs / 2;
     if (isServerSlow || wasActive) this.#socket.setTimeout(idleTimeoutMs);
-    else if (current?.canRefuse) current.failBody(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
+    else if (current?.canRefuse) current.interrupt(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
     else this.#socket.destroy();
   }
 
@@ -386,14 +312,13 @@ class FastConnection implements HttpConnection {
   }
 
   #refuse(error: CopysetError): void {
-    const { newRequestId, log } = this.#shared.context;
     this.#isOver = true;
-    refuse(this.#socket, error, { requestId: newRequestId(), log });
+    refuse(this.#socket, error, this.#shared.context);
   }
 
   /** Closes the socket after all pending writes. */
   #close(): void {
     this.#isOver = true;
-    this.#socket.destroySoon();
+    if (!this.#isEvicted) this.#socket.destroySoon();
   }
 }

@@ -143,6 +143,11 @@ export class FastTransport implements Transport {
     this.#onArrived?.();
   }
 
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#body.fail(reason);
+  }
+
   readBody(): BodySource {
     if (!this.head.hasBody) this.#proceed();
     return this;
@@ -195,6 +200,7 @@ export class FastTransport implements Transport {
   }
 
   end(): Promise<void> | undefined {
+    throwIfAborted(this.signal);
     const pending = this.#write('', this.#isChunked ? lastChunk : nothing);
     return pending === undefined && !this.isArriving ? undefined : this.#end(pending);
   }
