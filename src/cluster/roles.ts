@@ -12,15 +12,20 @@ export function areCutOff(left: NodeState, right: NodeState): boolean {
 }
 
 /**
- * The live node that is cut off from the fewest others, and among those the one with the lowest number. A node with a
- * wrong clock comes last.
+ * The live node that is cut off from the fewest others, and among those the one with the lowest number. If that node
+ * has a wrong clock, the next one that compares clocks takes its place. A node of an earlier release cannot, because it
+ * still takes the first choice for the coordinator.
  */
 export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefined {
   const live = nodes.filter(({ isLive }) => isLive).toSorted(byNumber);
-  const flaws = live.map((node) =>
-    node.heartbeat.hasWrongClock === true ? live.length : live.filter((other) => areCutOff(node, other)).length,
-  );
-  return live[flaws.indexOf(Math.min(...flaws))];
+  const bestOf = (candidates: readonly NodeState[]) => {
+    const brokenLinks = candidates.map((node) => live.filter((other) => areCutOff(node, other)).length);
+    return candidates[brokenLinks.indexOf(Math.min(...brokenLinks))];
+  };
+  const first = bestOf(live);
+  if (first?.heartbeat.hasWrongClock !== true) return first;
+  const isRight = ({ heartbeat }: NodeState) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true;
+  return bestOf(live.filter(isRight)) ?? first;
 }
 
 /**
