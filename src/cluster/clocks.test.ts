@@ -39,3 +39,11 @@ test('a node notices a step of its clock at once, and ignores heartbeats from be
   time.errorMs = 6 * minuteMs;
   expect([clocks.vote.isWrong, clocks.skewMsOf('a'), clocks.skewMsOf('b')]).toEqual([true, 6 * minuteMs, 0]);
 });
+
+test('the first upgraded node does not speak for the nodes that report no time', () => {
+  const clocks = new NodeClocks('a', systemClock);
+  clocks.observe([]);
+  expect(clocks.vote.isMajority).toBe(true);
+  clocks.observe(['b', 'c'].map((name) => ({ name, isLive: true, heartbeat: {}, entries: {} }) as NodeState));
+  expect(clocks.vote).toMatchObject({ isWrong: false, agreeing: 1, isMajority: false });
+});

@@ -57,18 +57,19 @@ export class NodeClocks {
     [this.#name, this.#clock] = [name, clock];
   }
 
-  /** Call this with the nodes as they were just read. Nodes of releases that report no time are left out. */
+  /** Call this with the nodes as they were just read. Nodes of releases that report no time have no vote. */
   observe(nodes: readonly NodeState[]): void {
     const nowMs = this.#clock.monotonicMs();
     const hasGap = nowMs - this.#observedMs > maxGapMs;
     this.#observedMs = nowMs;
-    const others = nodes.filter(({ name, heartbeat }) => name !== this.#name && heartbeat.wallMs !== undefined);
+    const others = nodes.filter(({ name }) => name !== this.#name);
     const read = ({ name, heartbeat: { wallMs = 0 }, entries }: NodeState): [string, Reading] => {
       const [last, revision] = [this.#readings.get(name), entries.heartbeat?.revision];
       if (last !== undefined && (last.revision === revision || hasGap)) return [name, { ...last, revision }];
       return [name, { offsetMs: wallMs - nowMs, revision, isRenewed: last !== undefined }];
     };
-    this.#readings = new Map(others.filter(({ isLive }) => isLive).map(read));
+    const voters = others.filter(({ isLive, heartbeat }) => isLive && heartbeat.wallMs !== undefined);
+    this.#readings = new Map(voters.map(read));
     this.#hasOthers = others.length > 0;
     this.#verdict = undefined;
   }
@@ -102,7 +103,7 @@ export class NodeClocks {
     const offsets = [ownOffsetMs, ...this.#readings.values().map(({ offsetMs }) => offsetMs)];
     const siteOffsetMs = chooseSiteClock(offsets, this.countedMs && this.countedMs() - nowMs);
     const agreeing = offsets.filter((offsetMs) => agree(offsetMs, siteOffsetMs)).length;
-    // A node that runs alone does not speak for those that are down.
+    // A single clock does not speak for nodes that are down or report no time.
     const isMajority = !this.#hasOthers || (agreeing > 1 && 2 * agreeing > offsets.length);
     this.#verdict = { ownOffsetMs, siteOffsetMs, agreeing, isMajority, isWrong: !agree(ownOffsetMs, siteOffsetMs) };
     return this.#verdict;

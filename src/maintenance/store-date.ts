@@ -12,6 +12,7 @@ import { Semaphore } from '../base/async/semaphore.ts';
 import { type Clock, maxNodeSkewMs, withWallClock } from '../base/clock.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { dayMs } from '../base/units.ts';
+import { readNewestMark } from '../catalog/history.ts';
 import { type DateRecord, dateCodec, dateKey } from '../catalog/records/date.ts';
 import { asRead, maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
@@ -62,7 +63,10 @@ export class StoreDate {
   /** Reads the record. Rejects if the catalog does not answer, because no date can be judged without it. */
   static async open(options: StoreDateOptions, call: CallOptions = {}): Promise<StoreDate> {
     const date = new StoreDate(options);
-    await date.#read(call);
+    if ((await date.#read(call)) !== undefined) return date;
+    // Earlier releases kept no record, but they dated the store's last change. Only a new store has no date at all.
+    const mark = await readNewestMark(options.kv, call);
+    if (mark !== undefined) date.#follow({ atMs: mark.atMs, witnesses: 1, confirmations: 0 });
     return date;
   }
 

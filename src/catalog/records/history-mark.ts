@@ -10,7 +10,7 @@ import { defineRecord, optional, type RecordOf, required } from '../codec/record
 const fields = {
   writer: required(1, idField<string>()),
   count: required(2, uintField),
-  /** The time is only shown to operators. */
+  /** The time is shown to operators, and stands in for the record of the date in a store that has none yet. */
   atMs: required(3, uintField),
 };
 
