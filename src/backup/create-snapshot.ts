@@ -27,6 +27,7 @@ import { blocksOf, DamageList, everything, type NeededBlock, Records } from './r
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
+import { type Dates, datesAfter } from './snapshot-dates.ts';
 import { type Source, type Turn, takeTurn } from './turn.ts';
 
 export type CreateOptions = WorkOptions & {
@@ -47,8 +48,9 @@ const cursorName = 'backup';
 const storeKinds = ['bucket', 'accessKey', 'object'] as const;
 const sizeDecoder = versionCodec.only('bytes');
 
-/** A state of the catalog. It has everything that was committed before `atMs`. */
-type Moment = { readonly revision: Revision; readonly incarnation: string; readonly atMs: number };
+/** A state of the catalog. It has everything that was committed before the time of `dates`. */
+type Moment = { readonly revision: Revision; readonly incarnation: string; readonly dates: Dates };
+const undated: Dates = { laterMs: 0, earlierMs: 0 };
 
 /**
  * Resolves with the snapshot, and with the versions whose data the store cannot read; everything else is backed up.
@@ -111,7 +113,7 @@ class Run {
   readonly #progress = { done: 0, total: 0 };
   /** The snapshot to which the records are an increment. */
   #parent: Snapshot | undefined;
-  #moment: Moment = { revision: 0, incarnation: '', atMs: 0 };
+  #moment: Moment = { revision: 0, incarnation: '', dates: undated };
 
   constructor(repository: Repository, source: Source, options: CreateOptions) {
     this.#repository = repository;
@@ -127,15 +129,15 @@ class Run {
     const { revision = 0, incarnation = '' } = last;
     const hasSamePacks = last.packs === this.#repository.packs.digest();
     if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
-    [this.#parent, this.#moment] = [parent, { revision, incarnation, atMs: parent.atMs }];
+    [this.#parent, this.#moment] = [parent, { revision, incarnation, dates: undated }];
     await this.advance();
   }
 
   /** An increment trusts that the repository has everything that its parent needs. */
   async #canBuildOn({ scope, unreadable, increments, baseAtMs, segments }: Snapshot): Promise<boolean> {
-    const { clock, documents } = this.#repository;
+    const { documents } = this.#repository;
     if (scope !== this.#options.scope || unreadable > 0) return false;
-    if (increments >= maxIncrements || clock.wallMs() - baseAtMs > maxBaseAgeMs) return false;
+    if (increments >= maxIncrements || Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
     const stored = await documents.list('catalog', this.#call);
     return segments.every((id) => stored.has(`catalog/${id}`));
   }
@@ -159,7 +161,7 @@ class Run {
         this.records.clear();
         this.#parent = undefined;
         const { incarnation } = await kv.status(this.#call);
-        this.#moment = { revision: await openCursor(kv, reader, this.#call), incarnation, atMs: 0 };
+        this.#moment = { revision: await openCursor(kv, reader, this.#call), incarnation, dates: undated };
         for (const range of ranges) for await (const page of pagesOf(kv, range, this.#call)) this.#apply(page);
       } while (!(await this.#applyChanges()));
     } finally {
@@ -169,8 +171,8 @@ class Run {
 
   /** Resolves with false if the catalog may have lost revisions. */
   async #applyChanges(): Promise<boolean> {
-    const { kv } = this.#source;
-    const atMs = Math.floor(this.#repository.clock.wallMs());
+    const { kv, stamps } = this.#source;
+    const dates = { laterMs: stamps.nowMs(), earlierMs: stamps.passedMs() };
     const { revision: end, incarnation } = await kv.status(this.#call);
     let { revision } = this.#moment;
     if (incarnation !== this.#moment.incarnation || end < revision) return false;
@@ -179,7 +181,7 @@ class Run {
       this.#apply(changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key }))]));
       revision = changes.at(-1)?.revision ?? end;
     }
-    this.#moment = { revision, incarnation, atMs };
+    this.#moment = { revision, incarnation, dates };
     return (await kv.status(this.#call)).incarnation === incarnation;
   }
 
@@ -246,13 +248,12 @@ class Run {
       damage.add(version, names, 'the store cannot read its data');
     const { segments, bytes } = await this.#writeSegments();
     const { revision, incarnation } = this.#moment;
-    // The newest snapshot must sort last, even if the clock was set back.
-    const atMs = Math.max(this.#moment.atMs, (snapshots.at(-1)?.atMs ?? 0) + 1);
+    const dates = datesAfter(snapshots.at(-1), this.#moment.dates);
     const snapshot: Snapshot = {
-      ...{ id: this.#repository.newId(), atMs, storeId, scope, account },
+      ...{ id: this.#repository.newId(), ...dates, storeId, scope, account },
       ...(await this.#measure()),
       segments: [...(parent?.segments ?? []), ...segments],
-      baseAtMs: parent?.baseAtMs ?? atMs,
+      baseAtMs: parent?.baseAtMs ?? dates.atMs,
       increments: parent === undefined ? 0 : parent.increments + 1,
       addedBytes: this.writer.writtenBytes + bytes,
       unreadable: damage.count,

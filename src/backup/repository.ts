@@ -16,6 +16,7 @@ import { Documents } from './repository/documents.ts';
 import { Packs } from './repository/packs.ts';
 import { Keys } from './repository/seal.ts';
 import { type Progress, type Snapshot, snapshotCodec } from './snapshot.ts';
+import { inOrder } from './snapshot-dates.ts';
 import type { Target } from './target.ts';
 
 export type RepositoryOptions = {
@@ -72,7 +73,7 @@ export class Repository {
     // A snapshot that was pruned since the listing is not damaged.
     const listed = unread.length === 0 ? undefined : await this.documents.list('snapshots', options);
     const damaged = unread.filter((name) => listed?.has(name));
-    return { snapshots: snapshots.sort((left, right) => left.atMs - right.atMs), damaged };
+    return { snapshots: inOrder(snapshots), damaged };
   }
 
   /** Even deleting packs needs a little space. So a backup sets some aside, which pruning frees in a full target. */

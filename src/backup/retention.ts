@@ -14,11 +14,14 @@ type Dated = { readonly atMs: number; readonly unreadable: number };
 /** The first day of 1970 was a Thursday. */
 const daysSinceMonday = 3;
 
-/** `snapshots` must be sorted, oldest first. The newest is always kept, and so is the newest that lacks nothing. */
+/**
+ * `snapshots` must be in the order in which they were made; after a wrong clock, their dates need not ascend. The
+ * newest is always kept, and so is the newest that lacks nothing.
+ */
 export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Retention, nowMs: number): Set<S> {
   const lastOfEach = (count: number, periodOf: (day: number) => number) => {
-    const last = new Map(snapshots.map((snapshot) => [periodOf(Math.floor(snapshot.atMs / dayMs)), snapshot]));
-    return count === 0 ? [] : [...last.values()].slice(-count);
+    const periods = snapshots.map(({ atMs }) => periodOf(Math.floor(atMs / dayMs)));
+    return count === 0 ? [] : snapshots.filter((_, at) => periods[at] !== periods[at + 1]).slice(-count);
   };
   return new Set([
     ...snapshots.slice(-1),

@@ -17,8 +17,8 @@ export type Account = RecordOf<typeof accountFields>;
 
 const fields = {
   id: required(1, textField),
-  /** The snapshot has every write that was acknowledged before this time. */
-  atMs: required(2, uintField),
+  /** Greater than in all earlier snapshots. It is also the snapshot's date, unless `laterMs` is present. */
+  orderMs: required(2, uintField),
   storeId: required(3, textField),
   /** `store`: buckets, versions and access keys, with their blocks. `catalog`: all records, without blocks. */
   scope: required(4, enumField(['store', 'catalog'])),
@@ -35,9 +35,14 @@ const fields = {
   /** The number of versions whose data the store could not read. */
   unreadable: required(11, uintField),
   account: optional(12, recordField(defineRecord('account', 1, accountFields))),
+  /** The store's later date, if that is not `orderMs`, and its earlier date, if it doubted its clock. */
+  laterMs: optional(13, uintField),
+  earlierMs: optional(14, uintField),
 };
 
-export type Snapshot = RecordOf<typeof fields>;
+export type StoredSnapshot = RecordOf<typeof fields>;
+/** The snapshot has every write that was acknowledged before `atMs`. snapshot-dates.ts determines that time. */
+export type Snapshot = StoredSnapshot & { readonly atMs: number };
 export const snapshotCodec = defineRecord('snapshot', 1, fields);
 
 /** A record that has no value was deleted. */

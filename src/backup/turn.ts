@@ -13,7 +13,7 @@ import type { Repository } from './repository.ts';
 import type { Account, Snapshot } from './snapshot.ts';
 
 /** The store that is backed up. */
-export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes'> & {
+export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
   /** The pool to which the buffers of blocks are returned. */
   readonly readMemory?: ObjectContext['readMemory'];
   readonly storeId: string;

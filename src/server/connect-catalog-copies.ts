@@ -23,9 +23,9 @@ const defaultPeriodMs = 60_000;
 
 export function connectCatalogCopies(stack: AsyncDisposableStack, parts: Parts): CatalogCopies {
   const { storage, store, history, duties, account, options, log } = parts;
-  const { kv, blocks, writes } = storage.context;
+  const { kv, blocks, writes, stamps } = storage.context;
   const copies = new CatalogCopies({
-    source: { kv, blocks, writes, storeId: store.id },
+    source: { kv, blocks, writes, stamps, storeId: store.id },
     registry: storage.registry,
     history,
     isCoordinator: () => duties.isCoordinator(),

@@ -1,16 +1,17 @@
 /** A single server that starts with a date that is a year off. */
 
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { connectAdmin } from '../../src/admin/client.ts';
 import { describeClient } from '../clients/support/presence.ts';
 import { hookArn } from '../events/receiver.ts';
 import { followAdvice, remedyByHand, untilReported } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, type DevProcess, launchDev, whenReady } from '../support/dev-process.ts';
 import { bucket, configure, countDated, createDatedBucket, runPass, waiting, writeDated } from './dated-objects.ts';
-import { FakeClock, type FakeTime, findFakeTime } from './fake-clock.ts';
+import { FakeClock, type FakeTime, findFakeTime, hourMs } from './fake-clock.ts';
 
 const yearHours = 365 * 24;
 /** The receiver does not exist, so events keep waiting. */
@@ -27,14 +28,14 @@ async function newServer(fakeTime: FakeTime) {
     await running?.dev.end();
   };
   onTestFinished(() => stop().then(() => rm(folder, { recursive: true, force: true })));
-  const startAt = async (aheadHours: number) => {
+  const startAt = async (aheadHours: number, args = webhook) => {
     await stop();
     clock.set(aheadHours);
-    const dev = await whenReady(launchDev(directory, webhook, { under: clock.under }));
+    const dev = await whenReady(launchDev(directory, args, { under: clock.under }));
     running = { dev, client: new S3Client({ ...dev.ready, wallMs: () => clock.wallMs() }) };
     return { client: running.client, status: () => dev.status(), metrics: dev.ready.metrics };
   };
-  return { directory, clock, startAt };
+  return { folder, directory, clock, startAt };
 }
 
 describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime(), (fakeTime) => {
@@ -76,5 +77,33 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     const latest = await client.get(bucket, 'ahead');
     expect(latest?.body.toString()).toBe('corrected');
     expect(Math.abs(Date.parse(latest?.headers['last-modified'] ?? '') - Date.now())).toBeLessThan(600_000);
+  });
+
+  test('backups continue after a date in the future, and their age is right while they fail', async () => {
+    const { folder, directory, clock, startAt } = await newServer(fakeTime);
+    const [target, key] = [join(folder, 'backups'), join(folder, 'key')];
+    await mkdir(target);
+    await copyset('backup', 'create-key', key);
+    const startWithBackups = async (aheadHours: number) => {
+      const args = ['--volumes', '1', '--backup-url', target, '--backup-key-file', key];
+      const { status } = await startAt(aheadHours, args);
+      return async () => (await status()).backups?.backup;
+    };
+    const hoursAgo = (ms = 0) => Math.round((clock.wallMs() - ms) / hourMs);
+    const backUpAt = async (aheadHours: number) => {
+      const backup = await startWithBackups(aheadHours);
+      await expect.poll(async () => Math.abs(hoursAgo((await backup())?.lastGoodMs)), waiting).toBe(0);
+    };
+    await backUpAt(0);
+    await backUpAt(yearHours);
+    await backUpAt(24);
+    const { snapshots } = await connectAdmin(directory).listBackups({});
+    expect(new Set(snapshots.map(({ atMs }) => hoursAgo(atMs)))).toEqual(new Set([24, 0]));
+
+    await backUpAt(yearHours);
+    await rename(target, `${target} unmounted`);
+    const backup = await startWithBackups(72);
+    await expect.poll(backup, waiting).toMatchObject({ error: expect.any(String), isOverdue: true });
+    expect(hoursAgo((await backup())?.lastGoodMs)).toBe(48);
   });
 });

@@ -134,7 +134,7 @@ export class CatalogCopies {
       await createSnapshot(repository, source, { ...call, scope: 'catalog' });
       await confirmCatalog(call);
       const keep = { allForMs: keptPeriods * periodMs, daily: 0, weekly: 0 };
-      await prune(repository, source, { ...call, keep, nowMs });
+      await prune(repository, source, { ...call, keep, nowMs: source.stamps.nowMs() });
     } finally {
       await repository.close();
     }

@@ -16,7 +16,7 @@ import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
 import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts';
-import { backupDueMs, drillDueMs } from './schedule.ts';
+import { backupDueMs, drillDueMs, withoutFutureDates } from './schedule.ts';
 import { listSnapshots } from './snapshots.ts';
 
 /** For each kind of job, the kinds that it cannot run beside. */
@@ -115,8 +115,8 @@ export class Backups {
 
   async #runWhatIsDue(options: FollowOptions): Promise<void> {
     const parts = this.#parts;
-    const { settings, clock } = parts;
-    const isDue = (dueMs: number | undefined) => dueMs !== undefined && dueMs <= clock.wallMs();
+    const { settings, context } = parts;
+    const isDue = (dueMs: number | undefined) => dueMs !== undefined && dueMs <= context.stamps.nowMs();
     const [backup, lastDrill] = [await this.#readRun('backup', options), await this.#readRun('drill', options)];
     if (backup === undefined || lastDrill === undefined || !parts.isCoordinator()) return;
     const isDrillDue = isDue(drillDueMs(settings.drillSchedule, lastDrill, backup));
@@ -134,11 +134,17 @@ export class Backups {
       await this.#logged(this.service.pruneBackups({}, options));
   }
 
-  /** Every node creates a missing record, so that backups become overdue even if the coordinator has no schedule. */
+  /**
+   * Every node creates a missing record, so that backups become overdue even if the coordinator has no schedule. Only
+   * the coordinator removes dates in the future, because its clock is not wrong. Resolves with undefined after a
+   * change.
+   */
   async #readRun(kind: 'backup' | 'drill', options: CallOptions) {
     const run = await readRun(this.#parts, kind, options);
-    if (run === undefined) await changeRun(this.#parts, { kind, ...this.#locate({}), change: (same) => same }, options);
-    return run;
+    const { context, isCoordinator } = this.#parts;
+    if (run !== undefined && (!isCoordinator() || withoutFutureDates(run, context.stamps.nowMs()) === run)) return run;
+    await changeRun(this.#parts, { kind, ...this.#locate({}), change: (same) => same }, options);
+    return undefined;
   }
 
   /** Waits for the job, and resolves with its last report. */

@@ -110,20 +110,21 @@ const maxErrorLength = 4_000;
 /** One backup, drill or pruning, which begins when this object is created. */
 class Run {
   readonly #record: (outcome: (run: BackupRun) => Partial<BackupRun>) => Promise<void>;
-  readonly #startedAtMs: number;
+  readonly #started: Pick<BackupRun, 'goodAtMs' | 'goodEarlierMs'>;
   readonly #signal: AbortSignal;
 
   constructor(parts: BackupParts, subject: { readonly kind: RunKind; readonly url: string }, { signal }: BackupJob) {
-    this.#startedAtMs = Math.floor(parts.clock.wallMs());
+    const { stamps } = parts.context;
+    this.#started = { goodAtMs: stamps.nowMs(), goodEarlierMs: stamps.passedMs() };
     this.#signal = signal;
     this.#record = (outcome) => {
-      const ended = { endedAtMs: Math.floor(parts.clock.wallMs()), unreadable: 0, examples: undefined };
+      const ended = { endedAtMs: stamps.nowMs(), unreadable: 0, examples: undefined };
       return changeRun(parts, { ...subject, change: (run) => ({ ...run, ...ended, ...outcome(run) }) }, { signal });
     };
   }
 
   succeed(lacking: Pick<BackupRun, 'unreadable' | 'examples'>): Promise<void> {
-    const good = { ...lacking, goodAtMs: this.#startedAtMs, error: undefined };
+    const good = { ...lacking, ...this.#started, error: undefined };
     return this.#record(({ goodRuns = 0 }) => ({ ...good, goodRuns: goodRuns + 1 }));
   }
 

@@ -10,9 +10,9 @@ import { asRead, readRecord, transact } from '../../catalog/stored.ts';
 import { argumentsOf } from '../restore-bucket.ts';
 import type { BackupParts } from './parts.ts';
 import { readUnfinishedRestore } from './restore-store.ts';
-import { backupDueMs, drillDueMs, isOverdue } from './schedule.ts';
+import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
 
-type Parts = Pick<BackupParts, 'context' | 'settings' | 'clock'>;
+type Parts = Pick<BackupParts, 'context' | 'settings'>;
 
 /** Returns undefined if there is no record, or if it is about other backups than the configured ones. */
 export async function readRun({ context, settings }: Parts, kind: RunKind, options: CallOptions) {
@@ -22,14 +22,18 @@ export async function readRun({ context, settings }: Parts, kind: RunKind, optio
 
 type RunChange = { readonly kind: RunKind; readonly url: string; readonly change: (run: BackupRun) => BackupRun };
 
-/** Creates or changes a record. Backups that are made by hand at another URL than the configured one are ignored. */
+/**
+ * Creates or changes a record, and removes its dates in the future. Backups that are made by hand at another URL than
+ * the configured one are ignored.
+ */
 export async function changeRun(parts: Parts, { kind, url, change }: RunChange, options: CallOptions): Promise<void> {
-  const { kv } = parts.context;
+  const { kv, stamps } = parts.context;
   if (url !== (parts.settings.backupUrl ?? url)) return;
   const key = backupRunKey(kind);
   const attempt = async () => {
     const stored = await readRecord(kv, backupRunCodec, key, options);
-    const run = stored?.record.url === url ? stored.record : { url, sinceMs: Math.floor(parts.clock.wallMs()) };
+    const nowMs = stamps.nowMs();
+    const run = stored?.record.url === url ? withoutFutureDates(stored.record, nowMs) : { url, sinceMs: nowMs };
     const put = [{ key, value: backupRunCodec.encode(change(run)) }];
     return { commit: { expect: [asRead(key, stored)], put }, value: undefined };
   };
@@ -51,9 +55,10 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   const issues =
     restore === undefined ? await unfinishedBuckets(parts, url, options) : [unfinishedRestore(restore.url)];
   if (url === undefined) return { backups: undefined, issues };
-  const nowMs = parts.clock.wallMs();
+  const nowMs = parts.context.stamps.nowMs();
   const empty: BackupRun = { url, sinceMs: nowMs };
-  const [lastBackup, lastDrill] = [backup ?? empty, drill?.url === url ? drill : empty];
+  const lastBackup = withoutFutureDates(backup ?? empty, nowMs);
+  const lastDrill = withoutFutureDates(drill?.url === url ? drill : empty, nowMs);
   const statusOf = (run: BackupRun, schedule: string, nextMs: number | undefined): RunStatus => ({
     ...{ lastGoodMs: run.goodAtMs, error: run.error, unreadable: run.unreadable ?? 0 },
     ...(backupUrl === undefined ? { isOverdue: false } : { nextMs, isOverdue: isOverdue(schedule, run, nowMs) }),

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { backupOptions } from '../../config/backup-options.ts';
-import { backupDueMs, drillDueMs, isOverdue } from './schedule.ts';
+import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
 
 const at = (time: string) => Date.parse(`2026-12-${time}Z`);
 const [hourly, weekly] = ['0 * * * *', '30 3 * * 0'];
@@ -32,6 +32,21 @@ test.for([
 ] as const)('a run of "%s" becomes overdue (%#)', ([schedule, run, time]) => {
   expect([isOverdue(schedule, run, at(time)), isOverdue(schedule, run, at(time) + 1)]).toEqual([false, true]);
   expect(isOverdue('off', run, at(time) + 1)).toBe(false);
+});
+
+test('after a date in the future, a run is due at once, and the last good one does not look recent', () => {
+  const [futureMs, nowMs] = [at('30T10:00'), at('05T10:00')];
+  const doubted = { ...fresh, goodAtMs: futureMs, endedAtMs: futureMs, goodEarlierMs: at('02T10:00') };
+  const believed = { ...doubted, goodEarlierMs: futureMs };
+  const failed = { ...good, endedAtMs: futureMs, error: 'full' };
+  const runs = [doubted, believed, failed].map((run) => withoutFutureDates(run, nowMs));
+  expect(runs.map(({ goodAtMs }) => goodAtMs)).toEqual([at('02T10:00'), undefined, good.goodAtMs]);
+  for (const run of runs) {
+    expect([backupDueMs(hourly, run), drillDueMs(weekly, run, good)]).toEqual([fresh.sinceMs, good.goodAtMs]);
+    expect(isOverdue(hourly, run, nowMs)).toBe(true);
+  }
+  expect(backupDueMs(hourly, withoutFutureDates({ ...fresh, sinceMs: futureMs }, nowMs))).toBe(nowMs);
+  expect(withoutFutureDates(good, at('02T10:00'))).toBe(good);
 });
 
 test.for(['hourly', '61 * * * *', '0 0 30 2 *', '2030-01-01T10:00:00', ''])('"%s" is not a schedule', (text) => {

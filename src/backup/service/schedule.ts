@@ -2,12 +2,28 @@
  * Decides when backups and drills run. The decisions depend only on the results in the catalog, so any node can take
  * over, and a run that was missed while the store was down is due as soon as it is up again.
  */
+import { maxNodeSkewMs } from '../../base/clock.ts';
 import type { BackupRun } from '../../catalog/records/backup-run.ts';
 import { nextInSchedule } from '../../config/backup-options.ts';
 
 const minuteMs = 60_000;
 const retryMs = 10 * minuteMs;
 const [minGraceMs, maxGraceMs] = [10 * minuteMs, 24 * 60 * minuteMs];
+
+/**
+ * Removes the dates that a clock has left in the future, so that the next run is due at once. The last good run gets
+ * the date that the store had counted then. If the store believed the wrong clock, the age of that run is unknown, and
+ * it no longer counts. Returns `run` itself if no date is in the future.
+ */
+export function withoutFutureDates(run: BackupRun, nowMs: number): BackupRun {
+  // Two nodes may differ from the site's clock in opposite directions.
+  const isFuture = (ms: number | undefined) => ms !== undefined && ms > nowMs + 2 * maxNodeSkewMs;
+  const { sinceMs, endedAtMs, goodAtMs, goodEarlierMs } = run;
+  if (![sinceMs, endedAtMs, goodAtMs].some(isFuture)) return run;
+  const past = (ms: number | undefined) => (isFuture(ms) ? undefined : ms);
+  const good = { goodAtMs: past(goodAtMs) ?? past(goodEarlierMs), goodEarlierMs: past(goodEarlierMs) };
+  return { ...run, ...good, sinceMs: past(sinceMs) ?? nowMs, endedAtMs: past(endedAtMs) };
+}
 
 /** When the next backup is due; undefined if the schedule is off. The first one is due at once. */
 export function backupDueMs(schedule: string, { sinceMs, endedAtMs, error }: BackupRun): number | undefined {

@@ -5,6 +5,7 @@ import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { Repository } from '../repository.ts';
 import type { Damage, Snapshot } from '../snapshot.ts';
+import { byDate, snapshotAt } from '../snapshot-dates.ts';
 import { type Verification, verifySnapshot } from '../verify.ts';
 import { type BackupJob, nameOf, progressOf, reportDamage } from './backup-job.ts';
 
@@ -32,14 +33,15 @@ export type Chosen = { readonly snapshot: Snapshot; readonly isNewest: boolean; 
 /** `damaged` has the snapshot files that cannot be read. Rejects with `not_found` if no snapshot fits. */
 export async function chooseSnapshot(
   repository: Repository,
-  { snapshot: id, atMs = Infinity }: SnapshotChoice,
+  { snapshot: id, atMs }: SnapshotChoice,
   options: CallOptions,
 ): Promise<Chosen> {
   const { snapshots, damaged } = await repository.snapshots(options);
-  const snapshot = snapshots.findLast((each) => (id === undefined ? each.atMs <= atMs : each.id.startsWith(id)));
+  const snapshot =
+    id === undefined ? snapshotAt(snapshots, atMs) : snapshots.findLast((each) => each.id.startsWith(id));
   if (snapshot !== undefined) return { snapshot, isNewest: snapshot === snapshots.at(-1), damaged };
   const { url } = repository.target;
-  const [oldest] = snapshots;
+  const [oldest] = snapshots.toSorted(byDate);
   if (oldest === undefined && damaged.length > 0)
     throw new CopysetError('format.damaged', `all snapshots in ${url} are damaged`);
   if (oldest === undefined)

@@ -18,6 +18,8 @@ const runFields = {
   examples: optional(7, textField),
   /** The number of good runs. It selects the part of the data that the next drill reads. */
   goodRuns: optional(8, uintField),
+  /** The date that had certainly come when the last good run began. It replaces a `goodAtMs` in the future. */
+  goodEarlierMs: optional(9, uintField),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';
