@@ -35,7 +35,7 @@ import { encryptionService, keyReport } from './encryption.ts';
 import { groupHealth } from './group-health.ts';
 import { lifecycleService } from './lifecycle-service.ts';
 import { localityService } from './locality-service.ts';
-import { gatherReports, ownReport, siteJobs } from './node-reports.ts';
+import { gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
 import { nodeService } from './node-service.ts';
 import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
 import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
@@ -204,15 +204,17 @@ type SiteFacts = {
 };
 
 async function siteStatus(
-  { site, storage }: ServiceParts,
+  parts: ServiceParts,
   { volumes, members, reports }: SiteFacts,
   options: CallOptions,
 ): Promise<SiteStatus | undefined> {
+  const { site, storage } = parts;
   if (site === undefined) return undefined;
   const nodes = nodeStatuses(site, reports, volumes);
   const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
-  const database = members && (await locateMembers(members, site, reports));
+  const database =
+    members && (await locateMembers(members, { nodes: site.nodes, reports: withOwnReport(parts, reports) }));
   const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
   return { node: site.name, nodes, database, survives, isRebalancing };
 }
@@ -223,7 +225,7 @@ function siteIssues(
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
   if (parts.site === undefined) return [];
-  const all = new Map([...reports, [parts.site.name, ownReport(parts)]]);
+  const all = withOwnReport(parts, reports);
   return [...(database === undefined ? [] : databaseIssues(database)), ...clonedNodes(all, volumes)];
 }
 

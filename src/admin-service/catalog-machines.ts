@@ -1,37 +1,83 @@
-/** Finds out which servers of the catalog's database share a machine with which nodes. */
-import type { CatalogDatabase } from '../admin/catalog-database.ts';
-import type { NodeState } from '../catalog/nodes.ts';
-import { machineAddresses, resolveHost } from '../cluster/node-address.ts';
+/** Finds out which servers of the catalog's database share a machine with which nodes, and which each node uses. */
+import type { CatalogDatabase, CatalogMember, CatalogUrl } from '../admin/catalog-database.ts';
+import type { Heartbeat } from '../catalog/records/lease.ts';
+import { resolveHost } from '../cluster/node-address.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
-import type { Site } from '../cluster/site.ts';
 import { type DatabaseMember, type DatabaseMembers, hostOf } from '../kv/members.ts';
 
-/** `reports` has the other nodes that have answered. The machines of the rest are known from their heartbeats. */
+type SiteFacts = {
+  readonly nodes: readonly { readonly name: string; readonly heartbeat: Omit<Heartbeat, 'count'> }[];
+  /** The nodes that have answered, including this one. The machines of the rest are known from their heartbeats. */
+  readonly reports: ReadonlyMap<string, Pick<NodeReport, 'addresses' | 'catalogAddresses' | 'isStarting'>>;
+};
+
+/** Returns the IP addresses of a host, or none if they are unknown. */
+type Resolve = (host: string) => Promise<readonly string[]>;
+type Machine = { readonly node: string; readonly hosts: ReadonlySet<string> };
+type Located = DatabaseMember & Pick<CatalogMember, 'nodes' | 'isMachineUnknown'>;
+
 export async function locateMembers(
   { members, ...database }: DatabaseMembers,
-  site: Pick<Site, 'name' | 'nodes'>,
-  reports: ReadonlyMap<string, Pick<NodeReport, 'addresses'>>,
+  site: SiteFacts,
+  resolve: Resolve = resolveHost,
 ): Promise<CatalogDatabase> {
-  const addressesOf = ({ name }: NodeState) => (name === site.name ? machineAddresses() : reports.get(name)?.addresses);
-  const machines = site.nodes.map((node) => ({ name: node.name, hosts: hostsOf(node, addressesOf(node)) }));
-  // With such a URL, each node uses the member on its own machine, so the URL of this node says nothing about the rest.
-  const isLocalUrl = members.every(({ isInUrl, address }) => !isInUrl || isLocalhost(hostOf(address)));
-  const locate = async ({ hosts, ...member }: DatabaseMember) => {
-    const resolved = (await Promise.all(hosts.map(resolveHost))).flat();
-    const known = new Set([...hosts, ...resolved].filter((host) => !isLocalhost(host)).map(machineName));
-    const byHost = machines.filter((machine) => !machine.hosts.isDisjointFrom(known));
-    // If all nodes are on one machine, the failure of a node means that of a process.
-    const shares = (machine: (typeof machines)[number]) =>
-      machine.name === member.name || (byHost.length < machines.length && byHost.includes(machine));
-    return { ...member, isInUrl: member.isInUrl || isLocalUrl, nodes: machines.filter(shares).map(({ name }) => name) };
+  const machines = site.nodes.map((node) => machineOf(node, site.reports.get(node.name)?.addresses));
+  const nodeHosts = site.nodes.map(({ heartbeat }) => hostOf(heartbeat.address ?? ''));
+  const isOneMachine = new Set(nodeHosts.map((host) => (host.startsWith('127.') ? 'localhost' : host))).size <= 1;
+  const locate = async (member: DatabaseMember): Promise<Located> => {
+    const byHost = await nodesAt(member.hosts, machines, resolve);
+    // If all nodes are on one machine, the failure of a node means that of a process. Otherwise, an address that all of
+    // them have, such as that of a bridge for containers, identifies no machine.
+    const sharing = byHost?.length === machines.length ? undefined : byHost;
+    const nodes = machines.map(({ node }) => node).filter((node) => node === member.name || sharing?.includes(node));
+    return { ...member, nodes, isMachineUnknown: sharing === undefined && nodes.length === 0 && !isOneMachine };
   };
-  return { ...database, members: await Promise.all(members.map(locate)) };
+  const located = await Promise.all(members.map(locate));
+  const running = [...site.reports].filter(([, { isStarting }]) => isStarting !== true);
+  const urls = await Promise.all(
+    running.map(([node, { catalogAddresses = [] }]) =>
+      followUrl({ node, addresses: catalogAddresses, isOneMachine }, located, resolve),
+    ),
+  );
+  return {
+    ...database,
+    members: located.map(({ hosts: _hosts, addresses: _addresses, ...member }) => member),
+    urls: urls.toSorted((left, right) => left.node.localeCompare(right.node)),
+  };
 }
 
-function hostsOf({ name, heartbeat }: NodeState, addresses: readonly string[] = []): ReadonlySet<string> {
+function machineOf({ name, heartbeat }: SiteFacts['nodes'][number], addresses: readonly string[] = []): Machine {
   const { address = '', endpoint = '', machine = name } = heartbeat;
   const hosts = [name, machine, hostOf(address), hostOf(URL.parse(endpoint)?.host ?? ''), ...addresses];
-  return new Set(hosts.filter((host) => host !== '').map(machineName));
+  return { node: name, hosts: new Set(hosts.filter((host) => host !== '').map((host) => host.toLowerCase())) };
+}
+
+/** Returns the nodes on the machine that has these hosts, or undefined if the hosts do not identify a machine. */
+async function nodesAt(
+  hosts: readonly string[],
+  machines: readonly Machine[],
+  resolve: Resolve,
+): Promise<string[] | undefined> {
+  const having = (test: (host: string) => boolean) =>
+    machines.filter((machine) => machine.hosts.values().some(test)).map(({ node }) => node);
+  const names = hosts.filter((host) => !isLocalhost(host)).map((host) => host.toLowerCase());
+  const addressesOfOne = async (name: string) => {
+    const addresses = (await resolve(name)).filter((address) => !isLocalhost(address));
+    const owners = addresses.map((address) => having((host) => host === address).join()).filter(Boolean);
+    // A name that leads to several machines says nothing about one member.
+    return new Set(owners).size > 1 ? [] : addresses;
+  };
+  const resolved = (await Promise.all(names.map(addressesOfOne))).flat();
+  const exact = having((host) => names.includes(host) || resolved.includes(host));
+  if (exact.length > 0) return exact;
+  const similar = having((host) => names.some((name) => isShortFor(host, name) || isShortFor(name, host)));
+  if (similar.length === 0) return resolved.length > 0 ? [] : undefined;
+  return similar.length === 1 ? similar : undefined;
+}
+
+/** Whether `short` is `full` without its domain. */
+function isShortFor(short: string, full: string): boolean {
+  return !/^[\d.]+$/.test(full) && full.startsWith(`${short}.`);
 }
 
 /** These names mean another machine on every machine. */
@@ -39,7 +85,24 @@ function isLocalhost(host: string): boolean {
   return ['localhost', '127.0.0.1', '::1', '0.0.0.0', '::'].includes(host);
 }
 
-/** Returns an IP address as it is, and a host name without its domain. */
-function machineName(host: string): string {
-  return /^[\d.]+$|:/.test(host) ? host : host.toLowerCase().replace(/\..*/, '');
+type NodeUrl = { readonly node: string; readonly addresses: readonly string[]; readonly isOneMachine: boolean };
+
+async function followUrl(url: NodeUrl, members: readonly Located[], resolve: Resolve): Promise<CatalogUrl> {
+  const { node, addresses, isOneMachine } = url;
+  const isLocal = (address: string) => isLocalhost(hostOf(address)) && !isOneMachine;
+  const spellings = async (address: string) => {
+    const [host, port] = [hostOf(address), /:\d+$/.exec(address)?.[0] ?? ''];
+    return [host.toLowerCase(), ...(await resolve(host))].map((each) => `${each}${port}`);
+  };
+  const spell = async (all: readonly string[]) =>
+    new Set((await Promise.all(all.filter((address) => !isLocal(address)).map(spellings))).flat());
+  const named = await spell(addresses);
+  const isNamed = async (member: Located) =>
+    (addresses.some(isLocal) && member.nodes.includes(node)) || !named.isDisjointFrom(await spell(member.addresses));
+  const found = await Promise.all(members.map(isNamed));
+  return {
+    node,
+    members: members.filter((_, at) => found[at]).map(({ name }) => name),
+    isLocal: addresses.length > 0 && addresses.every(isLocal),
+  };
 }

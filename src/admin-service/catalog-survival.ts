@@ -1,6 +1,7 @@
 /**
  * Limits what a site survives to what its catalog survives. A node's failure is taken to be that of its machine,
- * including the servers of the database there.
+ * including the servers of the database there. Where a fact is unknown, the numbers assume the worse case, and the
+ * sentences say so.
  */
 import { type CatalogDatabase, type CatalogMember, describeMember } from '../admin/catalog-database.ts';
 import type { NodeStatus, Survival } from '../admin/site-status.ts';
@@ -14,52 +15,71 @@ export type CatalogQuestion = {
   readonly without?: readonly string[];
 };
 
+/** At least `wanted` of `members` must stay up: for the whole site, or with `node` for that node. */
+type Need = { readonly members: readonly CatalogMember[]; readonly wanted: number; readonly node?: string };
+
+const toolAdvice =
+  'Copyset cannot tell whether another tool, such as Patroni, would promote a standby or stop waiting for one.';
+
 export function withCatalog(survival: Survival, { database, nodes, without = [] }: CatalogQuestion): Survival {
   if (database === undefined) return survival;
-  const up = membersUp(database, without);
-  const spareAt = (domainOf: (node: CatalogQuestion['nodes'][number]) => string) =>
-    spareDomains(database, up, (member) => {
-      const node = nodes.find(({ name }) => member.nodes.includes(name));
-      return node && domainOf(node);
-    });
-  const limit = (count: number | undefined, spare: number) => (count === undefined ? count : Math.min(count, spare));
-  const spareNodes = spareDomains(database, up, (member) => member.nodes[0]);
+  const needs = needsOf(database, without);
+  const spareAt = (domainOf: (node: string) => string | undefined) =>
+    Math.min(...needs.map((need) => spareDomains(need, domainOf)));
+  const limit = (count: number | undefined, placeOf: (node: CatalogQuestion['nodes'][number]) => string) => {
+    const places = new Map(nodes.map((node) => [node.name, placeOf(node)]));
+    const spare = spareAt((node) => places.get(node));
+    return count === undefined ? count : Math.min(count, spare);
+  };
+  const spareNodes = spareAt((node) => node);
   const numbers = {
     ...survival,
     nodesForReads: Math.min(survival.nodesForReads, spareNodes),
     nodesForWrites: Math.min(survival.nodesForWrites, spareNodes),
-    racksForReads: limit(
-      survival.racksForReads,
-      spareAt(({ zone, rack }) => `${zone}/${rack}`),
-    ),
-    zonesForReads: limit(
-      survival.zonesForReads,
-      spareAt(({ zone }) => String(zone)),
-    ),
+    racksForReads: limit(survival.racksForReads, ({ zone, rack }) => `${zone}/${rack}`),
+    zonesForReads: limit(survival.zonesForReads, ({ zone }) => String(zone)),
   };
-  if (spareNodes < 0) return { ...numbers, summary: 'The catalog stops, so all requests fail.' };
+  if (spareNodes < 0)
+    return { ...numbers, summary: whyCatalogStops(database, without) ?? 'The catalog stops, so all requests fail.' };
+  const up = membersUp(database, without);
   const hasPlaces = (survival.racksForReads ?? survival.zonesForReads) !== undefined;
   const isElsewhere = hasPlaces && up.some((member) => member.nodes.length === 0);
-  const caveat = isElsewhere ? ' Copyset does not know the racks and zones of servers that run no node.' : '';
-  return { ...numbers, summary: `${describeSurvival(numbers)} ${describeDatabase(database, up)}${caveat}` };
+  const sentences = [
+    describeSurvival(numbers),
+    describeDatabase(database, without),
+    ...describeDoubts(database),
+    ...(isElsewhere ? ['Copyset does not know the racks and zones of servers that run no node.'] : []),
+  ];
+  return { ...numbers, summary: sentences.join(' ') };
 }
 
-/** Returns why the catalog would stop without the machines of these nodes, as a sentence. */
+/** Returns why the catalog would or might stop without the machines of these nodes, as sentences. */
 export function whyCatalogStops(database: CatalogDatabase | undefined, without: readonly string[]): string | undefined {
   if (database === undefined) return undefined;
-  const left = membersUp(database, without);
-  const leaving = membersUp(database, []).filter((member) => !left.includes(member));
-  if (leaving.length === 0 || spareDomains(database, left, () => undefined) >= 0) return undefined;
-  const places = leaving.map(
-    (member) => `${describeMember(database, member)} is on the machine of node ${member.nodes[0]}`,
+  const unmet = needsOf(database, without).filter(({ members, wanted }) => members.length < wanted);
+  const leaving = membersUp(database, []).filter(
+    ({ nodes, isMachineUnknown }) => (isMachineUnknown && without.length > 0) || nodes.some((n) => without.includes(n)),
+  );
+  if (leaving.length === 0 || unmet.length === 0) return undefined;
+  const places = leaving.map((member) =>
+    member.isMachineUnknown
+      ? `${describeMember(database, member)} may be on the machine of any node`
+      : `${describeMember(database, member)} is on the machine of node ${member.nodes[0]}`,
   );
   const down = database.members.filter(({ state, counts }) => counts && state !== 'up');
-  const reasons = [
-    ...places,
-    ...down.map((member) => `${describeMember(database, member)} does not work`),
-    ...(left.length >= database.needed ? ['the option catalog names no other member that works'] : []),
-  ];
-  return `The catalog would stop, and with it the whole site, because ${reasons.join(', and ')}.`;
+  const reasons = [...places, ...down.map((member) => `${describeMember(database, member)} does not work`)];
+  const doubts = describeDoubts(database);
+  const verb = doubts.length > 0 ? 'might' : 'would';
+  const cutOff = unmet.flatMap(({ node }) => node ?? []);
+  const outcome =
+    cutOff.length < unmet.length
+      ? `The catalog ${verb} stop, and with it the whole site`
+      : `The option catalog of ${nodeList(cutOff)} ${verb} lead to no member that works`;
+  return [`${outcome}, because ${reasons.join(', and ')}.`, ...doubts].join(' ');
+}
+
+function nodeList(names: readonly string[]): string {
+  return `${names.length === 1 ? 'node' : 'nodes'} ${new Intl.ListFormat('en').format(names)}`;
 }
 
 function membersUp({ members }: CatalogDatabase, without: readonly string[]): CatalogMember[] {
@@ -68,43 +88,73 @@ function membersUp({ members }: CatalogDatabase, without: readonly string[]): Ca
   );
 }
 
-/**
- * Returns how many domains can fail before the catalog stops: -1 if it does not work, and Infinity if the members
- * without a domain are enough. It stops without a quorum, and also if the URL leads to no member that is left.
- */
-function spareDomains(
-  { needed }: CatalogDatabase,
-  up: readonly CatalogMember[],
-  domainOf: (member: CatalogMember) => string | undefined,
-): number {
-  const spare = (members: readonly CatalogMember[], wanted: number) => {
-    const sizes = [...Map.groupBy(members, domainOf)].flatMap(([domain, { length }]) => (domain ? length : []));
-    let left = members.length;
-    if (left < wanted) return -1;
-    for (const [failed, size] of sizes.toSorted((one, other) => other - one).entries()) {
-      left -= size;
-      if (left < wanted) return failed;
-    }
-    return Number.POSITIVE_INFINITY;
+/** Returns what must stay up while the machines of `without` are down. The first need is that of `needed`. */
+function needsOf(database: CatalogDatabase, without: readonly string[]): [Need, ...Need[]] {
+  const up = membersUp(database, without);
+  // Each machine without a known member is taken to have one of those whose machine is unknown.
+  const suspects = new Set(without.filter((node) => !database.members.some(({ nodes }) => nodes.includes(node))));
+  const need = (members: readonly CatalogMember[], wanted: number): Need => {
+    const gone = members.filter(({ isMachineUnknown }) => isMachineUnknown).slice(0, suspects.size);
+    return { members: members.filter((member) => !gone.includes(member)), wanted };
   };
-  return Math.min(
-    spare(up, needed),
-    spare(
-      up.filter(({ isInUrl }) => isInUrl),
-      1,
-    ),
-  );
+  const quorum = need(up, database.needed);
+  if (database.engine === 'PostgreSQL') {
+    const primaries = up.filter(({ isPrimary }) => isPrimary);
+    return [quorum, need(primaries, 1)];
+  }
+  const ofNodes = database.urls.flatMap(({ node, members }) => {
+    const named = up.filter(({ name }) => members.includes(name));
+    // A member on the node's own machine fails only together with the node.
+    if (without.includes(node) || named.some(({ nodes }) => nodes.includes(node))) return [];
+    // An unknown URL may name any single member.
+    const everyMember = () => need(up, membersUp(database, []).length);
+    return { ...(members.length === 0 ? everyMember() : need(named, 1)), node };
+  });
+  return [quorum, ...ofNodes];
 }
 
-function describeDatabase(database: CatalogDatabase, up: readonly CatalogMember[]): string {
-  const { engine, redundancy, needed } = database;
-  if (redundancy === 'unknown')
-    return 'Copyset cannot tell which failures PostgreSQL survives, because another tool must promote its standby.';
-  if (engine === 'PostgreSQL') return 'The site stops if PostgreSQL fails.';
-  const spare = up.length - needed;
+/**
+ * Returns how many domains can fail before the need is unmet: -1 if it is already, and Infinity if the members without
+ * a domain are enough. A member whose machine is unknown is a domain of its own.
+ */
+function spareDomains({ members, wanted }: Need, domainOf: (node: string) => string | undefined): number {
+  const domains = Map.groupBy(members, (member) => {
+    const [node] = member.nodes;
+    return member.isMachineUnknown ? member : node && domainOf(node);
+  });
+  const sizes = [...domains].flatMap(([domain, { length }]) => (domain ? length : []));
+  let left = members.length;
+  if (left < wanted) return -1;
+  for (const [failed, size] of sizes.toSorted((one, other) => other - one).entries()) {
+    left -= size;
+    if (left < wanted) return failed;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+function describeDatabase(database: CatalogDatabase, without: readonly string[]): string {
+  const [quorum, ...others] = needsOf(database, without);
+  const spareOf = ({ members, wanted }: Need) => members.length - wanted;
+  const spare = spareOf(quorum);
+  if (database.redundancy === 'unknown')
+    return `The site needs the primary of PostgreSQL${spare === 0 ? ' and its synchronous standby' : ''}.`;
+  if (database.engine === 'PostgreSQL') return 'The site stops if PostgreSQL fails.';
   if (spare === 0) return 'The site stops if a member of etcd fails.';
   const members = spare === 1 ? 'any one member of etcd fails' : `any ${counted(spare, 'member')} of etcd fail`;
-  const named = up.filter(({ isInUrl }) => isInUrl).map(({ name }) => name);
-  if (named.length > spare) return `The catalog continues if ${members}.`;
-  return `The catalog continues if ${members}, but the option catalog now leads only to ${named.join(' and ')}.`;
+  const short = others.flatMap((need) => (spareOf(need) < spare ? (need.node ?? []) : []));
+  if (short.length === 0) return `The catalog continues if ${members}.`;
+  return `The catalog continues if ${members}, but ${nodeList(short)} may then reach none of the others.`;
+}
+
+/** Returns a sentence for each kind of fact that is unknown. */
+function describeDoubts(database: CatalogDatabase): string[] {
+  const { engine, redundancy, urls } = database;
+  const unplaced = membersUp(database, []).filter(({ isMachineUnknown }) => isMachineUnknown);
+  const subjects = unplaced.map((member) => describeMember(database, member)).join(' and ');
+  const unknown = engine === 'etcd' ? urls.flatMap(({ node, members }) => (members.length === 0 ? node : [])) : [];
+  return [
+    redundancy === 'unknown' && toolAdvice,
+    unplaced.length > 0 && `Copyset cannot tell which machine runs ${subjects}, so it assumes that of a node.`,
+    unknown.length > 0 && `Copyset cannot tell which members the option catalog of ${nodeList(unknown)} leads to.`,
+  ].filter((sentence) => sentence !== false);
 }

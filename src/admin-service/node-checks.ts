@@ -1,5 +1,5 @@
 /** Decides whether an operator may drain, replace or forget a node. Every refusal says what to do instead. */
-import type { CatalogDatabase } from '../admin/catalog-database.ts';
+import type { CatalogDatabase, CatalogMember } from '../admin/catalog-database.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -21,7 +21,7 @@ import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
 import { locateMembers } from './catalog-machines.ts';
 import { whyCatalogStops } from './catalog-survival.ts';
-import { gatherReports } from './node-reports.ts';
+import { gatherReports, withOwnReport } from './node-reports.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 export type NodeChange = {
@@ -72,7 +72,7 @@ export function hasDisksUp(parts: ServiceParts, node: string): boolean {
 export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
   const site = siteOf(parts);
   const [members, reports] = await Promise.all([site.surveyDatabase(), gatherReports(parts, call)]);
-  return members && locateMembers(members, site, reports);
+  return members && locateMembers(members, { nodes: site.nodes, reports: withOwnReport(parts, reports) });
 }
 
 /** Returns a refusal if the node's machine must keep running. `without` has all nodes that are about to be stopped. */
@@ -81,12 +81,14 @@ export function whyCatalogNeeds(
   database: CatalogDatabase | undefined,
   without: readonly string[],
 ): string | undefined {
-  const hasMember = database?.members.some(({ nodes, state }) => state === 'up' && nodes.includes(node)) === true;
+  const mayBeThere = ({ nodes, isMachineUnknown }: CatalogMember) => isMachineUnknown || nodes.includes(node);
+  const hasMember = database?.members.some((member) => member.state === 'up' && mayBeThere(member)) === true;
   const reason = hasMember ? whyCatalogStops(database, without) : undefined;
   if (reason === undefined) return undefined;
   return (
-    `The machine of node ${node} must keep running. ${reason} Bring back the other servers of the database, or add ` +
-    'some. If you stop only Copyset there, add --force.'
+    `The machine of node ${node} must keep running. ${reason} Bring back or add other servers of the database, and ` +
+    'name them in the option catalog of every node. If you stop only Copyset there, or know that the database ' +
+    'continues, add --force.'
   );
 }
 

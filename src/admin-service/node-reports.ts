@@ -23,6 +23,7 @@ export function ownReport(parts: ServiceParts): NodeReport {
     garbageObstacle: site?.coordinator === site?.name ? garbageObstacle() : undefined,
     absences: site?.coordinator === site?.name ? site?.absences : undefined,
     ...(site && { addresses: machineAddresses(), copiedVolumes: site.copiedVolumes }),
+    catalogAddresses: site?.catalogAddresses,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
   };
@@ -38,6 +39,11 @@ export async function gatherReports(
   for (const [node, report] of reports)
     reports.set(node, { ...report, jobs: report.jobs.map((job) => ({ ...job, node })) });
   return reports;
+}
+
+/** Adds the report of this node to those of the others. */
+export function withOwnReport(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
+  return new Map(parts.site && [...others, [parts.site.name, ownReport(parts)]]);
 }
 
 /** The jobs of all nodes. In a site, their repairs appear as one job with the id `repair`. */

@@ -3,37 +3,54 @@ import { type Issue, issue } from './issues.ts';
 
 export type CatalogMember = {
   readonly name: string;
-  /** `host:port` */
+  /** `host:port`; empty for a standby of PostgreSQL that the URL does not name. */
   readonly address: string;
   /** `foreign`: a server of another database answers at this address, such as a restored copy. */
   readonly state: 'up' | 'down' | 'foreign';
   /** Whether it counts towards `needed` while it is up. */
   readonly counts: boolean;
-  /** Whether the option `catalog` leads to it. Nodes can use only such members. */
-  readonly isInUrl: boolean;
+  /** Whether it is the primary of PostgreSQL, which is needed however many standbys are up. */
+  readonly isPrimary?: boolean;
   /** The nodes that are known to share its machine. It is empty if all nodes run on one machine. */
   readonly nodes: readonly string[];
+  /** Whether its names and addresses identify no machine, so that it may share that of any node. */
+  readonly isMachineUnknown: boolean;
+};
+
+/** Where the option `catalog` of one node leads. The node can use no other members. */
+export type CatalogUrl = {
+  readonly node: string;
+  /** The names of the members. It is empty if they are unknown, as with a proxy or an older release. */
+  readonly members: readonly string[];
+  /** Whether it names only the node's own machine. */
+  readonly isLocal: boolean;
 };
 
 export type CatalogDatabase = {
   readonly engine: 'etcd' | 'PostgreSQL';
   readonly members: readonly CatalogMember[];
+  /** One entry for each node that answers. */
+  readonly urls: readonly CatalogUrl[];
   /** The database stops if fewer members than this are up. */
   readonly needed: number;
   /**
    * - `none`: the database was set up so that the failure of one server stops it.
    * - `quorum`: it works as long as `needed` members are up.
-   * - `unknown`: it has a synchronous standby, but a tool that Copyset cannot see must promote that standby.
+   * - `unknown`: it has a synchronous standby, but a tool that Copyset cannot see must replace a server that fails.
    */
   readonly redundancy: 'none' | 'quorum' | 'unknown';
 };
 
-type Member = Omit<CatalogMember, 'nodes'>;
-type Database = Omit<CatalogDatabase, 'members'> & { readonly members: readonly Member[] };
+type Member = Omit<CatalogMember, 'nodes' | 'isMachineUnknown'>;
+type Database = Omit<CatalogDatabase, 'members' | 'urls'> & {
+  readonly members: readonly Member[];
+  readonly urls?: readonly CatalogUrl[];
+};
 
 /** Returns a subject such as `member db1 of etcd` or `PostgreSQL at db1:5432`. */
 export function describeMember({ engine }: Database, { name, address }: Member): string {
-  return engine === 'etcd' ? `member ${name} of etcd` : `PostgreSQL at ${address}`;
+  if (engine === 'etcd') return `member ${name} of etcd`;
+  return address === '' ? `standby ${name} of PostgreSQL` : `PostgreSQL at ${address}`;
 }
 
 export function databaseIssues(database: Database): Issue[] {
@@ -49,8 +66,19 @@ export function databaseIssues(database: Database): Issue[] {
       const advice = 'Start it or repair the network, and stop no other server of the database until it is back.';
       return issue('catalog.member_down', { member: name }, `${subject} does not answer. ${advice}`);
     }),
-    ...(redundancy === 'none' ? [issue('catalog.no_redundancy', {}, withoutRedundancy[engine])] : []),
+    ...(redundancy === 'none' ? [issue('catalog.no_redundancy', {}, withoutRedundancy[engine])] : shortUrls(database)),
   ];
+}
+
+function shortUrls({ members, urls = [] }: Database): Issue[] {
+  return urls.flatMap(({ node, members: named, isLocal }) => {
+    const omitted = members.filter(({ name, address, counts }) => counts && address !== '' && !named.includes(name));
+    if (isLocal || named.length === 0 || omitted.length === 0) return [];
+    const message =
+      `The option catalog of node ${node} does not name ${omitted.map(({ address }) => address).join(' and ')}, so ` +
+      'that node can stop although the database works. Name all servers in the URL, and restart the node.';
+    return issue('catalog.short_url', { node }, message);
+  });
 }
 
 const withoutRedundancy = {

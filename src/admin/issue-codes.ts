@@ -80,6 +80,10 @@ export const issueCodes = {
     "The failure of one server of the catalog's database stops the site.",
     'Add members to etcd, or a synchronous standby to PostgreSQL.',
   ),
+  'catalog.short_url': warning(
+    "The option `catalog` of a node leaves out servers of the catalog's database.",
+    'Name all servers in the URL, and restart the node.',
+  ),
   'catalog.one_journal': problem('The catalog has one journal, and data is in engines.', 'Run `copyset volume add`.'),
   'catalog.journal_failed': problem(
     'A journal is missing, behind or damaged.',

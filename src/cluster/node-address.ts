@@ -6,6 +6,7 @@ import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { settlesWithin, systemClock } from '../base/clock.ts';
 import { getOrCreate } from '../base/memoize.ts';
+import { hostOf } from '../kv/members.ts';
 
 const wildcards: readonly string[] = ['0.0.0.0', '::'];
 
@@ -27,7 +28,7 @@ export type Listening = {
 export async function ownHost(catalogUrl: string, { s3, wildcard }: Listening): Promise<string> {
   // A port at 0.0.0.0 accepts no IPv6.
   const family = wildcard === '0.0.0.0' ? 4 : 0;
-  const routes = await Promise.all(hostsOf(catalogUrl).map((host) => sourceAddressFor(host, family)));
+  const routes = await Promise.all(addressesInUrl(catalogUrl).map((each) => sourceAddressFor(hostOf(each), family)));
   const isExternal = (host: string) => !isWildcard(host) && !/^(127\.|::1$|localhost$)/.test(host);
   const found = [...routes, s3].find((host) => host !== undefined && isExternal(host) && !(family && isIPv6(host)));
   if (found !== undefined) return found;
@@ -36,13 +37,10 @@ export async function ownHost(catalogUrl: string, { s3, wildcard }: Listening): 
   return interfaces.find(({ family, internal }) => family === 'IPv4' && !internal)?.address ?? '127.0.0.1';
 }
 
-/** The hosts of a URL such as `etcd://user:password@a:2379,[::1]:2379/prefix`. */
-function hostsOf(url: string): string[] {
-  const [, hosts = ''] = /^\w+:\/\/(?:[^/]*@)?([^/?]*)/.exec(url) ?? [];
-  return hosts
-    .split(',')
-    .map((host) => host.replace(/:\d+$/, '').replace(/^\[|\]$/g, ''))
-    .filter((host) => host !== '');
+/** Returns each `host:port` of a URL such as `etcd://user:password@a:2379,[::1]:2379/prefix`. */
+export function addressesInUrl(url: string): string[] {
+  const [, addresses = ''] = /^\w+:\/\/(?:[^/]*@)?([^/?]*)/.exec(url) ?? [];
+  return addresses.split(',').filter((address) => address !== '');
 }
 
 /** Connecting a UDP socket makes the kernel choose a route, but sends nothing. */

@@ -47,6 +47,8 @@ export type NodeReport = {
   readonly keys?: KeyReport | undefined;
   /** The IP addresses of the node's machine. */
   readonly addresses?: readonly string[];
+  /** The servers in the node's option `catalog`, each as `host:port`. Older releases omit this. */
+  readonly catalogAddresses?: readonly string[] | undefined;
   /** The volumes that other nodes have open, and of which this node has a copy. */
   readonly copiedVolumes?: readonly VolumeId[] | undefined;
 };

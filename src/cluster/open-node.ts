@@ -30,7 +30,7 @@ import type { OpenStore, StoreSettings } from '../storage/prepare-store.ts';
 import { openDirectReader } from '../storage/volumes/volume-drivers.ts';
 import { type JoinedNode, joinSite } from './join.ts';
 import { defaultNodeLostAfterMs } from './lost-nodes.ts';
-import { isWildcard, ownHost } from './node-address.ts';
+import { addressesInUrl, isWildcard, ownHost } from './node-address.ts';
 import { Site } from './site.ts';
 import { openSiteKeys, type SiteKeys } from './site-secret.ts';
 
@@ -114,6 +114,7 @@ export async function openNode(
     joined,
     database,
     surveyDatabase: database.members?.bind(database, {}),
+    catalogAddresses: addressesInUrl(options.url),
     directory,
     connect,
     readDirectly: (path) => openDirectReader(path, memory, own.drivers),

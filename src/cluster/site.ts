@@ -43,6 +43,8 @@ export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | '
     readonly joined: JoinedNode;
     /** Asks the servers of the catalog's database for their state. */
     readonly surveyDatabase?: (() => Promise<DatabaseMembers>) | undefined;
+    /** The servers in this node's option `catalog`. */
+    readonly catalogAddresses?: readonly string[];
     /** The time after which a node that is down is given up. */
     readonly lostAfterMs?: number | undefined;
     /** The buffers that volumes read into. */
@@ -144,6 +146,10 @@ export class Site {
   /** The volumes that other nodes have open, and of which this node has a copy. */
   get copiedVolumes(): readonly VolumeId[] {
     return this.#copiedVolumes.ids;
+  }
+
+  get catalogAddresses(): readonly string[] | undefined {
+    return this.#options.catalogAddresses;
   }
 
   /** Returns undefined if the catalog is not in PostgreSQL or etcd. Concurrent calls share one survey. */

@@ -4,16 +4,18 @@
 
 export type DatabaseMember = {
   readonly name: string;
-  /** `host:port` */
+  /** `host:port`; empty for a standby of PostgreSQL that the URL does not name. */
   readonly address: string;
+  /** Every `host:port` that is known to lead to it. */
+  readonly addresses: readonly string[];
   /** All known names and addresses of its machine, without ports. */
   readonly hosts: readonly string[];
   /** `foreign`: a server of another database answers at this address, such as a restored copy. It is never used. */
   readonly state: 'up' | 'down' | 'foreign';
   /** Whether it counts towards `needed` while it is up. */
   readonly counts: boolean;
-  /** Whether the URL leads to it. A client can use only such members. */
-  readonly isInUrl: boolean;
+  /** Whether it is the primary of PostgreSQL, which is needed however many standbys are up. */
+  readonly isPrimary?: boolean;
 };
 
 export type DatabaseMembers = {
@@ -24,7 +26,7 @@ export type DatabaseMembers = {
   /**
    * - `none`: the database was set up so that the failure of one server stops it.
    * - `quorum`: it works as long as `needed` members are up.
-   * - `unknown`: it has a synchronous standby, but a tool that the driver cannot see must promote that standby.
+   * - `unknown`: it has a synchronous standby, but a tool that the driver cannot see must replace a server that fails.
    */
   readonly redundancy: 'none' | 'quorum' | 'unknown';
 };

@@ -37,6 +37,8 @@ const siteMetrics = [
   'copyset_mass_deletion_objects',
   'copyset_lifecycle_behind',
   'copyset_catalog_copy_age_seconds',
+  'copyset_catalog_member_up',
+  'copyset_catalog_member_foreign',
   'copyset_node_up',
   'copyset_node_lost',
   'copyset_node_in_maintenance',

@@ -15,9 +15,17 @@ describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 
     const [db1, db2, db3] = etcd.members;
     const catalog = `etcd://${etcd.members.map(({ endpoint }) => endpoint).join()}/copyset`;
     await using site = await ServedSite.create(catalog);
-    const start = (name: string, host: string) =>
-      site.start(name, { args: ['--volumes', '1', '--node-listen', `${host}:0`] });
-    const [a, b] = await Promise.all([start('a', db1.host), start('b', db2.host), start('c', db3.host)]);
+    const start = (name: string, host: string, url = catalog) =>
+      site.start(name, { args: ['--volumes', '1', '--node-listen', `${host}:0`], catalog: url });
+    const onlyFirst = `etcd://${db1.endpoint}/copyset`;
+    const [a, b, c] = await Promise.all([start('a', db1.host), start('b', db2.host), start('c', db3.host, onlyFirst)]);
+    await untilSettled(a, { volumes: { length: 3 }, survives: { nodesForReads: 0, nodesForWrites: 0 } });
+    await remedyByHand('catalog.short_url', retrying(a), async () => {
+      const refused = await commandOn(a, 'node', 'maintenance', 'on', 'a');
+      expect(refused.text).toContain('The option catalog of node c would lead to no member that works');
+      await c.stop();
+      await start('c', db3.host);
+    });
     const members = ['a', 'b', 'c'].map((node) => ({ state: 'up', nodes: [node] }));
     await untilSettled(b, { issues: [], database: { members }, survives: { nodesForReads: 1, nodesForWrites: 1 } });
     const { text } = await commandOn(b, 'status');
@@ -45,7 +53,7 @@ describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 
         expect(refused.code).not.toBe(0);
       }
       const forced = await commandOn(a, 'node', 'maintenance', 'on', 'b', '--force');
-      expect(forced.text).toContain('Without its machine: The catalog stops');
+      expect(forced.text).toContain('Without its machine: The catalog would stop');
       await commandOn(a, 'node', 'maintenance', 'off', 'b');
       expect((await commandOn(a, 'node', 'maintenance', 'on', 'c')).text).toContain('You can stop it now');
       await commandOn(a, 'node', 'maintenance', 'off', 'c');

@@ -161,8 +161,10 @@ function Forget(props: DialogProps) {
 function StartMaintenance({ node, onClose }: DialogProps) {
   const showResult = useShowResult();
   const run = async () => {
-    const { summary } = await callAdmin('setMaintenance', { node, isOn: true });
-    showResult({ title: `You can stop node ${node} now`, body: <Text>While it is down: {summary}</Text> });
+    const { summary, nodesForReads, nodesForWrites } = await callAdmin('setMaintenance', { node, isOn: true });
+    const isSpare = Math.min(nodesForReads, nodesForWrites) >= 0;
+    const title = isSpare ? `You can stop node ${node} now` : `Node ${node} is in maintenance`;
+    showResult({ title, body: <Text>While it is down: {summary}</Text> });
   };
   return (
     <ActionDialog

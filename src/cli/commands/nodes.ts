@@ -45,7 +45,10 @@ function printDatabase(database: CatalogDatabase | undefined): string {
     { head: database.engine.toUpperCase(), cell: ({ name }) => name },
     { head: 'STATE', cell: ({ state }) => state },
     ...(database.engine === 'etcd' ? [{ head: 'ADDRESS', cell: ({ address }: CatalogMember) => address }] : []),
-    { head: 'MACHINE OF', cell: ({ nodes }) => nodes.join(', ') || '-' },
+    {
+      head: 'MACHINE OF',
+      cell: ({ nodes, isMachineUnknown }) => (isMachineUnknown ? 'unknown' : nodes.join(', ') || '-'),
+    },
   ];
   return `${printTable(columns, database.members)}\n`;
 }
@@ -96,6 +99,9 @@ async function runChange(
 function stopAndForget(node: string, { database }: StoreStatus): string {
   const next = `Stop it, and run \`copyset node forget ${node}\` to remove it from the site.`;
   const member = database?.members.find(({ nodes }) => nodes.includes(node));
+  const unplaced = database?.members.find(({ isMachineUnknown }) => isMachineUnknown);
+  if (database !== undefined && member === undefined && unplaced !== undefined)
+    return `${next} Its machine may also run ${describeMember(database, unplaced)}; check before you switch it off.`;
   if (database === undefined || member === undefined) return next;
   return `${next} Its machine also runs ${describeMember(database, member)}; replace that before you switch it off.`;
 }

@@ -28,7 +28,7 @@ describe.skipIf(missing !== undefined)('a copy of etcd', { timeout: 180_000 }, (
     expect(await idleAtFirst.members()).toMatchObject({
       redundancy: 'quorum',
       needed: 2,
-      members: [true, false, false].map((isInUrl) => ({ state: 'up', isInUrl })),
+      members: [1, 2, 3].map((at) => ({ state: 'up', hosts: [`127.0.0.1${at}`] })),
     });
     await first.restoreAlone(how);
     await expect.poll(() => writer.commit({ put: [put('a', '2')] }), waiting).toMatchObject({ committed: true });

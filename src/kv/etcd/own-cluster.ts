@@ -93,16 +93,23 @@ export function describeMembers(
     return {
       name: name || id.toString(16),
       address: impostor?.address ?? all[0] ?? peerAddresses[0] ?? '',
+      addresses: [...new Set(all)],
       hosts: [...new Set([...all, ...peerAddresses].map(hostOf))],
       state: impostor !== undefined ? 'foreign' : answers.some(({ works }) => works) ? 'up' : 'down',
       counts: true,
-      isInUrl: all.some((address) => endpoints.includes(address)),
     };
   });
   const strangers = foreign
     .filter(({ address }) => endpoints.includes(address) && !listed.some((member) => member.address === address))
     .map(({ address }): DatabaseMember => {
-      return { name: address, address, hosts: [hostOf(address)], state: 'foreign', counts: false, isInUrl: true };
+      return {
+        name: address,
+        address,
+        addresses: [address],
+        hosts: [hostOf(address)],
+        state: 'foreign',
+        counts: false,
+      };
     });
   const members = [...listed.toSorted((left, right) => left.name.localeCompare(right.name)), ...strangers];
   const needed = Math.floor(voters.length / 2) + 1;

@@ -86,7 +86,7 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     const url = primary.url.replace(`:${primary.port}`, `:${standby.port},127.0.0.1:${primary.port}`);
     const running = await open({ url });
     const members = async () => (await running.members()).members.map(({ state }) => state);
-    expect(await running.members()).toMatchObject({ redundancy: 'unknown', needed: 1 });
+    expect(await running.members()).toMatchObject({ redundancy: 'unknown', needed: 2 });
     expect(await members()).toEqual(['up', 'up']);
 
     await pair.promote();
@@ -107,6 +107,20 @@ describe.skipIf(missing !== undefined)('two primaries of PostgreSQL', () => {
     });
     expect(await plain.members()).toMatchObject({ redundancy: 'none', members: [{ state: 'up' }, { state: 'up' }] });
     expect(await members()).toEqual(['down', 'up']);
+  });
+
+  test('the synchronous standby is needed, also if the URL omits it and the user has no privileges', async () => {
+    const { primary, standby } = (await start()).pair;
+    await runSql(primary.url, "CREATE ROLE plain LOGIN PASSWORD 'plain'", 'CREATE DATABASE plain OWNER plain');
+    const survey = async (...ports: readonly number[]) => {
+      const kv = await open({ url: `postgres://plain:plain@${ports.map((port) => `127.0.0.1:${port}`).join()}/plain` });
+      return kv.members();
+    };
+    const members = [{ isPrimary: true }, { name: 'standby', hosts: [], state: 'up', counts: true }];
+    expect(await survey(primary.port)).toMatchObject({ needed: 2, members });
+    await expect
+      .poll(() => survey(primary.port, standby.port))
+      .toMatchObject({ needed: 2, members: [{ isPrimary: true }, { isPrimary: false, state: 'up' }] });
   });
 
   test('a late answer of the old primary is dropped once the client has moved to the new one', async () => {

@@ -3,29 +3,58 @@ import pg from 'pg';
 import { type DatabaseMember, type DatabaseMembers, hostOf } from '../members.ts';
 import { currentInstance } from './schema.ts';
 import { type Session, serverName, serverUrls } from './session.ts';
+import { parseStandbyNames } from './standby-names.ts';
 
-type Role = { readonly is_standby: boolean; readonly instance: string };
+type Role = { readonly is_standby: boolean; readonly instance: string; readonly host: string | null };
+type Standby = { readonly name: string; readonly host: string | null };
+type Primary = Role & { readonly standby_names: string; readonly standbys: readonly Standby[] };
 
 const timeoutMs = 2_000;
 
-const roleColumns = `pg_is_in_recovery() AS is_standby, ${currentInstance} AS instance`;
+const roleColumns = `pg_is_in_recovery() AS is_standby, ${currentInstance} AS instance,
+  host(inet_server_addr()) AS host`;
+
+/** Without privileges, the view shows a standby's name, but not its address or whether it is synchronous. */
+const standbyColumns = `current_setting('synchronous_standby_names') AS standby_names,
+  (SELECT coalesce(json_agg(json_build_object('name', application_name, 'host', host(client_addr))), '[]')
+   FROM pg_stat_replication) AS standbys`;
 
 /** `session` is connected to the primary. */
 export async function surveyServers(url: string, session: Session): Promise<DatabaseMembers> {
-  const text = `SELECT ${roleColumns}, current_setting('synchronous_standby_names') <> '' AS is_synchronous`;
-  const [row] = await session.read<Role & { readonly is_synchronous: boolean }>({ text });
-  const primary = row as NonNullable<typeof row>;
+  const [row] = await session.read<Primary>({ text: `SELECT ${roleColumns}, ${standbyColumns}` });
+  const primary = row as Primary;
+  const rule = parseStandbyNames(primary.standby_names);
   const describe = async (serverUrl: string): Promise<DatabaseMember> => {
     const address = serverName(serverUrl);
     const role = address === session.server ? primary : await askRole(serverUrl);
     const isPrimary = role?.instance === primary.instance;
     const isOwn = isPrimary || role?.is_standby === true;
     const state = role === undefined ? 'down' : isOwn ? 'up' : 'foreign';
-    const counts = address === session.server || (primary.is_synchronous && !isPrimary);
-    return { name: address, address, hosts: [hostOf(address)], state, counts, isInUrl: true };
+    const counts = address === session.server || (rule.wanted > 0 && !isPrimary);
+    // The server's own address differs from that in the URL if a proxy is between them.
+    const hosts = [hostOf(address), role?.host].filter((host) => typeof host === 'string');
+    return { name: address, address, addresses: [address], hosts, state, counts, isPrimary };
   };
-  const members = await Promise.all([...new Set(serverUrls(url))].map(describe));
-  return { engine: 'PostgreSQL', members, needed: 1, redundancy: primary.is_synchronous ? 'unknown' : 'none' };
+  const named = await Promise.all([...new Set(serverUrls(url))].map(describe));
+  const eligible = primary.standbys.filter(({ name }) => rule.allows(name));
+  const members = [...named, ...unnamedStandbys(eligible, named)];
+  // It is unknown which servers are the eligible ones, so no more may fail than there are spare ones among those.
+  const needed = members.filter(isWorking).length - (eligible.length - rule.wanted);
+  return { engine: 'PostgreSQL', members, needed, redundancy: rule.wanted > 0 ? 'unknown' : 'none' };
+}
+
+function isWorking({ state, counts }: DatabaseMember): boolean {
+  return state === 'up' && counts;
+}
+
+/** Commits also wait for standbys that the URL does not name. */
+function unnamedStandbys(eligible: readonly Standby[], named: readonly DatabaseMember[]): DatabaseMember[] {
+  const standbys = named.filter((member) => isWorking(member) && member.isPrimary !== true);
+  const isNamed = ({ host }: Standby) => Number(standbys.some(({ hosts }) => hosts.includes(host ?? '')));
+  const rest = eligible.toSorted((left, right) => isNamed(right) - isNamed(left)).slice(standbys.length);
+  return rest.map(({ name, host }) => {
+    return { name, address: '', addresses: [], hosts: host === null ? [] : [host], state: 'up', counts: true };
+  });
 }
 
 /** Returns undefined if the server cannot be used, whatever the reason is. */
