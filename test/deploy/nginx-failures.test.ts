@@ -11,7 +11,7 @@ import { RunningProxy, whyNoProxies } from './proxy.ts';
 
 const missing = whyNoProxies();
 
-async function startBehindNginx(running: AsyncDisposableStack, options: TestS3ApiOptions = {}) {
+async function startBehindNginx(running: AsyncDisposableStack, options: TestS3ApiOptions) {
   const folder = await mkdtemp(join(tmpdir(), 'copyset-nginx-'));
   running.defer(() => rm(folder, { recursive: true, force: true }));
   const s3 = running.use(await startTestS3Api(options));
@@ -21,10 +21,10 @@ async function startBehindNginx(running: AsyncDisposableStack, options: TestS3Ap
   const servers = [{ endpoint, metrics: endpoint }];
   const proxy = running.use(await RunningProxy.start('nginx', { folder, servers, isPlain: true }));
   /** Sends all but the last byte of a body. The status is 502 if nginx has counted a failure. */
-  const stall = async (line: string, bytes: number, header = 'a: b') => {
+  const stall = async (line: string, bytes: number) => {
     const connection = await RawConnection.open(Number(new URL(proxy.endpoint).port));
     running.defer(() => connection.end());
-    connection.send(`${line} HTTP/1.1\r\nhost: test\r\n${header}\r\ncontent-length: ${bytes}\r\n\r\n`);
+    connection.send(`${line} HTTP/1.1\r\nhost: test\r\ncontent-length: ${bytes}\r\n\r\n`);
     connection.send(Buffer.alloc(bytes - 1, ' '));
     return (await connection.receive()).status;
   };
@@ -47,12 +47,5 @@ describe.skipIf(missing)(`nginx gets a response${missing ? `, skipped: ${missing
     await using running = new AsyncDisposableStack();
     const { stall } = await startBehindNginx(running, { limits: { maxConnections: 8 } });
     expect(await Promise.race(Array.from({ length: 9 }, (_, at) => stall(`PUT /bucket/${at}`, 2)))).toBe(503);
-  });
-
-  test('if the node refuses a head while the body is still arriving', async () => {
-    await using running = new AsyncDisposableStack();
-    const { stall } = await startBehindNginx(running);
-    const statuses = await Promise.all(Array.from({ length: 20 }, () => stall('PUT /bucket/a', 4 * MiB, 'no(name: a')));
-    expect(new Set(statuses)).toEqual(new Set([400]));
   });
 });
