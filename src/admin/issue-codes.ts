@@ -31,7 +31,7 @@ export const issueCodes = {
   'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
   'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.'),
   'volume.withheld': problem(
-    'A volume in a storage engine was used with another copy of the catalog, and is not opened.',
+    'A volume was used with another copy of the catalog, and is not opened.',
     'Stop this store. Only if the other site is gone, run `copyset catalog take-volumes --other-site-is-gone`.',
   ),
   'volume.unlisted': problem(

@@ -33,6 +33,7 @@ import { defaultQuorum } from '../object/buckets.ts';
 import { defaultS3Limits } from '../s3/limits.ts';
 import { observeTiers, openCacheTiers, readCounter } from '../storage/cache-tiers.ts';
 import { cutReporter } from '../storage/cut-reports.ts';
+import { identifyHolder } from '../storage/directory/holder.ts';
 import { makeDirectory } from '../storage/directory/make-directory.ts';
 import { pathsOf } from '../storage/directory/open-directory.ts';
 import { saveNextRootKey } from '../storage/directory/root-key.ts';
@@ -300,7 +301,8 @@ async function openStore(stack: AsyncDisposableStack, options: ServerOptions, ca
   const measure = volumeMeter(monitoring.metrics, systemClock);
   const history = new CatalogHistory({ clock: systemClock, random: systemRandom, log });
   const meter: typeof measure = (volume) => history.watch(diskErrors.watch(measure(volume)));
-  const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log });
+  const holder = await identifyHolder(options.directory);
+  const claims = new VolumeClaims({ clock: systemClock, random: systemRandom, log, holder });
   const shared = { clock, random: systemRandom, log, memory, run, claims, meter };
   const notices = new Notices();
   const onDamage = notices.badCopy.bind(notices);

@@ -1,7 +1,7 @@
 /**
  * Every volume has one small file beside its identity that says how far the catalog had come when the volume was last
- * used. It is the evidence that reveals an old catalog. A volume in a storage engine has a second file of the same
- * form, its claim, which keeps copies of the catalog away. See docs/decisions/old-catalogs.md.
+ * used. It is the evidence that reveals an old catalog. A volume that other machines may reach has a second file of
+ * the same form, its claim, which keeps copies of the catalog away. See docs/decisions/old-catalogs.md.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { isCopysetError } from '../base/errors.ts';
@@ -21,22 +21,36 @@ type Mark = { readonly writer: string; readonly count: number; readonly atMs: nu
 
 const lineKind = { format: 'copyset-catalog-mark', version: 1 };
 
-/** `afterMark` is the `nameOfMark` of the mark that the volume had when the claim was made. */
-type Claim = Mark & { readonly afterMark?: string | undefined };
+type Claim = Mark & {
+  /** The `nameOfMark` of the mark that the volume had when the claim was made. */
+  readonly afterMark?: string | undefined;
+  /** On a volume in a directory: identifies the data directory of the node that made the claim. */
+  readonly holder?: string | undefined;
+};
 
 export function nameOfMark({ writer, count }: Mark): string {
   return `${writer}/${count}`;
 }
 
-export function encodeMark({ writer, count, atMs, afterMark }: Claim): Uint8Array {
-  return encodeLine(lineKind, { writer, count, atMs, ...(afterMark !== undefined && { afterMark }) });
+export function encodeMark({ writer, count, atMs, afterMark, holder }: Claim): Uint8Array {
+  return encodeLine(lineKind, {
+    writer,
+    count,
+    atMs,
+    ...(afterMark !== undefined && { afterMark }),
+    ...(holder && { holder }),
+  });
 }
 
 /** Throws `format.damaged` or `format.unknown_version`, with the name of the file in the message. */
 export function decodeMark(bytes: Uint8Array, fileName: string): Claim {
-  const { writer, count, atMs, afterMark } = decodeLine(bytes, lineKind, fileName);
+  const { writer, count, atMs, afterMark, holder } = decodeLine(bytes, lineKind, fileName);
   const mark = { writer: String(writer), count: Number(count), atMs: Number(atMs) };
-  return typeof afterMark === 'string' ? { ...mark, afterMark } : mark;
+  return {
+    ...mark,
+    ...(typeof afterMark === 'string' && { afterMark }),
+    ...(typeof holder === 'string' && { holder }),
+  };
 }
 
 /** Returns undefined if the file is missing or damaged. */

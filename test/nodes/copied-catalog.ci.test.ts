@@ -1,5 +1,5 @@
-/** A second store starts on a copy of the catalog, while the volumes are in a storage engine that both can reach. */
-import { cp, mkdir, rm } from 'node:fs/promises';
+/** A second store starts on a copy of the catalog, while both can reach the volumes. */
+import { cp, mkdir, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { connectAdmin } from '../../src/admin/client.ts';
@@ -22,7 +22,9 @@ async function startEngine(stack: AsyncDisposableStack, folder: string) {
   const { ready } = stack.use(await startDev(join(folder, 'data'), '--volumes', '1'));
   const client = stack.use(new S3Client(ready));
   const read = async (name: string) => JSON.parse(String((await client.get('volumes', `v1/${name}`))?.body));
-  return { client, read, url: (await volumesIn(ready, folder))('v1'), list: () => client.list('volumes') };
+  const usedAtMs = async () =>
+    Math.max((await read('catalog-claim.json')).atMs, (await read('catalog-mark.json')).atMs);
+  return { client, read, usedAtMs, url: (await volumesIn(ready, folder))('v1'), list: () => client.list('volumes') };
 }
 
 /** `copy` dumps the catalog, and returns the URL of a database that has the dump. */
@@ -66,9 +68,9 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     expect((await inTrial(...take)).err).toContain('If it still runs, stop this store');
 
     await real.stop();
-    const [before, last] = [await engine.list(), await engine.read('catalog-claim.json')];
+    const [before, last] = [await engine.list(), await engine.usedAtMs()];
     const admin = connectAdmin(trial.directory);
-    await expect.poll(() => admin.takeVolumes({}), waiting).toMatchObject({ volumes: [{ usedAtMs: last.atMs }] });
+    await expect.poll(() => admin.takeVolumes({}), waiting).toMatchObject({ volumes: [{ usedAtMs: last }] });
     expect((await inTrial('catalog', 'accept-old', '--yes')).err).toContain('stop this store');
     await expect(admin.acceptOldCatalog({})).rejects.toMatchObject({ code: 'precondition_failed' });
     expect((await inTrial('catalog', 'take-volumes')).last).toMatchObject({ taken: false });
@@ -83,7 +85,7 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await untilOpen(restarted);
     await expectObjects(restarted, ['early', 'later']);
     await restarted.stop();
-    const { atMs } = await engine.read('catalog-claim.json');
+    const atMs = await engine.usedAtMs();
     await expect.poll(() => admin.takeVolumes({}), waiting).toMatchObject({ volumes: [{ usedAtMs: atMs }] });
     await followAdvice('volume.withheld', trial.directory);
     await expectObjects(trial, ['early']);
@@ -99,6 +101,46 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await expect.poll(async () => (await engine.read('catalog-claim.json')).atMs, waiting).toBeGreaterThan(copiedAtMs);
     await real.stop('SIGKILL');
     await untilReported('volume.withheld', (await start('trial', copied)).directory);
+  });
+
+  test.each([
+    { signal: 'SIGTERM', later: [] },
+    { signal: 'SIGKILL', later: ['later'] },
+  ] as const)('takes no volume on a shared file system after $signal and writes $later', async ({ signal, later }) => {
+    await using stack = new AsyncDisposableStack();
+    const { site, catalog, copy } = await startDatabase(stack);
+    const shared = join(site.folder, 'shared');
+    const args = ['--volumes', shared, '--replicas', '1', ...eagerCollection];
+    const real = await site.start('real', { catalog, args });
+    const readMark = () => readFile(join(shared, 'catalog-mark.json'), 'utf8').catch(() => '');
+    await real.client.createBucket('models');
+    await put(real, 'early');
+    const copied = await copy();
+    const copiedAtMs = Date.now();
+    for (const key of later) await put(real, key);
+    if (later.length > 0)
+      await expect
+        .poll(async () => JSON.parse((await readMark()) || '{}').atMs ?? 0, waiting)
+        .toBeGreaterThanOrEqual(copiedAtMs);
+    await real.stop(signal);
+    const lastMark = await readMark();
+
+    const trial = await site.start('trial', { catalog: copied, args });
+    await untilReported('volume.withheld', trial.directory);
+    expect(JSON.stringify((await trial.status()).issues)).not.toContain('accept-old');
+    await expect(connectAdmin(trial.directory).acceptOldCatalog({})).rejects.toThrow('stop this store');
+    expect(await readMark()).toBe(lastMark);
+    const restarted = await site.start('real', { catalog, args });
+    await untilOpen(restarted);
+    await expectObjects(restarted, ['early', ...later]);
+    await restarted.stop();
+
+    const files = [await readFile(join(shared, 'catalog-claim.json'), 'utf8'), (await readMark()) || '{}'];
+    const atMs = Math.max(...files.map((text) => JSON.parse(text).atMs ?? 0));
+    const usedAtMs = async () => (await connectAdmin(trial.directory).takeVolumes({})).volumes[0]?.usedAtMs;
+    await expect.poll(usedAtMs, waiting).toBeGreaterThanOrEqual(atMs);
+    await followAdvice('volume.withheld', trial.directory);
+    await expectObjects(trial, ['early']);
   });
 
   fullRunTest('takes no volume that an earlier release has used since, which left only a mark', async () => {

@@ -51,7 +51,7 @@ Nothing was changed. If it is gone for good, add --other-site-is-gone.
 
 export const catalogTakeVolumes = defineCommand({
   name: 'catalog take-volumes',
-  text: 'after a restore, take the volumes in S3 or HDFS that a site has used with a later catalog',
+  text: 'after a restore, take the volumes that a site has used with a later catalog',
   arguments: [],
   options: ['otherSiteIsGone', 'dir', 'json'],
   run: async ({ options: { dir, otherSiteIsGone } }, { connect, output }) => {

@@ -22,6 +22,10 @@ type ClaimWriterOptions = {
   readonly markFile: MarkFile;
   /** The pause between two claims while no blocks are written. */
   readonly idlePauseMs: number;
+  /** How long a stop waits for the last claim. */
+  readonly lastClaimMs: number;
+  /** Only the claims on a directory name their holder. */
+  readonly holder?: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -30,8 +34,6 @@ type ClaimWriterOptions = {
 const busyPauseMs = 1_000;
 /** After a quiet time, this many writes are followed by a claim at once, without a pause. */
 const claimsAtOnce = 10;
-/** A stop waits this long for the last claim, which is enough for two answers of a slow engine. */
-const lastClaimMs = 8_000;
 
 export class ClaimWriter {
   /** Resolves when the first attempt has ended. A volume is used even if it fails, because reads must go on. */
@@ -72,7 +74,7 @@ export class ClaimWriter {
 
   /** Leaves a last claim and stops. Without that claim, the stop is like a crash. */
   async finish(): Promise<void> {
-    using limit = deadline(this.#options.clock, lastClaimMs, 'the last claim on a volume');
+    using limit = deadline(this.#options.clock, this.#options.lastClaimMs, 'the last claim on a volume');
     await this.#turn.use(1, () => this.#renew(limit), limit).catch(throwIfBug);
     await this.stop();
   }
@@ -88,6 +90,7 @@ export class ClaimWriter {
     try {
       await withVolumeTimeout(clock, call, (limit) => this.#turn.use(1, () => this.#renew(limit), limit));
     } catch (error) {
+      if (isCopysetError(error, 'volume.retired')) return;
       this.#dueMs = Number.NEGATIVE_INFINITY;
       // The volume monitor reports volumes that are offline or full.
       if (!isCopysetError(error, 'volume.gone', 'volume.locked', 'disk.full', 'timeout')) throw error;
@@ -96,9 +99,9 @@ export class ClaimWriter {
 
   /** The check keeps a process that has lost the volume from overwriting the claim of the next owner. */
   async #renew(call: CallOptions): Promise<void> {
-    const { volume, claimFile } = this.#options;
+    const { volume, claimFile, holder } = this.#options;
     const [mark, claim] = await allDone([this.#markOnVolume(call), this.#commitNext(call), volume.check(call)]);
-    await claimFile.write(encodeMark({ ...claim, afterMark: mark && nameOfMark(mark) }), call);
+    await claimFile.write(encodeMark({ ...claim, holder, afterMark: mark && nameOfMark(mark) }), call);
   }
 
   async #markOnVolume(call: CallOptions): Promise<HistoryMark | undefined> {

@@ -36,7 +36,7 @@ async function usedVolume() {
   const id = newId<VolumeId>(random);
   const files = { claimFile: newFile(), markFile: newFile() };
   const use = async (kv: Kv, work?: (markFile: MarkFile | undefined) => Promise<void>) => {
-    const claims = new VolumeClaims({ clock, random, log });
+    const claims = new VolumeClaims({ clock, random, log, holder: 'node' });
     claims.start({ kv, hasJournals: false });
     try {
       await claims.admit(id, files, {});

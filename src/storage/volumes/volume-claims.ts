@@ -1,6 +1,6 @@
 /**
- * Keeps a copy of the catalog from taking the volumes in storage engines. A copy has the same store id, URLs and keys
- * as the original, and a volume's lease protects it only while its site runs. So the evidence is a *claim*:
+ * Keeps a copy of the catalog from taking the site's volumes. A copy has the same store id, paths, URLs and keys as
+ * the original, and a volume's lease or lock protects it only while its site runs. So the evidence is a *claim*:
  *
  * 1. While a process has a volume open, it keeps adding claims to its catalog, and writes each one to the volume.
  * 2. A process takes a volume only if its catalog has the claim that is on the volume. A copy lacks all later claims.
@@ -9,6 +9,9 @@
  *
  * Earlier releases write only marks, and leave the claim as it is. So each claim names the mark that the volume had,
  * and any other mark counts as a later claim.
+ *
+ * Any directory may be on a shared file system, but most are one machine's disks. So a directory gets a claim only when
+ * it is opened and when the node stops, and marks cover the time in between. The node that used it last skips step 2.
  *
  * See docs/decisions/old-catalogs.md.
  */
@@ -35,12 +38,15 @@ import type { Volume } from '../../volume/volume.ts';
 import { wrapVolume } from '../../volume/wrap-volume.ts';
 import { ClaimWriter } from './claim-writer.ts';
 
-type Parts = { readonly clock: Clock; readonly random: Random; readonly log: Log };
+/** `holder` identifies this data directory on this machine; see directory/holder.ts. */
+type Parts = { readonly clock: Clock; readonly random: Random; readonly log: Log; readonly holder: string };
 type Catalog = { readonly kv: Kv; readonly hasJournals: boolean };
 type Files = { readonly claimFile: MarkFile; readonly markFile: MarkFile };
 
 /** The pause between the claims on an idle volume. With journals, each claim costs a sync on several disks. */
 const idlePausesMs = { database: 2_000, journals: 10_000 };
+/** How long a stop waits for the last claim. A slow engine needs the time for two answers. */
+const lastClaimsMs = { engine: 8_000, directory: 2_000 };
 
 export class VolumeClaims {
   readonly #parts: Parts;
@@ -51,7 +57,7 @@ export class VolumeClaims {
     this.#parts = parts;
   }
 
-  /** No volume in a storage engine can be opened before this call. */
+  /** No volume that needs a claim can be opened before this call. */
   start(catalog: Catalog): void {
     this.#catalog = catalog;
   }
@@ -66,7 +72,7 @@ export class VolumeClaims {
   async admit(volume: VolumeId, files: Files, call: CallOptions): Promise<void> {
     if (this.#catalog === undefined) throw new CopysetError('busy', 'the catalog is not open');
     const { kv } = this.#catalog;
-    const foreign = await findForeignClaim(kv, files, call);
+    const foreign = await findForeignClaim(kv, files, this.#parts.holder, call);
     if (foreign === undefined) return stopWithholding(kv, volume, call);
     const why = 'was used with another copy of the catalog';
     if (await withhold(kv, volume, foreign, call))
@@ -75,12 +81,15 @@ export class VolumeClaims {
   }
 
   /** Step 1. Resolves after the first claim, with the volume through which all calls must go. */
-  async hold(volume: Volume, files: Files): Promise<Volume> {
+  async hold(volume: Volume, files: Files, { isInEngine = true } = {}): Promise<Volume> {
     // The server has stopped while the volume was opened, and is about to close it.
     if (this.#catalog === undefined) return volume;
     const { kv, hasJournals } = this.#catalog;
-    const idlePauseMs = hasJournals ? idlePausesMs.journals : idlePausesMs.database;
-    const writer = new ClaimWriter({ ...this.#parts, kv, volume, ...files, idlePauseMs });
+    const { holder, ...parts } = this.#parts;
+    const pace = isInEngine
+      ? { idlePauseMs: hasJournals ? idlePausesMs.journals : idlePausesMs.database, lastClaimMs: lastClaimsMs.engine }
+      : { idlePauseMs: Number.POSITIVE_INFINITY, lastClaimMs: lastClaimsMs.directory, holder };
+    const writer = new ClaimWriter({ ...parts, kv, volume, ...files, ...pace });
     this.#writers.add(writer);
     await writer.started;
     return wrapVolume(volume, {
@@ -92,7 +101,7 @@ export class VolumeClaims {
         },
       },
       put: (block, options) => {
-        writer.noteWrite();
+        if (isInEngine) writer.noteWrite();
         return volume.put(block, options);
       },
       close: async (options) => {
@@ -109,11 +118,17 @@ export function isWithheld(error: unknown): boolean {
 }
 
 /** Returns the evidence that the volume was used with another copy of the catalog, if there is any. */
-async function findForeignClaim(kv: Kv, files: Files, call: CallOptions): Promise<HistoryMark | undefined> {
+async function findForeignClaim(
+  kv: Kv,
+  files: Files,
+  holder: string,
+  call: CallOptions,
+): Promise<HistoryMark | undefined> {
   const [claim, mark] = await allDone([
     readIntactMark(files.claimFile, claimFileName, call),
     readIntactMark(files.markFile, markFileName, call),
   ]);
+  if (claim?.holder === holder) return undefined;
   if (mark !== undefined && nameOfMark(mark) !== claim?.afterMark) {
     // An operator who has confirmed this mark has also confirmed the claim, which is older.
     if (await hasClaim(kv, mark, call)) return undefined;

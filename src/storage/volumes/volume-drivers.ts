@@ -46,7 +46,7 @@ export type ExistingVolume = NewVolume & {
    * crashed.
    */
   readonly run?: RunId | undefined;
-  /** Decides whether a volume in a storage engine may be taken. */
+  /** Decides whether the volume may be taken. */
   readonly claims?: VolumeClaims | undefined;
   readonly onDamage: (address: BlockAddress) => void;
   /** Called when background work fails. */
@@ -128,10 +128,13 @@ const drivers: VolumeDrivers = {
       await makeDirectory(path);
       await createFileVolume({ disk: openOsDisk(path), ...volume });
     },
-    open: async (path, volume) => {
+    open: async (path, { claims, ...volume }) => {
       const disk = openOsDisk(path);
-      const opened = await openFileVolume({ disk, gather: gatherWhileBusy(systemClock), ...volume });
-      return Object.assign(opened, { markFile: fileMark(disk) });
+      const [markFile, claimFile] = [fileMark(disk), fileMark(disk, claimFileName)];
+      const admit = async () => claims?.admit(volume.volumeId, { claimFile, markFile }, {});
+      const gather = gatherWhileBusy(systemClock);
+      const opened = Object.assign(await openFileVolume({ disk, gather, admit, ...volume }), { markFile });
+      return (await claims?.hold(opened, { claimFile, markFile }, { isInEngine: false })) ?? opened;
     },
     identify: (path) => readVolumeIdentity(openOsDisk(path)),
   },

@@ -33,7 +33,7 @@ export type VolumeContext = {
   readonly isShared?: boolean;
   /** The current run; see directory/run.ts. */
   readonly run?: RunId | undefined;
-  /** Keeps a copy of the catalog from taking the volumes in storage engines. */
+  /** Keeps a copy of the catalog from taking the volumes that other machines can reach. */
   readonly claims?: VolumeClaims | undefined;
   /** Wraps each opened volume to measure it. */
   readonly meter?: (volume: Volume) => Volume;
@@ -110,7 +110,8 @@ export async function openVolume(
       clock,
       random,
       run,
-      claims,
+      // A single server opens its disks before its catalog, whose journals are on them.
+      claims: isShared || isUrl(known.path) ? claims : undefined,
       ...(memory && { memory }),
       ...(isShared && { leaseTtlMs: sharedLeaseMs }),
       onDamage: (address) => {

@@ -3,9 +3,9 @@ import type { Disk } from '../../disk/disk.ts';
 import { readWholeFile, replaceFile } from '../../disk/whole-file.ts';
 import { type MarkFile, markFileName } from '../mark-file.ts';
 
-export function fileMark(disk: Disk): MarkFile {
+export function fileMark(disk: Disk, fileName = markFileName): MarkFile {
   return {
-    read: (options) => readWholeFile(disk, markFileName, options),
-    write: (bytes, options) => replaceFile(disk, markFileName, bytes, options),
+    read: (options) => readWholeFile(disk, fileName, options),
+    write: (bytes, options) => replaceFile(disk, fileName, bytes, options),
   };
 }

@@ -99,6 +99,10 @@ export type OpenFileVolume = {
   readonly memory?: ReadBufferPool;
   /** Awaited before a group is written, so that writes that are about to arrive are covered by the same sync. */
   readonly gather?: Gather;
+  /**
+   * Rejects if the volume must not be taken. It runs before the lock is taken, and again before anything is written.
+   */
+  readonly admit?: () => Promise<void>;
   /** Called when compaction finds a damaged block, which is missing or unreadable from then on. */
   readonly onDamage?: (address: BlockAddress) => void;
   /** Called for errors in the background. The volume stays in service. */
@@ -122,8 +126,10 @@ async function openVolume(options: OpenFileVolume): Promise<FileVolume> {
   const { disk } = options;
   const identity = await readVolumeIdentity(disk);
   assertIdentity(identity, options, disk.root);
+  await options.admit?.();
   const lock = await disk.lock(lockPath);
   try {
+    await options.admit?.();
     return await openLocked(options, identity, lock);
   } catch (error) {
     await lock.release();
