@@ -1,31 +1,56 @@
 /** Creates volumes on the new, empty disks of this node, in place of the volumes that were at the same paths. */
 import type { Finding } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { throwIfBug, toCopysetError } from '../base/errors.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../base/errors.ts';
 import { disksByNode } from '../cluster/lost-nodes.ts';
+import type { NewDisks } from '../cluster/node-calls.ts';
+import { isDiskUnmounted } from '../maintenance/adopt.ts';
 import { asLost } from '../maintenance/volume-monitor.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { sharesDiskWith } from '../storage/volumes/volumes.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { register } from './volume-service.ts';
 
-/** `ids` has the former volumes. Returns what the operator should know about each path. It is safe to repeat. */
-export async function useNewDisks(parts: ServiceParts, ids: readonly string[], call: CallOptions): Promise<Finding[]> {
-  const { registry } = parts.storage;
-  const own = () => disksByNode(registry).get(parts.site?.name ?? '') ?? [];
+/**
+ * Returns what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk seems
+ * not to be mounted. It is safe to repeat.
+ */
+export async function useNewDisks(
+  parts: ServiceParts,
+  { former, force }: NewDisks,
+  call: CallOptions,
+): Promise<Finding[]> {
+  const { storage, directory } = parts;
+  const node = parts.site?.name ?? '';
+  const own = () => disksByNode(storage.registry).get(node) ?? [];
+  const isInUse = (path: string) =>
+    own().some(({ entry }) => entry.path === path && storage.registry.isAvailable(entry.id));
+  const missing = own().filter(({ entry }) => former.includes(entry.id));
+  for (const { path } of missing.map(({ entry }) => entry)) {
+    if (force || isInUse(path) || !(await isDiskUnmounted({ storage, directory, node }, path))) continue;
+    throw new CopysetError(
+      'precondition_failed',
+      `${path} on node ${node} is on the system disk, so its own disk is probably not mounted. Mount the old or the ` +
+        'new disk there. To give up the volume that was there anyway, add --force.',
+    );
+  }
   const findings: Finding[] = [];
-  for (const old of own().filter(({ entry }) => ids.includes(entry.id))) {
+  for (const old of missing) {
     const { path } = old.entry;
-    if (own().some(({ entry }) => entry.path === path && registry.isAvailable(entry.id))) continue;
-    const problem = await replaceDisk(parts, old, call);
+    const problem = isInUse(path) ? undefined : await replaceDisk(parts, old, force, call);
     if (problem !== undefined) findings.push({ where: path, problem });
   }
   return findings;
 }
 
-async function replaceDisk(parts: ServiceParts, old: RegisteredVolume, call: CallOptions): Promise<string | undefined> {
+async function replaceDisk(
+  parts: ServiceParts,
+  old: RegisteredVolume,
+  force: boolean,
+  call: CallOptions,
+): Promise<string | undefined> {
   const { id, path, state } = old.entry;
-  const added = await parts.adopt({ path, replaces: id }, call).catch((error: unknown) => {
+  const added = await parts.adopt({ path, replaces: id, force }, call).catch((error: unknown) => {
     throwIfBug(error);
     return toCopysetError(error).message;
   });

@@ -30,7 +30,7 @@ export type NodeChange = {
   readonly node: string;
   readonly by?: string;
   readonly undo?: boolean;
-  /** Whether to go ahead although the catalog would stop without the node's machine. */
+  /** Whether to go ahead although the catalog would stop without the node's machine, or a disk seems unmounted. */
   readonly force?: boolean | undefined;
 };
 

@@ -8,6 +8,7 @@ import type { MoveEstimate, NodeService } from '../admin/node-service.ts';
 import type { Survival } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
+import type { VolumeId } from '../base/ids.ts';
 import { raiseFormatLevel, readFormatLevel, supportedFormatLevel } from '../catalog/format-level.ts';
 import { removeNode, setMaintenance } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
@@ -16,6 +17,7 @@ import { asLost } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { withCatalog } from './catalog-survival.ts';
+import { giveUpOwnDisks } from './gone-disks.ts';
 import { useNewDisks } from './new-disks.ts';
 import {
   checkNodeChange,
@@ -35,14 +37,17 @@ import { listBackends, nodePlaces } from './site-status.ts';
 import { siteSurvival } from './survival.ts';
 import { operatorReason } from './volume-service.ts';
 import { checkFreeSpace } from './volume-status.ts';
-import { waitForAllMoves, waitUntilEmpty } from './wait-for-repair.ts';
+import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
 /** A hard disk can receive about this much while it also serves clients. */
 const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
 export function nodeService(parts: ServiceParts): NodeService {
   const { jobs } = parts;
-  parts.site?.answerNewDisks((former, call) => useNewDisks(parts, former, call));
+  parts.site?.answerDiskWork({
+    useNew: (request, call) => useNewDisks(parts, request, call),
+    giveUpGone: (ids, call) => giveUpOwnDisks(parts, ids, call),
+  });
   const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
     jobs.follow(
       jobs.start({ kind, ofNode: change.node, unit: 'blocks' }, (job) =>
@@ -71,7 +76,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   const { storage } = parts;
   const { disks, classes, copies, record } = await checkNodeChange(parts, change, job);
   const ids = disks.map(({ entry }) => entry.id);
-  if (change.by === change.node) await createVolumes(parts, change.node, disks, job);
+  if (change.by === change.node) await createVolumes(parts, change, ids, job);
   const update = (entry: VolumeEntry): VolumeEntry => {
     const { id, state } = entry;
     if (change.undo === true) return state === 'draining' ? { ...entry, state: 'active', reason: undefined } : entry;
@@ -92,7 +97,10 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
     },
     job,
   );
-  await (change.undo === true ? waitForAllMoves(parts, job) : waitUntilEmpty(parts, ids, job));
+  const isRestoring = change.change === 'replace' && ids.some((id) => !storage.registry.isAvailable(id));
+  await (change.undo === true
+    ? waitForAllMoves(parts, job)
+    : (isRestoring ? waitUntilRestored : waitUntilEmpty)(parts, ids, job));
   if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active'))
     throw new CopysetError(
       'conflict',
@@ -107,13 +115,14 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
 }
 
 /** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
-async function createVolumes(parts: ServiceParts, node: string, former: readonly RegisteredVolume[], job: JobControl) {
+async function createVolumes(
+  parts: ServiceParts,
+  { node, force = false }: NodeChange,
+  former: readonly VolumeId[],
+  job: JobControl,
+) {
   const site = siteOf(parts);
-  const findings = await site.useNewDisks(
-    node,
-    former.map(({ entry }) => entry.id),
-    job,
-  );
+  const findings = await site.disksOf(node).useNew({ former, force }, job);
   for (const finding of findings) job.find(finding);
   await site.refresh(job);
   await parts.volumeMonitor.round(job.signal);

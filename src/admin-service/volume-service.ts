@@ -18,7 +18,7 @@ import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { volumeStatus } from './volume-status.ts';
 import { reweight } from './volume-weights.ts';
-import { waitUntilEmpty } from './wait-for-repair.ts';
+import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
 
 export const operatorReason = 'asked for by an operator';
 
@@ -185,10 +185,11 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
     await register(parts, { entry, volume: opened, replaced }, job);
     old.entry = replaced;
   }
-  if (old.entry.state !== 'draining') await volumeMonitor.releaseIfSilent(old, job.signal);
-  // The copies cannot finish moving while another disk of their copyset is gone, as when a machine got all new disks.
-  if (old.entry.state !== 'draining')
-    for (const other of storage.registry.holding()) await volumeMonitor.giveUpIfGone(other, job.signal);
+  if (old.entry.state !== 'draining') {
+    await volumeMonitor.releaseIfSilent(old, job.signal);
+    await volumeMonitor.round(job.signal);
+    await waitUntilRestored(parts, [old.entry.id], job);
+  }
   await forgetVolume(parts, old, job);
 }
 

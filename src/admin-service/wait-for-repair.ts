@@ -9,6 +9,8 @@ import { CopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
+import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { giveUpGoneDisks } from './gone-disks.ts';
 import { combineRepairs, gatherReports, ownReport } from './node-reports.ts';
 import { despiteOutages } from './outages.ts';
 import type { ServiceParts } from './service-parts.ts';
@@ -19,6 +21,15 @@ const pollMs = 200;
 export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
   return waitForMoves(parts, isAffected, job);
+}
+
+/**
+ * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
+ * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline now.
+ */
+export function waitUntilRestored(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+  const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
+  return waitForMoves(parts, isAffected, job, new Set(offlineVolumes(parts).map(({ entry }) => entry.id)));
 }
 
 export function waitForAllMoves(parts: ServiceParts, job: JobControl): Promise<void> {
@@ -35,6 +46,7 @@ async function waitForMoves(
   parts: ServiceParts,
   isAffected: (previous: readonly VolumeId[]) => boolean,
   job: JobControl,
+  mayGiveUp: ReadonlySet<VolumeId> = new Set(),
 ): Promise<void> {
   const { layouts, repair } = parts.storage;
   const repairedBy = new Map<string, number>();
@@ -49,7 +61,14 @@ async function waitForMoves(
       repairedBy.set(node, repairedBlocks);
     }
     if (moving.length === 0) return job.expect(0);
-    for (const where of offlineHolders(parts, new Set(moving.flat())).difference(reported)) {
+    const holders = new Set(moving.flat());
+    const offlineHolders = () => offlineVolumes(parts).filter(({ entry }) => holders.has(entry.id));
+    const kept = await giveUpGoneDisks(
+      parts,
+      offlineHolders().filter(({ entry }) => mayGiveUp.has(entry.id)),
+      job,
+    );
+    for (const where of new Set(offlineHolders().map(locationOf)).difference(reported)) {
       reported.add(where);
       job.find({
         where,
@@ -58,7 +77,7 @@ async function waitForMoves(
     }
     const { done = 0, total } = combineRepairs([...reports.values()].flatMap(({ jobs }) => jobs)) ?? {};
     if (total !== undefined) job.expect(total - done);
-    else refuseIfBlocked(parts, new Set(moving.flat()));
+    else refuseIfBlocked(parts, holders, kept);
     await repair.clock.sleep(pollMs, job);
   }
 }
@@ -70,21 +89,28 @@ function holdersOfMoves(layout: ClassLayout, isAffected: (previous: readonly Vol
     .map(([partition, previous]) => [...previous, ...copysetOfPartition(layout, partition)]);
 }
 
-/** The locations of the offline volumes among `holders`. */
-function offlineHolders({ storage: { registry } }: ServiceParts, holders: ReadonlySet<VolumeId>): Set<string> {
-  const offline = registry.holding().filter(({ entry }) => holders.has(entry.id) && !registry.isAvailable(entry.id));
-  return new Set(offline.map(({ entry, node }) => (node === undefined ? entry.path : `${entry.path} on ${node}`)));
+function offlineVolumes({ storage: { registry } }: ServiceParts): RegisteredVolume[] {
+  return registry.holding().filter(({ entry }) => !registry.isAvailable(entry.id));
 }
 
-/** A volume that may have last copies is never given up by itself, so waiting for it could take forever. */
-function refuseIfBlocked({ storage, volumeMonitor }: ServiceParts, holders: ReadonlySet<VolumeId>): void {
+function locationOf({ entry, node }: RegisteredVolume): string {
+  return node === undefined ? entry.path : `${entry.path} on ${node}`;
+}
+
+/** A volume that may have last copies is never given up by itself, so waiting for it could take forever. `kept` has such volumes of other nodes. */
+function refuseIfBlocked(
+  { storage, volumeMonitor }: ServiceParts,
+  holders: ReadonlySet<VolumeId>,
+  kept: readonly VolumeId[],
+): void {
   const awaited = storage.registry
     .holding()
-    .filter(({ entry }) => holders.has(entry.id) && volumeMonitor.outageOf(entry.id)?.hasLastCopies === true);
+    .filter(({ entry }) => holders.has(entry.id))
+    .filter(({ entry }) => kept.includes(entry.id) || volumeMonitor.outageOf(entry.id)?.hasLastCopies === true);
   if (awaited.length === 0) return;
   throw new CopysetError(
     'precondition_failed',
-    `The repair cannot finish while the store waits for ${awaited.map(({ entry }) => entry.path).join(', ')}. ` +
+    `The repair cannot finish while the store waits for ${awaited.map(locationOf).join(', ')}. ` +
       'Bring these volumes back, or retire or replace them. Then run this command again.',
   );
 }

@@ -17,8 +17,14 @@ export type HandOverRequest = { readonly volume: VolumeId; readonly load: number
 /** Asks the callee to give up a volume in a storage engine. Returns whether it has done so. */
 export const handOverCall = jsonOperation<HandOverRequest, boolean>('node.hand-over');
 
-/** Asks the callee to create volumes on its new disks, at the paths of these volumes. */
-export const newDisksCall = jsonOperation<readonly VolumeId[], readonly Finding[]>('node.new-disks');
+/** With `force`, a path is used even if its disk seems not to be mounted. */
+export type NewDisks = { readonly former: readonly VolumeId[]; readonly force: boolean };
+
+/** Asks the callee to create volumes on its new disks, at the paths of the former volumes. */
+export const newDisksCall = jsonOperation<NewDisks, readonly Finding[]>('node.new-disks');
+
+/** Asks the callee to give up those of these disks that are gone. Returns the ones that it keeps for their last copies. */
+export const giveUpCall = jsonOperation<readonly VolumeId[], readonly VolumeId[]>('node.give-up-disks');
 
 /** A volume that a data directory has recorded, but that the catalog does not list. */
 export type UnlistedVolume = { readonly id: VolumeId; readonly path: string; readonly node?: string | undefined };

@@ -24,7 +24,9 @@ import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
 import type { Membership } from './membership.ts';
 import {
+  giveUpCall,
   handOverCall,
+  type NewDisks,
   type NodeReport,
   newDisksCall,
   notifyCall,
@@ -53,7 +55,11 @@ export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | '
     readonly addFirstVolumes: (storage: Storage) => Promise<void>;
   };
 
-type UseNewDisks = (former: readonly VolumeId[], call: CallOptions) => Promise<readonly Finding[]>;
+/** The work on disks that only their own node can do. See `newDisksCall` and `giveUpCall`. */
+type DiskWork = {
+  useNew(request: NewDisks, call: CallOptions): Promise<readonly Finding[]>;
+  giveUpGone(ids: readonly VolumeId[], call: CallOptions): Promise<readonly VolumeId[]>;
+};
 
 const balancingsPerLease = 4;
 /** A node that stops waits this long for the others to take note. They notice without that, only later. */
@@ -75,7 +81,7 @@ export class Site {
   #watching: BackgroundJob | undefined;
   #lostNodes: LostNodes | undefined;
   #report = async () => startingReport;
-  #useNewDisks: UseNewDisks = () => Promise.reject(new CopysetError('busy', `node ${this.name} is starting`));
+  #diskWork: DiskWork | undefined;
   readonly #copiedVolumes = new CopiedVolumes();
   #survey: Promise<DatabaseMembers> | undefined;
   /** Since when another node has reached more nodes than this one, on the monotonic clock. */
@@ -95,7 +101,8 @@ export class Site {
       ...volumeHandlers((id) => served()?.own(id), options),
       ...handOverCall.handle(async (request) => (await served()?.engines.handOver(request)) ?? false),
       ...reportCall.handle(() => this.#report()),
-      ...newDisksCall.handle((former, call) => this.#useNewDisks(former, call)),
+      ...newDisksCall.handle(async (request, call) => this.disksOf(this.name).useNew(request, call)),
+      ...giveUpCall.handle(async (ids, call) => this.disksOf(this.name).giveUpGone(ids, call)),
       ...notifyCall.handle(async (_, call) => void (await membership.refresh(call))),
       ...pingCall.handle(async (_, call) => {
         if (await this.isMember(call.caller, call)) return;
@@ -227,14 +234,19 @@ export class Site {
     this.#report = report;
   }
 
-  answerNewDisks(use: UseNewDisks): void {
-    this.#useNewDisks = use;
+  answerDiskWork(work: DiskWork): void {
+    this.#diskWork = work;
   }
 
-  /** Lets a node create volumes on its new disks, at the paths of the `former` volumes. */
-  useNewDisks(node: string, former: readonly VolumeId[], call: CallOptions): Promise<readonly Finding[]> {
-    if (node === this.name) return this.#useNewDisks(former, call);
-    return newDisksCall.call(this.#peers.connectionTo(node), former, call);
+  /** Lets this node or another one work on its disks. */
+  disksOf(node: string): DiskWork {
+    if (node !== this.name)
+      return {
+        useNew: async (request, call) => newDisksCall.call(this.#peers.connectionTo(node), request, call),
+        giveUpGone: async (ids, call) => giveUpCall.call(this.#peers.connectionTo(node), ids, call),
+      };
+    if (this.#diskWork === undefined) throw new CopysetError('busy', `node ${node} is starting`);
+    return this.#diskWork;
   }
 
   /** `apply` runs after each change of a bucket, an access key or a volume. The change waits for it. */

@@ -17,7 +17,7 @@ import type { KnownVolume } from '../storage/directory/store-file.ts';
 import { domainInSite, refuseOverload } from '../storage/failure-domain.ts';
 import { entryOf } from '../storage/prepare-store.ts';
 import type { Storage } from '../storage/storage.ts';
-import { refuseMissingDisk, volumeAnswerTimeoutMs } from '../storage/volumes/volumes.ts';
+import { looksUnmounted, refuseMissingDisk, volumeAnswerTimeoutMs } from '../storage/volumes/volumes.ts';
 import { measureVolumes, weighNewVolumes } from '../storage/weights.ts';
 import type { Duties } from './duties.ts';
 import { chooseJournalVolumes } from './journal-monitor.ts';
@@ -41,7 +41,11 @@ export type AdoptContext = {
 };
 
 /** A volume to add. If it `replaces` another volume, it inherits that volume's failure domain and a chosen weight. */
-export type AdoptedVolume = NewVolume & { readonly replaces?: VolumeId };
+export type AdoptedVolume = NewVolume & {
+  readonly replaces?: VolumeId;
+  /** Whether to create the volume although the disk that was at its path seems not to be mounted. */
+  readonly force?: boolean;
+};
 
 /** Creates or opens the volume and builds its catalog entry. The volume is not added to any layout yet. */
 export async function adoptVolume(
@@ -53,11 +57,13 @@ export async function adoptVolume(
   throwIfAborted(options.signal);
   const found = await directory.identifyVolume(input.path, volumeAnswerTimeoutMs(input.path));
   if (found === undefined && !isUrl(input.path)) {
-    const others = storage.registry
-      .holding()
-      .filter(({ volume, isOffline, isOnOtherNode }) => volume !== undefined && !isOffline && !isOnOtherNode)
-      .map(({ entry }) => entry.path);
-    await refuseMissingDisk(input.path, { home: directory.path, others, clock: storage.repair.clock });
+    await refuseMissingDisk(input.path, disksOf(adoptContext));
+    if (input.force !== true && (await isDiskUnmounted(adoptContext, input.path)))
+      throw new CopysetError(
+        'request.invalid',
+        `${input.path} had a volume, and is now an empty place on the system disk. Is its disk mounted? To put a ` +
+          'volume on the system disk, choose another path.',
+      );
   } else if (found?.id === input.replaces && input.replaces !== undefined)
     throw new CopysetError(
       'precondition_failed',
@@ -89,6 +95,25 @@ export async function adoptVolume(
     if (before === undefined) await directory.forget(known.id);
     throw error;
   }
+}
+
+/** Whether a volume of this machine is missing at `path`, probably only because its disk is not mounted. */
+export async function isDiskUnmounted(
+  context: Omit<AdoptContext, 'positions' | 'places'>,
+  path: string,
+): Promise<boolean> {
+  const { storage, directory, node } = context;
+  const wasHere = ({ entry, node: owner }: RegisteredVolume) => entry.path === path && owner === node;
+  if (!storage.registry.all().some(wasHere) || !(await looksUnmounted(path, disksOf(context)))) return false;
+  return (await directory.identifyVolume(path)) === undefined;
+}
+
+function disksOf({ storage, directory }: Pick<AdoptContext, 'storage' | 'directory'>) {
+  const others = storage.registry
+    .holding()
+    .filter(({ volume, isOffline, isOnOtherNode }) => volume !== undefined && !isOffline && !isOnOtherNode)
+    .map(({ entry }) => entry.path);
+  return { home: directory.path, others, clock: storage.repair.clock };
 }
 
 async function whyNotOpened({ repair }: Storage, { id, path }: KnownVolume, call: CallOptions): Promise<CopysetError> {

@@ -1,5 +1,5 @@
 /** A machine gets new disks or is cloned, and an operator's command outlasts interruptions. */
-import { cp, readdir, rm } from 'node:fs/promises';
+import { cp, mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';
@@ -39,6 +39,36 @@ describe.skipIf(missing !== undefined)('a machine', { timeout: 400_000 }, () => 
       expect(await commandOn(newC, 'volume', 'replace', id)).toMatchObject({ code: 0 });
     await untilSettled(a, { problems: [], volumes: { length: 6 } });
     await Promise.all([a.stop('SIGKILL'), newC.stop('SIGKILL')]);
+    await expectObjects(newB);
+  });
+
+  test('is replaced although another one has new disks too, but not while its disk is unmounted', async () => {
+    await using site = await ServedSite.create(catalog('two-machines'));
+    const diskOf = (name: string) => join(site.folder, `disk-${name}`);
+    const start = (name: string) => site.start(name, { args: ['--volumes', diskOf(name), '--lost-after', '1h'] });
+    const [a, b, c] = await Promise.all([start('a'), start('b'), start('c')]);
+    await untilSettled(a, { volumes: { length: 3 } });
+    const expectObjects = await fill(a);
+    await untilSettled(a);
+    const emptyDisk = async (node: ServedNode) => {
+      await node.stop();
+      await rm(diskOf(node.name), { recursive: true });
+      await mkdir(diskOf(node.name));
+      return start(node.name);
+    };
+    const [newB] = await Promise.all([emptyDisk(b), emptyDisk(c)]);
+
+    // The empty directories are on the disk of the data directories, like mount points after a failed mount.
+    const { id = '' } = (await newB.status()).volumes.find(({ node }) => node === 'b') ?? {};
+    expect(JSON.stringify(await commandOn(a, 'node', 'replace', 'b'))).toContain('probably not mounted');
+    expect(JSON.stringify(await commandOn(newB, 'volume', 'replace', id))).toContain('Is its disk mounted?');
+    expect(JSON.stringify(await commandOn(newB, 'volume', 'add', diskOf('b')))).toContain('Is its disk mounted?');
+    expect(await readdir(diskOf('b'))).toEqual([]);
+
+    for (const node of ['b', 'c'])
+      expect(await commandOn(a, 'node', 'replace', node, '--force')).toMatchObject({ code: 0 });
+    await untilSettled(a, { problems: [], volumes: { length: 3 } });
+    await a.stop('SIGKILL');
     await expectObjects(newB);
   });
 

@@ -4,7 +4,7 @@
  */
 
 import { readdir, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { raceAbort } from '../../base/async/abort.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -243,6 +243,17 @@ export async function refuseMissingDisk(path: string, { home, others, clock }: D
     'request.invalid',
     `${path} is on the same disk as ${home}, and no other volume is. Is the new disk mounted?`,
   );
+}
+
+/**
+ * Whether `path`, which had a volume before, looks like a mount point without its disk: it is on the root file system or
+ * on the disk of the data directory, and no other volume is. The store's own directories never had a disk of their own.
+ */
+export async function looksUnmounted(path: string, { home, others, clock }: DiskContext): Promise<boolean> {
+  if (isUrl(path) || (dirname(path) === resolve(home, 'volumes') && /^v\d+$/.test(basename(path)))) return false;
+  const disks = others.filter((other) => !isUrl(other));
+  const [rootDisk, homeDisk, disk, ...otherDisks] = await devicesOf(['/', home, path, ...disks], clock);
+  return typeof disk === 'number' && (disk === rootDisk || disk === homeDisk) && !otherDisks.includes(disk);
 }
 
 /**
