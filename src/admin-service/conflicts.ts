@@ -65,9 +65,13 @@ export async function withConflicts(
   const warnings = counts.flatMap(({ bucket, count, isAll }) => {
     if (count === 0) return [];
     const conflicts = `${isAll ? '' : 'at least '}${counted(count, 'conflict')}`;
-    const advice = `\`copyset conflicts s3://${bucket}\` shows the versions that are hidden`;
-    const message = `Bucket ${bucket} has ${conflicts} between writes in different sites. ${advice}.`;
-    return issue('replication.conflicts', { buckets: [bucket] }, message);
+    return issue(
+      'replication.conflicts',
+      { buckets: [bucket] },
+      (_, show) =>
+        `Bucket ${bucket} has ${conflicts} between writes in different sites. ` +
+        `${show(`copyset conflicts s3://${bucket}`)} shows the versions that are hidden.`,
+    );
   });
   return addIssues({ ...status, conflicts: counts }, warnings);
 }

@@ -64,7 +64,11 @@ export function judgeLinks(
 export function listSome(issues: readonly Issue[], describeMore: (count: number) => string): readonly Issue[] {
   const others = [...Map.groupBy(issues.slice(maxListed), ({ code }) => code)].map(([code, same]) => {
     const buckets = [...new Set(same.flatMap(({ about }) => about.buckets ?? []))];
-    return issue(code, { buckets }, `${describeMore(same.length)} \`copyset status --details\` lists them.`);
+    return issue(
+      code,
+      { buckets },
+      (_, show) => `${describeMore(same.length)} ${show('copyset status --details')} lists them.`,
+    );
   });
   return [...issues.slice(0, maxListed), ...others];
 }
@@ -79,8 +83,10 @@ function describeSilent(site: string, links: readonly BucketLink[]): Issue {
   return issue(
     'site.unreachable',
     { site, buckets: bucketsOf(links) },
-    `There is no contact with site ${site} about ${nameBuckets(links)}. ` +
-      'If that lasts, run `copyset status` there, and check that it can reach the addresses of this site.',
+    (_, show) =>
+      `There is no contact with site ${site} about ${nameBuckets(links)}. ` +
+      `If that lasts, run ${show('copyset status', { site })} there, and check that it can reach the addresses of ` +
+      'this site.',
   );
 }
 
@@ -88,7 +94,8 @@ function describeBehind(site: string, links: readonly BucketLink[]): Issue {
   return issue(
     'replication.behind',
     { site, buckets: bucketsOf(links) },
-    `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
-      'If it does not catch up, check the network and the bandwidth limit, which `copyset site ls` shows.',
+    (_, show) =>
+      `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
+      `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset site ls')} shows.`,
   );
 }

@@ -92,8 +92,8 @@ function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
     issue(
       'data.lost',
       { buckets },
-      (offer) =>
-        `${describeLoss(lost)}. \`copyset object lost\` lists them. Bring back a volume or node that has a copy, or ` +
+      (offer, show) =>
+        `${describeLoss(lost)}. ${show('copyset object lost')} lists them. Bring back a volume or node that has a copy, or ` +
         `run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these objects ` +
         `again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
         'A cache may still have some: `copyset export` saves what can be read.',
@@ -101,12 +101,13 @@ function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
   ];
 }
 
-function unusableVolume({ id, node, path, state, reason = '' }: VolumeStatus): Issue {
+function unusableVolume({ id, node, path, state, reason = '', isAwaited }: VolumeStatus): Issue {
   const code = state === 'full' ? 'volume.full' : 'volume.offline';
   const mayBeNew = state === 'gone' && node !== undefined && !isUrl(path);
   return issue(code, { volume: id, node }, (offer) => {
     const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(`copyset node replace ${node}`)}.` : '';
-    return `Volume ${id} at ${path} is ${state}: ${reason}${ifNew}`;
+    const giveUp = isAwaited ? ` To give the volume up, run ${offer(`copyset volume retire ${id}`)}.` : '';
+    return `Volume ${id} at ${path} is ${state}: ${reason}${ifNew}${giveUp}`;
   });
 }
 

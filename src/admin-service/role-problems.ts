@@ -101,10 +101,9 @@ export function describeUnreplicated({ bucket, versions, isAll }: UnreplicatedWr
   return issue(
     'replication.set_aside',
     { buckets: [bucket] },
-    (offer) =>
+    (offer, show) =>
       `s3://${bucket} has ${isAll ? '' : 'more than '}${counted(versions, 'write')} that a rejoin has set aside, ` +
-      `because the home did not know them. List them with \`copyset ls -r --versions s3://${bucket}\`, ` +
-      `copy back what ` +
-      `you need, and then run ${offer(`copyset rm -r --versions --yes s3://${bucket}`)}.`,
+      `because the home did not know them. List them with ${show(`copyset ls -r --versions s3://${bucket}`)}, ` +
+      `copy back what you need, and then run ${offer(`copyset rm -r --versions --yes s3://${bucket}`)}.`,
   );
 }

@@ -14,10 +14,10 @@ export function judgeVerifications(replication: readonly BucketReplicationStatus
     return issue(
       'replication.differs',
       { site: affected[0]?.replica, buckets: bucketsOf(affected) },
-      (offer) =>
+      (offer, show) =>
         `The last verification found ${counted(count, 'difference')} between sites ${sites} in ` +
         `${nameBuckets(affected)}. ` +
-        `\`copyset site verify\` lists them, and ${offer('copyset site verify --repair')} fixes them.`,
+        `${show('copyset site verify')} lists them, and ${offer('copyset site verify --repair')} fixes them.`,
     );
   });
   const warnings = bySites(results.filter(({ isOverdue }) => isOverdue)).map(([sites, affected]) => {

@@ -9,7 +9,7 @@ import type { VolumeId } from '../base/ids.ts';
 import { kindOf } from '../catalog/records/volume-entry.ts';
 import { engineCopiesOf, isUrl } from '../config/volume-location.ts';
 import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
-import { isLost, type VolumeMonitor } from '../maintenance/volume-monitor.ts';
+import { isLost, type Outage, type VolumeMonitor } from '../maintenance/volume-monitor.ts';
 import type { VolumeHealth } from '../replica/core/volume-health.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Storage } from '../storage/storage.ts';
@@ -34,7 +34,8 @@ export async function volumeStatus(
   const drained = entry.state === 'draining' && !(await isPlacedOn(storage, entry.id, limit));
   if (answer !== undefined) registered.isFull = isFull(registered, answer, storage.context.bucketDefaults.blockBytes);
   const state = drained ? 'drained' : stateOf(registered, health);
-  const reason = reasonOf(volumeMonitor, registered, state, storage.repair.clock.wallMs());
+  const outage = state === 'gone' || state === 'suspect' ? volumeMonitor.outageOf(entry.id) : undefined;
+  const reason = reasonOf(registered, state, outage, storage.repair.clock.wallMs());
   return {
     id: entry.id,
     name: namesOf(storage).get(entry.id) ?? entry.id,
@@ -47,6 +48,7 @@ export async function volumeStatus(
     state,
     isLost: isLost(entry),
     ...(reason === undefined ? {} : { reason }),
+    ...((outage?.hasLastCopies || outage?.lostAtMs === Number.POSITIVE_INFINITY) && { isAwaited: true }),
     ...usage,
     engineCopies: engineCopiesOf(entry.path),
   };
@@ -101,25 +103,23 @@ function stateOf({ entry, isFull }: RegisteredVolume, health: VolumeHealth): Vol
   return isFull ? 'full' : 'active';
 }
 
+/** A reason has no commands, because it is shown in tables, where nothing adds the flags that name the store. */
 function reasonOf(
-  volumeMonitor: VolumeMonitor,
   { entry }: RegisteredVolume,
   state: VolumeCondition,
+  outage: Outage | undefined,
   nowMs: number,
 ): string | undefined {
   if (state === 'full') return 'Less than one block is free. Reads and deletes go on. Delete objects or add a volume.';
-  if (state === 'drained') return 'Nothing on it is needed. Remove it with `copyset volume forget`.';
-  const outage = state === 'gone' || state === 'suspect' ? volumeMonitor.outageOf(entry.id) : undefined;
+  if (state === 'drained') return 'Nothing on it is needed, so it can be removed with `volume forget`.';
   if (outage === undefined) return entry.reason;
   const since = `${state === 'gone' ? 'Offline' : 'Not answering'} since ${timeOf(outage.sinceMs)}.`;
-  const giveUp = `To give it up, run \`copyset volume retire ${entry.id}\`.`;
-  if (outage.hasLastCopies)
-    return `${since} The store waits for it, because it may have the last copy of some data. ${giveUp}`;
+  if (outage.hasLastCopies) return `${since} The store waits for it, because it may have the last copy of some data.`;
   // The volume is past its deadline, but its loss cannot be recorded while the catalog is read-only.
   if (outage.lostAtMs <= nowMs) return `${since} Re-replication starts when writes are accepted again.`;
   if (outage.lostAtMs < Number.POSITIVE_INFINITY)
     return `${since} Re-replication starts at ${timeOf(outage.lostAtMs)}.`;
-  return `${since} It is used again when it returns. ${giveUp}`;
+  return `${since} It is used again when it returns.`;
 }
 
 /** Formats a timestamp as a local time of day, such as `14:05:09`. */

@@ -28,7 +28,10 @@ export type Issue = {
   /** Sentences that say what is wrong and what to do. Their wording can change in any version. */
   readonly message: string;
   readonly about: Subject;
-  /** The remedies in the message that are commands. They are often alternatives, and some of them give up data. */
+  /**
+   * The complete commands in the message: first the remedies, which are often alternatives and can give up data, and then
+   * the commands that only show something.
+   */
   readonly commands: readonly Remedy[];
 };
 
@@ -37,16 +40,27 @@ export type Offer = (line: string, place?: Place) => string;
 
 /**
  * Creates an issue. A message with commands is a function, so that each command is written once. Commands are not
- * extracted from the message, because it can contain text from clients, such as the key of an object.
+ * extracted from the message, because it can contain text from clients, such as the key of an object. `offer` is
+ * for remedies, and `show` is for commands that only print information.
  */
-export function issue(code: IssueCode, about: Subject, text: string | ((offer: Offer) => string)): Issue {
-  const commands: Remedy[] = [];
-  const offer: Offer = (line, place) => {
-    commands.push({ line, ...place });
-    return `\`${line}\``;
-  };
-  const message = typeof text === 'string' ? text : text(offer);
-  return { code, severity: issueCodes[code].severity, message, about, commands };
+export function issue(code: IssueCode, about: Subject, text: string | ((offer: Offer, show: Offer) => string)): Issue {
+  const [remedies, queries]: [Remedy[], Remedy[]] = [[], []];
+  const addTo =
+    (commands: Remedy[]): Offer =>
+    (line, place) => {
+      if (!commands.some((each) => each.line === line)) commands.push({ line, ...place });
+      return `\`${line}\``;
+    };
+  const message = typeof text === 'string' ? text : text(addTo(remedies), addTo(queries));
+  return { code, severity: issueCodes[code].severity, message, about, commands: [...remedies, ...queries] };
+}
+
+/**
+ * Offers those of the `known` commands that a stored text contains, such as the message of an error. Returns the text.
+ */
+export function offerFrom(text: string, known: readonly string[], offer: Offer): string {
+  for (const line of known) if (text.includes(`\`${line}\``)) offer(line);
+  return text;
 }
 
 export function messagesOf(issues: readonly Issue[], severity: Severity): string[] {

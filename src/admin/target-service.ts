@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
-import { type Issue, issue } from './issues.ts';
+import { type Issue, issue, type Offer, offerFrom } from './issues.ts';
 
 /** A `paused` target waits for something in this store, such as the scan of a replica. */
 export type TargetState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'full' | 'read-only' | 'paused';
@@ -75,16 +75,18 @@ const maxLagMs = 15 * 60_000;
 
 export function targetIssues(target: TargetStatus, nowMs: number): Issue[] {
   const { name, problem, uncopiedObjects } = target;
-  const behind =
+  const behind = (_: Offer, show: Offer) =>
     `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
-    'and the bandwidth limit, which `copyset target ls` shows.';
-  const uncopied =
+    `and the bandwidth limit, which ${show('copyset target ls')} shows.`;
+  const uncopied = (_: Offer, show: Offer) =>
     `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}. ` +
-    `\`copyset target ls ${name}\` lists the reasons.`;
+    `${show(`copyset target ls ${name}`)} lists the reasons.`;
   const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
   const about = { target: name, buckets: [target.bucket] };
   return [
-    ...(problem === undefined ? [] : [issue('target.stopped', about, problem)]),
+    ...(problem === undefined
+      ? []
+      : [issue('target.stopped', about, (offer) => offerFrom(problem, [`copyset target rm ${name}`], offer))]),
     ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
     ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
   ];

@@ -27,6 +27,8 @@ export type VolumeStatus = {
   readonly isLost: boolean;
   /** Why the volume is not active. */
   readonly reason?: string | undefined;
+  /** True if the volume is offline, and the store waits for it until an operator gives it up. */
+  readonly isAwaited?: boolean | undefined;
   readonly blocks: number;
   readonly liveBytes: number;
   readonly usedBytes: number;

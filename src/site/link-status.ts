@@ -1,6 +1,6 @@
 /** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
 
-import { type Issue, issue } from '../admin/issues.ts';
+import { type Issue, issue, offerFrom } from '../admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketId } from '../base/ids.ts';
@@ -56,8 +56,9 @@ function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly L
   const { home, self, hold } = bucket.sites;
   const about = { site: home, buckets: [bucket.name] };
   if (hold === 'restored') {
-    const restored = issue('replication.home_restored', about, `${homeWasRestored(bucket.name, home).message}.`);
-    return { ...restored, commands: [{ line: `copyset failover ${bucket.name} --force` }] };
+    const message = `${homeWasRestored(bucket.name, home).message}.`;
+    const known = [`copyset failover ${bucket.name} --force`];
+    return issue('replication.home_restored', about, (offer) => offerFrom(message, known, offer));
   }
   const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
   if (!isHomeSilent) return undefined;

@@ -71,7 +71,8 @@ export async function runTarget(parts: TargetParts, name: string, signal: AbortS
 async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecord, run: LinkedAbort) {
   if (isCatalogOld()) return { pause: 'the catalog was restored from an old copy, and the target may have newer data' };
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
-  if (bucket?.id !== target.bucketId) return { pause: 'its bucket was deleted; run `copyset target rm`' };
+  if (bucket?.id !== target.bucketId)
+    return { pause: `its bucket was deleted; run \`copyset target rm ${target.name}\`` };
   if (mayLackVersions(bucket)) return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
   return { bucket };
 }

@@ -1,7 +1,7 @@
 /** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
 
 import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
-import { type Issue, issue, type Offer } from '../../admin/issues.ts';
+import { type Issue, issue, type Offer, offerFrom } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -71,14 +71,23 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
   if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup.examples ?? ''));
   if (backupUrl !== undefined && pruning?.error !== undefined)
     issues.push(
-      issue(
-        'backup.prune_failed',
-        {},
-        (offer) => `Old backups could not be removed: ${pruning.error}. ${offer('copyset backup prune')} tries again.`,
-      ),
+      issue('backup.prune_failed', {}, (offer) => {
+        const again = `${offer('copyset backup prune')} tries again.`;
+        return `Old backups could not be removed: ${offerFrom(`${pruning.error}`, adviceInErrors, offer)}. ${again}`;
+      }),
     );
   return { backups, issues };
 }
+
+/** The commands that the stored error of a run can recommend. */
+const adviceInErrors = [
+  'backup create --adopt',
+  'backup prune',
+  'backup verify',
+  'backup ls',
+  'catalog accept-old',
+  'status',
+].map((command) => `copyset ${command}`);
 
 function unfinishedRestore(url: string): Issue {
   const message = `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
@@ -103,10 +112,10 @@ function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] 
   const lacking = issue(
     'backup.incomplete',
     {},
-    (offer) =>
+    (offer, show) =>
       `The last backup lacks ${counted(backup.unreadable, 'object')} that the store could not read: ${examples}. ` +
-      '`copyset object lost` lists such objects. An earlier backup may have them. When you have restored or deleted ' +
-      `them, run ${offer('copyset backup create')}.`,
+      `${show('copyset object lost')} lists such objects. An earlier backup may have them. When you have restored or ` +
+      `deleted them, run ${offer('copyset backup create')}.`,
   );
   return [
     ...troubleOf('backup', backup),
@@ -122,7 +131,8 @@ function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: R
     if (error === undefined) return `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`;
     const isDamaged = kind === 'drill' && unreadable > 0;
     const repair = isDamaged ? `${offer('copyset backup create')} saves the damaged objects again. After that, ` : '';
-    return `The last ${kind} failed: ${error.replace(/\.$/, '')}. ${repair}${offer(command)} tries again.`;
+    const again = `${repair}${offer(command)} tries again.`;
+    return `The last ${kind} failed: ${offerFrom(error.replace(/\.$/, ''), adviceInErrors, offer)}. ${again}`;
   };
   return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
 }

@@ -1,7 +1,7 @@
 /** Describes the group and its problems for `status`. */
 
 import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
-import { type Issue, issue, messagesOf, type Offer } from '../../admin/issues.ts';
+import { type Issue, issue, messagesOf, type Offer, offerFrom } from '../../admin/issues.ts';
 import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
@@ -51,8 +51,9 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
 }
 
 function describeRemoval(group: GroupRecord): Issue {
-  const removed = issue('site.removed', {}, sentence(removedError(group).message));
-  return { ...removed, commands: [{ line: 'copyset site leave' }] };
+  return issue('site.removed', {}, (offer) =>
+    offerFrom(sentence(removedError(group).message), ['copyset site leave'], offer),
+  );
 }
 
 function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFailure }: Contact): Issue[] {

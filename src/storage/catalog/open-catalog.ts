@@ -222,9 +222,9 @@ function readOnlyIssue(kv: JournaledKv, start: string): Issue | undefined {
   return issue(
     'catalog.read_only',
     {},
-    (offer) =>
-      `${start}${readOnly}. If these disks are lost for good, \`copyset catalog accept-loss\` shows what is lost. ` +
-      `To accept that, run ${offer('copyset catalog accept-loss --yes')}, and restart the server.`,
+    (offer, show) =>
+      `${start}${readOnly}. If these disks are lost for good, ${show('copyset catalog accept-loss')} shows what is ` +
+      `lost. To accept that, run ${offer('copyset catalog accept-loss --yes')}, and restart the server.`,
   );
 }
 
