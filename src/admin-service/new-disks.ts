@@ -12,8 +12,8 @@ import type { ServiceParts } from './service-parts.ts';
 import { register } from './volume-service.ts';
 
 /**
- * Returns what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk seems
- * not to be mounted. It is safe to repeat.
+ * Returns what the operator should know about each path. Without `force`, it rejects and changes nothing if a disk
+ * seems not to be mounted. It is safe to repeat.
  */
 export async function useNewDisks(
   parts: ServiceParts,

@@ -15,7 +15,6 @@ import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import { asLost } from '../maintenance/volume-monitor.ts';
 import { changeManyVolumes } from '../replica/change-volumes.ts';
-import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import { withCatalog } from './catalog-survival.ts';
 import { giveUpOwnDisks } from './gone-disks.ts';
 import { useNewDisks } from './new-disks.ts';

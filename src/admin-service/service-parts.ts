@@ -26,7 +26,7 @@ import type { Targets } from '../targets/targets.ts';
 
 export type ServiceParts = {
   readonly storage: Storage;
-  readonly directory: Pick<StoreDirectory, 'opening' | 'knownAtStart' | 'identifyVolume'>;
+  readonly directory: Pick<StoreDirectory, 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
   /** Cache tiers on other servers. */
   readonly tiers: readonly CacheTier[];
   readonly account: () => Account;

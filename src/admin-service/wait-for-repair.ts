@@ -25,7 +25,8 @@ export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], jo
 
 /**
  * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
- * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline now.
+ * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
+ * now.
  */
 export function waitUntilRestored(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
   const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
@@ -97,7 +98,10 @@ function locationOf({ entry, node }: RegisteredVolume): string {
   return node === undefined ? entry.path : `${entry.path} on ${node}`;
 }
 
-/** A volume that may have last copies is never given up by itself, so waiting for it could take forever. `kept` has such volumes of other nodes. */
+/**
+ * A volume that may have last copies is never given up by itself, so waiting for it could take forever. `kept` has such
+ * volumes of other nodes.
+ */
 function refuseIfBlocked(
   { storage, volumeMonitor }: ServiceParts,
   holders: ReadonlySet<VolumeId>,

@@ -29,8 +29,8 @@ export type Issue = {
   readonly message: string;
   readonly about: Subject;
   /**
-   * The complete commands in the message: first the remedies, which are often alternatives and can give up data, and then
-   * the commands that only show something.
+   * The complete commands in the message: first the remedies, which are often alternatives and can give up data, and
+   * then the commands that only show something.
    */
   readonly commands: readonly Remedy[];
 };

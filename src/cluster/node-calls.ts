@@ -23,7 +23,9 @@ export type NewDisks = { readonly former: readonly VolumeId[]; readonly force: b
 /** Asks the callee to create volumes on its new disks, at the paths of the former volumes. */
 export const newDisksCall = jsonOperation<NewDisks, readonly Finding[]>('node.new-disks');
 
-/** Asks the callee to give up those of these disks that are gone. Returns the ones that it keeps for their last copies. */
+/**
+ * Asks the callee to give up those of these disks that are gone. Returns the ones that it keeps for their last copies.
+ */
 export const giveUpCall = jsonOperation<readonly VolumeId[], readonly VolumeId[]>('node.give-up-disks');
 
 /** A volume that a data directory has recorded, but that the catalog does not list. */

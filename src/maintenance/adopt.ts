@@ -97,18 +97,19 @@ export async function adoptVolume(
   }
 }
 
+type DiskContext = Pick<AdoptContext, 'storage' | 'node'> & {
+  readonly directory: Pick<StoreDirectory, 'path' | 'identifyVolume'>;
+};
+
 /** Whether a volume of this machine is missing at `path`, probably only because its disk is not mounted. */
-export async function isDiskUnmounted(
-  context: Omit<AdoptContext, 'positions' | 'places'>,
-  path: string,
-): Promise<boolean> {
+export async function isDiskUnmounted(context: DiskContext, path: string): Promise<boolean> {
   const { storage, directory, node } = context;
   const wasHere = ({ entry, node: owner }: RegisteredVolume) => entry.path === path && owner === node;
   if (!storage.registry.all().some(wasHere) || !(await looksUnmounted(path, disksOf(context)))) return false;
   return (await directory.identifyVolume(path)) === undefined;
 }
 
-function disksOf({ storage, directory }: Pick<AdoptContext, 'storage' | 'directory'>) {
+function disksOf({ storage, directory }: DiskContext) {
   const others = storage.registry
     .holding()
     .filter(({ volume, isOffline, isOnOtherNode }) => volume !== undefined && !isOffline && !isOnOtherNode)

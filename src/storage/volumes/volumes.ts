@@ -246,8 +246,9 @@ export async function refuseMissingDisk(path: string, { home, others, clock }: D
 }
 
 /**
- * Whether `path`, which had a volume before, looks like a mount point without its disk: it is on the root file system or
- * on the disk of the data directory, and no other volume is. The store's own directories never had a disk of their own.
+ * Whether `path`, which had a volume before, looks like a mount point without its disk: it is on the root file system
+ * or on the disk of the data directory, and no other volume is. The store's own directories never had a disk of their
+ * own.
  */
 export async function looksUnmounted(path: string, { home, others, clock }: DiskContext): Promise<boolean> {
   if (isUrl(path) || (dirname(path) === resolve(home, 'volumes') && /^v\d+$/.test(basename(path)))) return false;
