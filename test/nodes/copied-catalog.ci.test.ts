@@ -54,6 +54,7 @@ async function startRealSite(stack: AsyncDisposableStack) {
 
 const untilOpen = (node: ServedNode) =>
   expect.poll(async () => (await node.status()).volumes.map(({ state }) => state), waiting).toEqual(['active']);
+type Stop = { readonly signal: 'SIGKILL' | 'SIGTERM'; readonly later: readonly string[] };
 const take = ['catalog', 'take-volumes', '--other-site-is-gone'];
 
 describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skipped: ${missing}` : ''}`, () => {
@@ -103,45 +104,45 @@ describe.skipIf(missing !== undefined)(`a copy of the catalog${missing ? `, skip
     await untilReported('volume.withheld', (await start('trial', copied)).directory);
   });
 
-  test.each([
-    { signal: 'SIGTERM', later: [] },
-    { signal: 'SIGKILL', later: ['later'] },
-  ] as const)('takes no volume on a shared file system after $signal and writes $later', async ({ signal, later }) => {
-    await using stack = new AsyncDisposableStack();
-    const { site, catalog, copy } = await startDatabase(stack);
-    const shared = join(site.folder, 'shared');
-    const args = ['--volumes', shared, '--replicas', '1', ...eagerCollection];
-    const real = await site.start('real', { catalog, args });
-    const readMark = () => readFile(join(shared, 'catalog-mark.json'), 'utf8').catch(() => '');
-    await real.client.createBucket('models');
-    await put(real, 'early');
-    const copied = await copy();
-    const copiedAtMs = Date.now();
-    for (const key of later) await put(real, key);
-    if (later.length > 0)
-      await expect
-        .poll(async () => JSON.parse((await readMark()) || '{}').atMs ?? 0, waiting)
-        .toBeGreaterThanOrEqual(copiedAtMs);
-    await real.stop(signal);
-    const lastMark = await readMark();
+  test.each(variants<Stop, Stop>([{ signal: 'SIGKILL', later: ['later'] }], [{ signal: 'SIGTERM', later: [] }]))(
+    'takes no volume on a shared file system after $signal and writes $later',
+    async ({ signal, later }) => {
+      await using stack = new AsyncDisposableStack();
+      const { site, catalog, copy } = await startDatabase(stack);
+      const shared = join(site.folder, 'shared');
+      const args = ['--volumes', shared, '--replicas', '1', ...eagerCollection];
+      const real = await site.start('real', { catalog, args });
+      const readMark = () => readFile(join(shared, 'catalog-mark.json'), 'utf8').catch(() => '');
+      await real.client.createBucket('models');
+      await put(real, 'early');
+      const copied = await copy();
+      const copiedAtMs = Date.now();
+      for (const key of later) await put(real, key);
+      if (later.length > 0)
+        await expect
+          .poll(async () => JSON.parse((await readMark()) || '{}').atMs ?? 0, waiting)
+          .toBeGreaterThanOrEqual(copiedAtMs);
+      await real.stop(signal);
+      const lastMark = await readMark();
 
-    const trial = await site.start('trial', { catalog: copied, args });
-    await untilReported('volume.withheld', trial.directory);
-    expect(JSON.stringify((await trial.status()).issues)).not.toContain('accept-old');
-    await expect(connectAdmin(trial.directory).acceptOldCatalog({})).rejects.toThrow('stop this store');
-    expect(await readMark()).toBe(lastMark);
-    const restarted = await site.start('real', { catalog, args });
-    await untilOpen(restarted);
-    await expectObjects(restarted, ['early', ...later]);
-    await restarted.stop();
+      const trial = await site.start('trial', { catalog: copied, args });
+      await untilReported('volume.withheld', trial.directory);
+      expect(JSON.stringify((await trial.status()).issues)).not.toContain('accept-old');
+      await expect(connectAdmin(trial.directory).acceptOldCatalog({})).rejects.toThrow('stop this store');
+      expect(await readMark()).toBe(lastMark);
+      const restarted = await site.start('real', { catalog, args });
+      await untilOpen(restarted);
+      await expectObjects(restarted, ['early', ...later]);
+      await restarted.stop();
 
-    const files = [await readFile(join(shared, 'catalog-claim.json'), 'utf8'), (await readMark()) || '{}'];
-    const atMs = Math.max(...files.map((text) => JSON.parse(text).atMs ?? 0));
-    const usedAtMs = async () => (await connectAdmin(trial.directory).takeVolumes({})).volumes[0]?.usedAtMs;
-    await expect.poll(usedAtMs, waiting).toBeGreaterThanOrEqual(atMs);
-    await followAdvice('volume.withheld', trial.directory);
-    await expectObjects(trial, ['early']);
-  });
+      const files = [await readFile(join(shared, 'catalog-claim.json'), 'utf8'), (await readMark()) || '{}'];
+      const atMs = Math.max(...files.map((text) => JSON.parse(text).atMs ?? 0));
+      const usedAtMs = async () => (await connectAdmin(trial.directory).takeVolumes({})).volumes[0]?.usedAtMs;
+      await expect.poll(usedAtMs, waiting).toBeGreaterThanOrEqual(atMs);
+      await followAdvice('volume.withheld', trial.directory);
+      await expectObjects(trial, ['early']);
+    },
+  );
 
   fullRunTest('takes no volume that an earlier release has used since, which left only a mark', async () => {
     await using stack = new AsyncDisposableStack();
