@@ -24,7 +24,7 @@ const lineKind = { format: 'copyset-catalog-mark', version: 1 };
 type Claim = Mark & {
   /** The `nameOfMark` of the mark that the volume had when the claim was made. */
   readonly afterMark?: string | undefined;
-  /** On a volume in a directory: identifies the data directory of the node that made the claim. */
+  /** On a volume in a directory: identifies the data directory of the node that wrote the claim or the mark. */
   readonly holder?: string | undefined;
 };
 

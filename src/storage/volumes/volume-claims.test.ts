@@ -32,7 +32,7 @@ async function leaveMark(kv: Kv, file: MarkFile | undefined): Promise<void> {
 }
 
 /** A volume that this release has used once, with the catalog `real`. */
-async function usedVolume() {
+async function usedVolume({ isInEngine = true } = {}) {
   const id = newId<VolumeId>(random);
   const files = { claimFile: newFile(), markFile: newFile() };
   const use = async (kv: Kv, work?: (markFile: MarkFile | undefined) => Promise<void>) => {
@@ -44,14 +44,14 @@ async function usedVolume() {
       if (!isWithheld(error)) throw error;
       return 'withheld';
     }
-    const { markFile } = await claims.hold(new MemoryVolume({ id, clock }), files);
+    const { markFile } = await claims.hold(new MemoryVolume({ id, clock }), files, { isInEngine });
     await work?.(markFile);
     await claims.stop();
     return 'used';
   };
   const real = new MemoryKv({ random });
   await use(real, (markFile) => leaveMark(real, markFile));
-  return { real, use, useWithEarlierRelease: () => leaveMark(real, files.markFile) };
+  return { real, files, use, useWithEarlierRelease: () => leaveMark(real, files.markFile) };
 }
 
 test('a copy takes no volume that an earlier release has used since, even after it was accepted as old', async () => {
@@ -81,4 +81,24 @@ test('a site keeps a volume that it has claimed after its database had lost the 
   const { real, use } = await usedVolume();
   await use(real, (markFile) => leaveMark(new MemoryKv({ random }), markFile));
   expect(await use(real)).toBe('used');
+});
+
+test('a copy that has had a directory does not take it again after an earlier release has used it', async () => {
+  const { real, use, useWithEarlierRelease } = await usedVolume({ isInEngine: false });
+  const copy = await copyOf(real);
+  expect(await use(copy)).toBe('used');
+  await useWithEarlierRelease();
+  expect([await use(copy), await use(real)]).toEqual(['withheld', 'used']);
+});
+
+test('a node that has crashed takes its own directory with an old catalog', async () => {
+  const { real, files, use } = await usedVolume({ isInEngine: false });
+  const dump = await copyOf(real);
+  let claimAtCrash: Uint8Array | undefined;
+  await use(real, async (markFile) => {
+    claimAtCrash = await files.claimFile.read({});
+    await leaveMark(real, markFile);
+  });
+  await files.claimFile.write(claimAtCrash as Uint8Array, {});
+  expect(await use(dump)).toBe('used');
 });

@@ -11,7 +11,8 @@
  * and any other mark counts as a later claim.
  *
  * Any directory may be on a shared file system, but most are one machine's disks. So a directory gets a claim only when
- * it is opened and when the node stops, and marks cover the time in between. The node that used it last skips step 2.
+ * it is opened and when the node stops, and marks cover the time in between. Both name the node that wrote them. The
+ * node that used the directory last skips step 2.
  *
  * See docs/decisions/old-catalogs.md.
  */
@@ -29,6 +30,7 @@ import type { Log } from '../../observe/log.ts';
 import {
   claimFileName,
   decodeMark,
+  encodeMark,
   type MarkFile,
   markFileName,
   nameOfMark,
@@ -96,8 +98,9 @@ export class VolumeClaims {
       markFile: {
         read: (options) => files.markFile.read(options),
         write: async (bytes, options) => {
-          await files.markFile.write(bytes, options);
-          writer.noteMark(decodeMark(bytes, markFileName));
+          const mark = decodeMark(bytes, markFileName);
+          await files.markFile.write(isInEngine ? bytes : encodeMark({ ...mark, holder }), options);
+          writer.noteMark(mark);
         },
       },
       put: (block, options) => {
@@ -128,11 +131,13 @@ async function findForeignClaim(
     readIntactMark(files.claimFile, claimFileName, call),
     readIntactMark(files.markFile, markFileName, call),
   ]);
-  if (claim?.holder === holder) return undefined;
-  if (mark !== undefined && nameOfMark(mark) !== claim?.afterMark) {
+  const isOwnClaim = claim?.holder === holder;
+  // The claim of this node may be stale, because an earlier release on another machine replaces only the mark.
+  const isOwnMark = isOwnClaim && mark?.holder === holder;
+  if (mark !== undefined && !isOwnMark && nameOfMark(mark) !== claim?.afterMark) {
     // An operator who has confirmed this mark has also confirmed the claim, which is older.
     if (await hasClaim(kv, mark, call)) return undefined;
     if (!(await hasOwnMark(kv, mark, call))) return mark;
   }
-  return claim === undefined || (await hasClaim(kv, claim, call)) ? undefined : claim;
+  return claim === undefined || isOwnClaim || (await hasClaim(kv, claim, call)) ? undefined : claim;
 }
