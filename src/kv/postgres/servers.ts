@@ -37,7 +37,8 @@ export async function surveyServers(url: string, session: Session): Promise<Data
   };
   const named = await Promise.all([...new Set(serverUrls(url))].map(describe));
   const eligible = primary.standbys.filter(({ name }) => rule.allows(name));
-  const members = [...named, ...unnamedStandbys(eligible, named)];
+  const others = primary.standbys.filter(({ name }) => !rule.allows(name));
+  const members = [...named, ...unnamedStandbys({ eligible, others }, named)];
   // It is unknown which servers are the eligible ones, so no more may fail than there are spare ones among those.
   const needed = members.filter(isWorking).length - (eligible.length - rule.wanted);
   return { engine: 'PostgreSQL', members, needed, redundancy: rule.wanted > 0 ? 'unknown' : 'none' };
@@ -47,11 +48,21 @@ function isWorking({ state, counts }: DatabaseMember): boolean {
   return state === 'up' && counts;
 }
 
-/** Commits also wait for standbys that the URL does not name. */
-function unnamedStandbys(eligible: readonly Standby[], named: readonly DatabaseMember[]): DatabaseMember[] {
+/**
+ * Commits also wait for standbys that the URL does not name. Returns the eligible standbys that it may omit. A standby
+ * in the URL does not reveal its name, so it may be one of the `others`, for which no commit waits.
+ */
+export function unnamedStandbys(
+  { eligible, others }: Record<'eligible' | 'others', readonly Standby[]>,
+  named: readonly DatabaseMember[],
+): DatabaseMember[] {
   const standbys = named.filter((member) => isWorking(member) && member.isPrimary !== true);
   const isNamed = ({ host }: Standby) => Number(standbys.some(({ hosts }) => hosts.includes(host ?? '')));
-  const rest = eligible.toSorted((left, right) => isNamed(right) - isNamed(left)).slice(standbys.length);
+  const atNamedHosts = (all: readonly Standby[]) => all.filter(isNamed).length;
+  const byCount = standbys.length - others.length;
+  const byHost = Math.min(standbys.length, atNamedHosts(eligible)) - atNamedHosts(others);
+  const certainlyNamed = Math.max(0, byCount, byHost);
+  const rest = eligible.toSorted((left, right) => isNamed(right) - isNamed(left)).slice(certainlyNamed);
   return rest.map(({ name, host }) => {
     return { name, address: '', addresses: [], hosts: host === null ? [] : [host], state: 'up', counts: true };
   });
