@@ -214,7 +214,8 @@ async function siteStatus(
   const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   const database =
-    members && (await locateMembers(members, { nodes: site.nodes, reports: withOwnReport(parts, reports) }));
+    members &&
+    (await locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) }));
   const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
   return { node: site.name, nodes, database, survives, isRebalancing };
 }

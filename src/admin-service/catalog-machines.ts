@@ -6,6 +6,8 @@ import type { NodeReport } from '../cluster/node-calls.ts';
 import { type DatabaseMember, type DatabaseMembers, hostOf } from '../kv/members.ts';
 
 type SiteFacts = {
+  /** The name of this node. */
+  readonly name: string;
   readonly nodes: readonly { readonly name: string; readonly heartbeat: Omit<Heartbeat, 'count'> }[];
   /** The nodes that have answered, including this one. The machines of the rest are known from their heartbeats. */
   readonly reports: ReadonlyMap<string, Pick<NodeReport, 'addresses' | 'catalogAddresses' | 'isStarting'>>;
@@ -34,10 +36,12 @@ export async function locateMembers(
   };
   const located = await Promise.all(members.map(locate));
   const running = [...site.reports].filter(([, { isStarting }]) => isStarting !== true);
+  const ownAddresses = site.reports.get(site.name)?.catalogAddresses ?? [];
   const urls = await Promise.all(
-    running.map(([node, { catalogAddresses = [] }]) =>
-      followUrl({ node, addresses: catalogAddresses, isOneMachine }, located, resolve),
-    ),
+    running.map(async ([node, { catalogAddresses }]) => ({
+      ...(await followUrl({ node, addresses: catalogAddresses ?? ownAddresses, isOneMachine }, located, resolve)),
+      ...(catalogAddresses === undefined && { isAssumed: true }),
+    })),
   );
   return {
     ...database,

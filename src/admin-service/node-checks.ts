@@ -72,7 +72,9 @@ export function hasDisksUp(parts: ServiceParts, node: string): boolean {
 export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
   const site = siteOf(parts);
   const [members, reports] = await Promise.all([site.surveyDatabase(), gatherReports(parts, call)]);
-  return members && locateMembers(members, { nodes: site.nodes, reports: withOwnReport(parts, reports) });
+  return (
+    members && locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) })
+  );
 }
 
 /** Returns a refusal if the node's machine must keep running. `without` has all nodes that are about to be stopped. */
