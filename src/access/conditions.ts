@@ -18,19 +18,33 @@ type Comparison = (wanted: string) => ((given: string, context: RequestContext) 
 const stepsPerCall = 10;
 /** The engine finds a single character much faster than a loop compares characters. */
 const searchedPerStep = 16;
+/** The measured cost of parsing the request's value, which each comparison does. */
+const stepsToParse = { Numeric: 15, Date: 40, IpAddress: 200 };
+/** Changing the case of a text that is not ASCII costs this much for each character. */
+const stepsPerUnicodeCase = 8;
 
 const comparisons: Readonly<Record<string, Comparison>> = {
   StringEquals: (wanted) => (given, context) => substitute(wanted, context) === given,
-  StringEqualsIgnoreCase: (wanted) => (given, context) =>
-    substitute(wanted, context)?.toLowerCase() === given.toLowerCase(),
+  StringEqualsIgnoreCase: (wanted) => (given, context) => {
+    const text = substitute(wanted, context);
+    return text !== undefined && lowerCase(text, context) === lowerCase(given, context);
+  },
   StringLike: (wanted) => (given, context) => matchesPattern(wanted, given, context),
   ArnEquals: arnLike,
   ArnLike: arnLike,
   Bool: (wanted) => {
     const value = wanted.toLowerCase();
-    return value === 'true' || value === 'false' ? (given) => given.toLowerCase() === value : undefined;
+    if (value !== 'true' && value !== 'false') return undefined;
+    return (given, context) => lowerCase(given, context) === value;
   },
-  IpAddress: (wanted) => ipRange(wanted),
+  IpAddress: (wanted) => {
+    const contains = ipRange(wanted);
+    if (contains === undefined) return undefined;
+    return (given, context) => {
+      context.steps?.spend(stepsToParse.IpAddress);
+      return contains(given);
+    };
+  },
   ...ordered('Numeric', numberOf),
   ...ordered('Date', dateOf),
 };
@@ -46,13 +60,19 @@ const negated: Readonly<Record<string, string>> = {
   DateNotEquals: 'DateEquals',
 };
 
-function ordered(kind: string, parse: (text: string) => number | undefined): Record<string, Comparison> {
+function lowerCase(text: string, { steps }: RequestContext): string {
+  if (/[\u0080-\uffff]/.test(text)) steps?.spend(2 * stepsPerCall + stepsPerUnicodeCase * text.length);
+  return text.toLowerCase();
+}
+
+function ordered(kind: 'Numeric' | 'Date', parse: (text: string) => number | undefined): Record<string, Comparison> {
   const compare =
     (holds: (given: number, wanted: number) => boolean): Comparison =>
     (text) => {
       const wanted = parse(text);
       if (wanted === undefined) return undefined;
-      return (value) => {
+      return (value, context) => {
+        context.steps?.spend(stepsToParse[kind]);
         const given = parse(value);
         return given !== undefined && holds(given, wanted);
       };

@@ -18,6 +18,7 @@ export class StepBudget {
   #left = stepsPerRequest;
   #spent = 0;
   #turnEndsAt = stepsPerTurn;
+  #nextTurn: Promise<void> | undefined;
   #results: Map<object, { readonly value: string; readonly result: boolean }> | undefined;
 
   /** All steps so far. A request must limit them if the server, and not the client, chooses the objects. */
@@ -31,12 +32,17 @@ export class StepBudget {
     this.#left = Math.min(stepsPerRequest, this.#left + steps);
   }
 
-  /** Await this between decisions. After some milliseconds of work, it lets the thread serve other requests. */
+  /**
+   * Await this between decisions. After some milliseconds of work, it lets the thread serve other requests. Concurrent
+   * callers share one turn, so each of them must call this again until it returns undefined.
+   */
   pause(): Promise<void> | undefined {
     if (this.#spent < this.#turnEndsAt) return undefined;
-    return new Promise<void>(afterTurn).then(() => {
+    this.#nextTurn ??= new Promise<void>(afterTurn).then(() => {
+      this.#nextTurn = undefined;
       this.#turnEndsAt = this.#spent + stepsPerTurn;
     });
+    return this.#nextTurn;
   }
 
   /** Repeats the test's last result if the value is the same. The result must depend on nothing but the value. */

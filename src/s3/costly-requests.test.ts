@@ -1,7 +1,9 @@
 /** Requests that are cheap to send and would be costly to serve. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { errorCode, startTestS3Api, type TestS3Api } from '../../test/support/s3-api.ts';
+import { StepBudget } from '../access/step-budget.ts';
 import { shareOf } from '../base/async/fair-shares.ts';
+import { afterTurn } from '../base/clock.ts';
 import { KiB } from '../base/units.ts';
 
 const objects = { Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*' };
@@ -53,6 +55,29 @@ test('the policies of a bucket, a key and its parent share one budget for all ob
   const body = deletion(['a', 'b', 'c']);
   const { text } = await s3.ask({ method: 'POST', target: '/bucket?delete', headers: slowHeaders, body, key });
   expect([text.match(/<Deleted>/g)?.length, text.match(/takes too long/g)?.length]).toEqual([1, 2]);
+});
+
+test('the concurrent deletes of a request let others have a turn after a million steps together', async () => {
+  await using s3 = await startTestS3Api();
+  const Condition = { IpAddress: { 's3:VersionId': Array(400).fill('::') } };
+  await putPolicy(s3, { Effect: 'Deny', Condition });
+  const key = await s3.createKey('deleter', [{ ...objects, Effect: 'Allow' }]);
+  const versions = Array.from({ length: 100 }, (_, at) => `<Key>k</Key><VersionId>::${at + 1}</VersionId>`);
+  const body = `<Delete>${versions.map((each) => `<Object>${each}</Object>`).join('')}</Delete>`;
+  using spend = vi.spyOn(StepBudget.prototype, 'spend');
+  const turns: number[] = [];
+  let isRunning = true;
+  const count = () => {
+    turns.push(spend.mock.calls.reduce((sum, [steps]) => sum + steps, 0));
+    spend.mockClear();
+    if (isRunning) afterTurn(count);
+  };
+  count();
+  await s3.ask({ method: 'POST', target: '/bucket?delete', body, key }).finally(() => {
+    isRunning = false;
+  });
+  expect(turns.reduce((sum, steps) => sum + steps)).toBeGreaterThan(8_000_000);
+  expect(turns.reduce((most, steps) => Math.max(most, steps))).toBeLessThan(1_200_000);
 });
 
 test('the largest ordinary policy has enough steps for 1,000 long keys', async () => {

@@ -75,7 +75,7 @@ const deleteObjects = {
     }
     let failure: CopysetError | undefined;
     const outcomes = await mapBounded(objects, hasStandby ? maxParallelWithStandby : maxParallel, async (object) => {
-      await call.steps?.pause();
+      for (let turn = call.steps?.pause(); turn !== undefined; turn = call.steps?.pause()) await turn;
       if (failure !== undefined) return [];
       const outcome = await deleteOne(call, object);
       if (endsRequest(outcome.error)) failure ??= outcome.error;
