@@ -15,6 +15,7 @@ import type { Transit } from '../encryption/transit.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { BlockStore } from '../replica/block-store.ts';
 import type { CountRead } from './content/cached-blocks.ts';
+import type { HashSlot } from './content/hash-shares.ts';
 import type { ManifestNodes } from './content/manifest.ts';
 import type { ReadAhead } from './read-ahead/read-ahead.ts';
 import type { RunningWrites } from './running-writes.ts';
@@ -76,6 +77,8 @@ export type ObjectContext = {
   readonly memory: BodyMemory;
   /** Limits how many bytes of large blocks are transferred at the same time. */
   readonly turns: Turns;
+  /** Set for a client's request that can order hashing without sending the bytes. */
+  readonly acquireHashSlot?: ((options: CallOptions) => Promise<HashSlot>) | undefined;
   /** The pool of read buffers. */
   readonly readMemory: ReadBufferPool;
   /** The threads that compute MD5s. Without them, the current thread does so, which keeps simulations deterministic. */

@@ -5,6 +5,7 @@ import { findBucket, listBuckets, removeBucket } from '../catalog/buckets.ts';
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
+import { HashShares } from './content/hash-shares.ts';
 import type { ObjectContext } from './context.ts';
 import { copyObject, copyPart } from './copies.ts';
 import { getPart } from './get-part.ts';
@@ -16,6 +17,11 @@ import { abortUpload, completeUpload, createUpload, listUploadParts, uploadPart 
 export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
     requester === undefined ? context : { ...context, memory: context.memory.forRequester(requester) };
+  const hashShares = new HashShares(context.clock);
+  const chargingHashes = ({ requester }: Charged): ObjectContext => ({
+    ...charging({ requester }),
+    acquireHashSlot: requester && ((options) => hashShares.acquire(requester, options)),
+  });
   return {
     ...appLocks(context),
     createBucket: (name, options = {}) => createBucket(context, name, options),
@@ -33,7 +39,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
         : getPart(charging(options), { bucket, key, ...options.part }, options),
     head: (bucket, key, options = {}) => headObject(context, { bucket, key }, options),
     delete: (bucket, key, options = {}) => deleteObject(context, { bucket, key }, options),
-    copy: (from, to, options = {}) => copyObject(charging(options), from, to, options),
+    copy: (from, to, options = {}) => copyObject(chargingHashes(options), from, to, options),
     changeObject: (bucket, key, change, options = {}) => changeObject(context, { bucket, key }, change, options),
     list: (bucket, query, options = {}) => listObjects(context, bucket, query, options),
     listVersions: (bucket, query, options = {}) => listObjectVersions(context, bucket, query, options),
@@ -42,7 +48,7 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
       uploadPart(charging(options), { ...upload, number }, body, options),
     copyPart: (from, to, options = {}) => copyPart(charging(options), from, to, options),
     completeUpload: (upload, completion, options = {}) =>
-      completeUpload(charging(options), upload, completion, options),
+      completeUpload(chargingHashes(options), upload, completion, options),
     abortUpload: (upload, options = {}) => abortUpload(context, upload, options),
     listParts: (upload, after, options) => listUploadParts(context, upload, after, options),
     listUploads: (bucket, query, options = {}) => listOpenUploads(context, bucket, query, options),
