@@ -52,7 +52,9 @@ type Setting = { readonly group: GroupView; readonly change: RoleChange; readonl
 export function checkRoles(sites: BucketSites, { group, change, hasArbiter }: Setting): void {
   const { replicas, standby, writers, self, failsOverAutomatically } = sites;
   const names = group.sites.map((site) => site.name);
-  const unknown = replicas.find((site) => !names.includes(site));
+  // A site that was just removed stays among the replicas until a job drops it. It must not block other changes.
+  const named = replicas.filter((site) => change.sites !== undefined || site === change.standby);
+  const unknown = named.find((site) => !names.includes(site));
   if (unknown !== undefined)
     throw new CopysetError('not_found', `The group has no site ${unknown}. Its sites are: ${names.join(', ')}`, {
       details: { hint: '`copyset site invite` adds a site' },
