@@ -13,6 +13,9 @@ test('a replica forwards an upload, and shows each commit as a whole', { timeout
   const { home, replica } = sites;
   await home.client().createBucket({ Bucket: 'bucket' });
   await home.admin.replicateBucket({ bucket: 'bucket', sites: ['replica'] });
+  // A replica forwards reads until its first copy is complete, and may then answer from an earlier state than the home.
+  const replication = async () => (await replica.admin.listReplication({}))[0]?.links[0]?.state;
+  await expect.poll(replication, { timeout: 60_000 }).toBe('in-sync');
   const hub = new Uploader(hubEndpoint(replica.server.endpoint, 'bucket'), home.server.credentials);
   const s3 = replica.client();
   await expect.poll(async () => (await hub.create()).status, { timeout: 60_000 }).toBe(200);
