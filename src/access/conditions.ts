@@ -14,7 +14,7 @@ export type Condition = { readonly key: ContextKey; readonly holds: (context: Re
 /** Prepares the comparison with one value of the policy. Undefined if the value is not valid for the operator. */
 type Comparison = (wanted: string) => ((given: string, context: RequestContext) => boolean) | undefined;
 
-/** What a comparison or a variable costs besides its characters. */
+/** Each comparison and each variable costs this many steps, in addition to its characters. */
 const stepsPerCall = 10;
 /** The engine finds a single character much faster than a loop compares characters. */
 const searchedPerStep = 16;
@@ -221,7 +221,7 @@ function partsOf(text: string, context: RequestContext): readonly Part[] | undef
   return parts;
 }
 
-/** `isLiteral` is 1 at the positions of `text` where `*` and `?` are no wildcards. */
+/** `isLiteral` is 1 at the positions of `text` where `*` and `?` are not wildcards. */
 type Pattern = { readonly text: string; readonly isLiteral?: Uint8Array };
 
 function joinParts(parts: readonly Part[]): Pattern {
@@ -250,13 +250,8 @@ function nextStart(first: string, text: string, from: number): number {
 
 /** Backtracks only to the last `*` on a mismatch, so the time is at most the product of the two lengths. */
 function matches({ text: pattern, isLiteral }: Pattern, text: string, { steps }: RequestContext): boolean {
-  let [at, patternAt, starAt, resumeAt, unpaid] = [
-    0,
-    0,
-    -1,
-    0,
-    stepsPerCall + Math.floor(pattern.length / searchedPerStep),
-  ];
+  let [at, patternAt, starAt, resumeAt] = [0, 0, -1, 0];
+  let unpaid = stepsPerCall + Math.floor(pattern.length / searchedPerStep);
   for (; ; unpaid++) {
     const wanted = pattern.codePointAt(patternAt);
     const found = text.codePointAt(at);

@@ -141,14 +141,19 @@ test('the name of a file cannot multiply the fields of a form', async () => {
   expect(errorCode(reply)).toBe('MaxPostPreDataLengthExceededError');
 });
 
-test('the reply to a write counts against the memory of a client that does not read it', async () => {
-  await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
+/** Occupies the root key's memory for replies until the server stops. */
+async function leaveLargeReplyUnread(s3: TestS3Api): Promise<void> {
   const ask = { method: 'POST', target: '/bucket?delete', body: deletion(['"'.repeat(3000 * KiB)]) };
   const notReading = await s3.connect();
   notReading.pause();
   notReading.sendHead(ask.method, ask.target, s3.sign(ask).headers);
   notReading.send(ask.body);
-  const second = async () => errorCode(await s3.post(ask.target, deletion(['"'.repeat(20 * KiB)])));
+}
+
+test('the reply to a write counts against the memory of a client that does not read it', async () => {
+  await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
+  await leaveLargeReplyUnread(s3);
+  const second = async () => errorCode(await s3.post('/bucket?delete', deletion(['"'.repeat(20 * KiB)])));
   await expect.poll(second, { timeout: 20_000 }).toBe('SlowDown');
 });
 
@@ -160,11 +165,7 @@ test('without a key, the addresses of one IPv6 network count as one client', () 
 
 test('a long error for which there is no memory is replaced by SlowDown, not by a closed connection', async () => {
   await using s3 = await startTestS3Api({ limits: { heldChunkBytes: KiB, maxResponseWaitMs: 50 } });
-  const ask = { method: 'POST', target: '/bucket?delete', body: deletion(['"'.repeat(3000 * KiB)]) };
-  const notReading = await s3.connect();
-  notReading.pause();
-  notReading.sendHead(ask.method, ask.target, s3.sign(ask).headers);
-  notReading.send(ask.body);
+  await leaveLargeReplyUnread(s3);
   // The error repeats the unknown action.
   const Statement = { Effect: 'Allow', Principal: '*', ...objects, Action: '&'.repeat(19 * KiB) };
   const policy = JSON.stringify({ Statement });

@@ -1,4 +1,4 @@
-/** What a store leaves in its files and its log, and what it still refuses after a restart. */
+/** Checks that a store's files and log reveal no secrets, and that ended tokens stay invalid after a restart. */
 import { chmod, mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';

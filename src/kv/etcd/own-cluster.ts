@@ -15,7 +15,7 @@ export type ListedMember = {
   readonly isLearner: boolean;
 };
 
-/** What the member at `address` says about its cluster. */
+/** The cluster as the member at `address` describes it. */
 export type View = {
   readonly address: string;
   readonly cluster: bigint;

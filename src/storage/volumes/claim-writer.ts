@@ -43,7 +43,7 @@ export class ClaimWriter {
   readonly #turn = new Semaphore('claims on a volume', 1, 2);
   /** The last claim, if the catalog certainly has it as the newest of its writer. */
   #last: HistoryMark | undefined;
-  /** What the volume's mark file holds, once that is known. */
+  /** The mark in the volume's mark file, once that is known. */
   #onVolume: { readonly mark: HistoryMark | undefined } | undefined;
   #dueMs = Number.NEGATIVE_INFINITY;
   /** The time at which the claims made so far would have been made at their usual pace. */
