@@ -9,7 +9,12 @@ import type { Survival } from '../admin/site-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
-import { raiseFormatLevel, readFormatLevel, supportedFormatLevel } from '../catalog/format-level.ts';
+import {
+  raiseFormatLevel,
+  readAvailableLevel,
+  readFormatLevel,
+  supportedFormatLevel,
+} from '../catalog/format-level.ts';
 import { removeNode, setMaintenance } from '../catalog/nodes.ts';
 import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import type { JobControl } from '../jobs/jobs.ts';
@@ -65,8 +70,7 @@ export function nodeService(parts: ServiceParts): NodeService {
     formatLevel: async ({ enable = false }, options = {}) => {
       const { kv } = parts.storage.repair;
       if (enable) await raiseFormatLevel(kv, supportedFormatLevel, options);
-      const levels = parts.site?.nodes.map(({ heartbeat }) => heartbeat.formatLevel ?? 1) ?? [];
-      return { enabled: await readFormatLevel(kv, options), available: Math.min(supportedFormatLevel, ...levels) };
+      return { enabled: await readFormatLevel(kv, options), available: await readAvailableLevel(kv, options) };
     },
   };
 }

@@ -36,7 +36,7 @@ export async function replaceRootKey(parts: Parts, input: Input, options: CallOp
   const wasPending = (await readReplacement(kv, options)) !== undefined;
   await refuseUselessKey(kv, { ...secrets, dataKey, wasPending }, options);
   // An older program would start with the new root key, but keep the data key and the administrators.
-  await raiseFormatLevel(kv, safeguardFormatLevel, { ...options, ignoresDownNodes: true });
+  await raiseFormatLevel(kv, safeguardFormatLevel, { ...options, ignoresDownNodes: true, ignoresSites: true });
 
   // The catalog is about to forget the key of an earlier call, so no start may find that key any more.
   await saveRootKey?.(undefined);

@@ -34,7 +34,7 @@ export type BalancedNode = {
 export type FormatLevels = {
   /** The store writes no format above this level. */
   readonly enabled: number;
-  /** The highest level that all nodes support. */
+  /** The highest level that all nodes support, in all sites of the group. */
   readonly available: number;
 };
 

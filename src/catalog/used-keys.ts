@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Kv } from '../kv/kv.ts';
-import { allowFeatures } from './format-level.ts';
+import { allowFeatures, type RaiseOptions } from './format-level.ts';
 import { type EncryptionRecord, usedKeysCodec, usedKeysKey } from './records/encryption.ts';
 import { asRead, readRecord, transact } from './stored.ts';
 
@@ -33,7 +33,7 @@ export function changeUsedKeys(
   return transact(kv, attempt, options);
 }
 
-type Use = CallOptions & {
+type Use = RaiseOptions & {
   /** Called with the recorded ids before one is added. It may throw to refuse that. */
   readonly check?: (recorded: readonly string[]) => Promise<void>;
 };

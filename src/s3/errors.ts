@@ -100,7 +100,7 @@ export const s3Codes = {
   TooManyLocks: { status: 403, text: 'The access key holds too many Copyset locks' },
   UpgradeIncomplete: {
     status: 501,
-    text: 'Not all nodes of the store support this feature yet; `copyset format enable` names them',
+    text: 'Not all nodes and sites support this feature yet; `copyset format enable` names them',
   },
   XAmzContentSHA256Mismatch: { status: 400, text: 'The body does not match x-amz-content-sha256' },
 } as const satisfies Record<string, Entry>;

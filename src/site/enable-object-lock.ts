@@ -83,7 +83,7 @@ export async function raiseLevels({ peers }: SiteParts, sites: readonly string[]
 
 export function serveLevels({ context }: SiteParts): PeerMethod {
   return answering(raiseLevel, async (_request, _peer, options) => {
-    await allowFeatures(context.kv, options);
+    await allowFeatures(context.kv, { ...options, ignoresSites: true });
     return {};
   });
 }

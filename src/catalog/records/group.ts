@@ -21,6 +21,8 @@ const siteFields = {
   publicKey: required(7, bytesField),
   /** The id of the home that let the site join. The founder has none. */
   admittedBy: optional(8, id),
+  /** The highest format level that all nodes of the site support, as the site has last reported it. */
+  formatLevel: optional(20, uintField),
 };
 
 export type SiteEntry = RecordOf<typeof siteFields>;

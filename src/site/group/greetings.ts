@@ -2,12 +2,19 @@
  * Every site greets every other site about once a second. The caller tells its addresses, and gets the time and the
  * position of the other site. From the answer, the caller learns whether the other site is reachable, whether it
  * must copy the site list and the access keys, and whether it was removed. Both sites learn if the home has moved.
+ * Greetings also carry the format levels; see catalog/format-level.ts.
  */
 import { anySignal, type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { deadline, settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import {
+  raiseFormatLevel,
+  readFormatLevel,
+  readSiteSupport,
+  supportedFormatLevel,
+} from '../../catalog/format-level.ts';
 import type { SiteEntry } from '../../catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
@@ -121,14 +128,16 @@ export class Greetings {
     const isMember = peer.number !== 0;
     if (isMember && isLater(request.term, termOf(before.group)) && (await adoptTerm(records, request.term, options)))
       wake();
+    const reported = { addresses: request.addresses, formatLevel: request.site.formatLevel };
+    const own = { formatLevel: await readSiteSupport(records.parts.kv, options) };
     await records.change(({ group }) => {
-      if (!isHome(group)) return isMember ? withSite(group, id, { addresses: request.addresses }) : group;
+      if (!isHome(group)) return isMember ? withSite(group, id, reported) : group;
       // A site that the home does not know has joined before the home was restored.
       const isKnown = group.sites.some((site) => site.id === id);
       const sites = isKnown ? group.sites : mergeSites(group.sites, [request.site], 'by-time');
       const known = { ...group, sites, invitations: group.invitations.filter(({ usedBy }) => usedBy !== id) };
       const isGone = request.isLeaving === true || sites.some((site) => site.id === id && site.isRemoved === true);
-      return isGone ? withoutSite(known, id) : withSite(known, id, { addresses: request.addresses });
+      return isGone ? withoutSite(known, id) : withSite(withSite(known, id, reported), group.self, own);
     }, options);
     const { group, position, stored } = await records.require(options);
     // A site that is behind its home copies at once. A home tells the others at once about a new site or address.
@@ -136,7 +145,8 @@ export class Greetings {
     if (isBehind || (isHome(group) && !equalBytes(stored.value, before.stored.value))) wake();
     const isRemoved = group.sites.some((site) => site.id === id && site.isRemoved === true);
     const wallMs = Math.round(records.parts.clock.wallMs());
-    return { wallMs, position: position.record, isRemoved, term: termOf(group) };
+    const formatLevel = await readFormatLevel(records.parts.kv, options);
+    return { wallMs, position: position.record, isRemoved, term: termOf(group), formatLevel };
   }
 
   /** A new home first takes the caller's changes, so that a starting site gets its copy at the first attempt. */
@@ -203,7 +213,7 @@ export class Greetings {
     const { group, position } = await records.require(options);
     const addresses = await readAddresses(options);
     const request = {
-      site: { ...selfOf(group), addresses },
+      site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.parts.kv, options) },
       addresses,
       nonce: position.record.latest.nonce,
       isLeaving,
@@ -239,6 +249,17 @@ export class Greetings {
       await takeFromSite(records, source, options);
       wake();
     }
+    if (answer.isRemoved !== true) await this.#followLevel(answer, options);
+  }
+
+  /** If one of this site's nodes is older or is joining, the next greeting tries again. */
+  async #followLevel({ formatLevel = 1 }: GreetingAnswer, options: CallOptions): Promise<void> {
+    if (formatLevel > supportedFormatLevel) return;
+    await raiseFormatLevel(this.#parts.records.parts.kv, formatLevel, { ...options, ignoresSites: true }).catch(
+      (error: unknown) => {
+        if (!isCopysetError(error, 'precondition_failed', 'conflict')) throw error;
+      },
+    );
   }
 }
 

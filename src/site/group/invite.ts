@@ -7,7 +7,13 @@ import { CopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
-import { groupFormatLevel, raiseFormatLevel, readStore } from '../../catalog/format-level.ts';
+import {
+  groupFormatLevel,
+  raiseFormatLevel,
+  readFormatLevel,
+  readSiteSupport,
+  readStore,
+} from '../../catalog/format-level.ts';
 import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../catalog/records/group.ts';
 import { absent } from '../../catalog/stored.ts';
@@ -21,7 +27,7 @@ import { printInvitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import type { JoinRequest, SharedKey, Welcome } from './messages.ts';
 import { admissionKey, invitationKey } from './pair-keys.ts';
-import { findPeer, membersOf, nextNumber, requireHome, selfOf, withoutSite } from './site-list.ts';
+import { findPeer, membersOf, nextNumber, requireHome, selfOf, withoutSite, withSite } from './site-list.ts';
 
 type InviteInput = Parameters<GroupService['inviteSite']>[0];
 
@@ -116,12 +122,16 @@ export async function answerJoin(
   options: CallOptions,
 ): Promise<Welcome> {
   const { kv, clock, random, account, log } = records.parts;
+  const support = { formatLevel: await readSiteSupport(kv, options) };
   const admit = (group: GroupRecord) =>
-    withNewSite(group, { peer, request, random, nowMs: Math.round(clock.wallMs()) });
+    withNewSite(withSite(group, group.self, support), { peer, request, random, nowMs: Math.round(clock.wallMs()) });
   const { group: before, secrets: own } = await records.require(options);
   admit(before);
   if (own.isBoundToRootKey === true && request.canBindToRootKey !== true)
     throw new CopysetError('site.refused', "The group's root key was replaced. Upgrade the joining site first");
+  const level = await readFormatLevel(kv, options);
+  if ((request.formatLevel ?? groupFormatLevel) < level)
+    throw new CopysetError('site.refused', `The group has format level ${level}. Upgrade the joining site first`);
   agreeOnKey(own.siteSecret, request.publicKey); // An invalid key must not reach the other sites.
   const keys = await findNewKeys(records, { groupId: before.id, offered: request.keys }, options);
   const isReal = request.onlyChecks !== true;
@@ -135,7 +145,7 @@ export async function answerJoin(
     log.info('Site has joined the group.', { site: group.sites.find(({ id }) => id === request.siteId)?.name });
   return {
     home: group.home,
-    sites: group.sites,
+    sites: withSite(group, group.self, support).sites,
     latest: position.record.latest,
     hashAlgorithm: (await readStore(kv, options)).record.hashAlgorithm,
     accountId: account.current.accountId,
@@ -155,7 +165,7 @@ type Admission = {
 };
 
 function withNewSite(group: GroupRecord, { peer, request, random, nowMs }: Admission): GroupRecord {
-  const { siteId, addresses, publicKey } = request;
+  const { siteId, addresses, publicKey, formatLevel } = request;
   const refuse = (reason: string) =>
     new CopysetError(
       'site.refused',
@@ -171,7 +181,16 @@ function withNewSite(group: GroupRecord, { peer, request, random, nowMs }: Admis
   const rest = replaces === undefined ? group : withoutSite(group, replaces);
   if (membersOf(rest).some((site) => site.name === name)) throw refuse(`is for the name ${name}, which is taken now`);
   const number = nextNumber(rest, random);
-  const site = { id: siteId, name, number, addresses, joinedAtMs: nowMs, publicKey, admittedBy: group.self };
+  const site = {
+    id: siteId,
+    name,
+    number,
+    addresses,
+    joinedAtMs: nowMs,
+    publicKey,
+    admittedBy: group.self,
+    formatLevel,
+  };
   return {
     ...rest,
     sites: [...rest.sites, site],

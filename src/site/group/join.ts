@@ -18,7 +18,14 @@ import { hashAlgorithms } from '../../base/hash.ts';
 import { idBytes } from '../../base/ids.ts';
 import { listAccessKeys } from '../../catalog/access-keys.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { groupFormatLevel, raiseFormatLevel, readStore, safeguardFormatLevel } from '../../catalog/format-level.ts';
+import {
+  groupFormatLevel,
+  raiseFormatLevel,
+  readSiteSupport,
+  readStore,
+  requireSiteSupport,
+  safeguardFormatLevel,
+} from '../../catalog/format-level.ts';
 import { groupCodec, groupKey, groupPositionCodec, groupPositionKey } from '../../catalog/records/group.ts';
 import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
 import { absent, unchanged } from '../../catalog/stored.ts';
@@ -55,7 +62,8 @@ export async function join(
   await refuseRootKeyReplacement(records.parts, options);
   const keys = await readOwnKeys(records, options);
   const siteSecret = hex(deriveKey(hex(records.dataKey), `copyset site secret v1 ${invitation.id}`));
-  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), canBindToRootKey: true };
+  const formatLevel = await readSiteSupport(records.parts.kv, options);
+  const request = { siteId, keys, publicKey: publicKeyOf(siteSecret), canBindToRootKey: true, formatLevel };
   const terms = await callHome(records, invitation, { ...request, addresses: [], onlyChecks: true }, options);
   await checkCompatible(records, { terms, keys, home: invitation.home }, options);
   await listener.open(options);
@@ -115,7 +123,8 @@ type Offer = { readonly terms: Welcome; readonly keys: readonly SharedKey[]; rea
 async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: Offer, options: CallOptions) {
   const { kv, account } = parts;
   const refuse = (message: string) => new CopysetError('site.refused', message);
-  const { hashAlgorithm } = (await readStore(kv, options)).record;
+  const { hashAlgorithm, formatLevel = 1 } = (await readStore(kv, options)).record;
+  requireSiteSupport(terms.sites, formatLevel);
   if (hashAlgorithm !== terms.hashAlgorithm) {
     const [own, theirs] = [nameOfHash(hashAlgorithm), nameOfHash(terms.hashAlgorithm)];
     const advice = `Create the site again in an empty directory with --name-hash ${theirs}`;

@@ -59,6 +59,8 @@ const greetingAnswerFields = {
   /** This flag is set if the caller is no longer a member. */
   isRemoved: optional(3, flagField),
   term: required(4, recordField(termCodec)),
+  /** The format level of the site's store. The caller raises its own to it. */
+  formatLevel: optional(20, uintField),
 };
 
 export type Greeting = RecordOf<typeof greetingFields>;
@@ -120,6 +122,8 @@ const joinFields = {
   publicKey: required(5, bytesField),
   /** Earlier versions lack this flag, and could not talk to a group whose root key has been replaced. */
   canBindToRootKey: optional(6, flagField),
+  /** The highest format level that all nodes of the joining site support. */
+  formatLevel: optional(20, uintField),
 };
 
 const welcomeFields = {

@@ -75,7 +75,8 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
       : { local, record: record && localRecord(record, local, arrival) };
   });
   const added = changed.flatMap(({ record }) => record ?? []);
-  await recordKeyUse(context.kv, [...added, ...effects.map(({ version }) => version)], run.call);
+  const versions = [...added, ...effects.map(({ version }) => version)];
+  await recordKeyUse(context.kv, versions, { ...run.call, ignoresSites: true });
   const removed = changed.flatMap(({ local }) => local.record ?? []);
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
   // A new version of this site must not get the id of one that another site has removed.
