@@ -122,6 +122,7 @@ async function tryCopy(
       const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
       // A copy of a file that still waits to be cut would otherwise keep the old blocks.
       const prepared = await cutNewVersion(context, { session, bucket, version }, call);
+      await options.toStandby?.finish(prepared.version, call);
       return tryCommitVersion(context, { session, bucket, ...prepared, condition, found, expect, event }, call);
     },
     options,

@@ -2,7 +2,6 @@
 
 import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { changeEvent, eventPuts, putEvent } from '../catalog/events.ts';
@@ -44,6 +43,7 @@ import { haveSameTags, headersOf, newObjectInfo, objectInfo, resolveReadRange } 
 import { withExpiration } from './lifecycle-info.ts';
 import { checkKey } from './names.ts';
 import { findReplication } from './replication-info.ts';
+import { type WithStandby, writeDeadline } from './standby-transfer.ts';
 import type {
   Body,
   BypassOptions,
@@ -66,9 +66,9 @@ export async function withSession<T>(
   context: ObjectContext,
   bucket: Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum'>,
   work: (session: WriteSession, options: CallOptions) => Promise<T>,
-  options: CallOptions,
+  options: CallOptions & WithStandby,
 ): Promise<T> {
-  using limit = deadline(context.clock, context.limits.requestDeadlineMs, 'the request', options);
+  using limit = writeDeadline(context.clock, context.limits.requestDeadlineMs, options);
   const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.writeQuorum });
   try {
     return await work(session, { signal: limit.signal });
@@ -113,6 +113,7 @@ export async function putObject(
         checkSize,
         stream,
         cutsTensors: stream === undefined,
+        toStandby: options.toStandby,
       });
       const claimed = options.isInternal === true ? undefined : claimedHash(object.headers);
       if (claimed !== undefined) {
@@ -123,6 +124,7 @@ export async function putObject(
       if (written.tensors === 'cut') context.onCut?.({ when: 'upload', ...path });
       const isUncut = written.tensors === 'uncut';
       const prepared = isUncut ? await cutNewVersion(context, { session, bucket, version }, call) : { version };
+      await options.toStandby?.finish(prepared.version, call);
       const commit = { session, bucket, ...prepared, condition, found: await found, event: putEvent(options.origin) };
       const info = await tryCommitVersion(context, commit, call);
       assert(info !== 'lost-race', 'a put has no expectations of its own that could fail');

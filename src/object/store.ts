@@ -50,6 +50,7 @@ import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
 import type { ObjectHeaders } from './object-headers.ts';
 import type { RangeRequest, ReadRange } from './ranges.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
+import type { WithStandby } from './standby-transfer.ts';
 
 export type { Body, BodySeal, BodySource, FileRange, ObjectHeaders, Piece, PooledBuffer, RangeRequest, ReadRange };
 
@@ -150,7 +151,7 @@ export type WriteCondition = {
 export type Charged = { readonly requester?: Requester | undefined };
 
 /** Conditions of a write. */
-export type WriteOptions = CallOptions & Attributed & { readonly condition?: WriteCondition | undefined };
+export type WriteOptions = CallOptions & Attributed & WithStandby & { readonly condition?: WriteCondition | undefined };
 
 /**
  * With `isInternal`, the server writes content whose `hub-hash` it verifies itself, so the store does not read it
@@ -161,6 +162,9 @@ type Internal = { readonly isInternal?: boolean | undefined };
 
 /** With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. */
 export type PartOptions = CallOptions & Charged & Internal & { readonly md5Etag?: boolean | undefined };
+
+/** `isScratch` says that the upload will never be completed, so its parts need not be sent to a standby. */
+type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
 
@@ -341,7 +345,7 @@ type ObjectCalls = {
 
   createUpload(bucket: string, key: string, options: CallOptions & NewUpload): Promise<UploadId>;
   /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
-  putPart(upload: UploadPath, number: number, body: Body, options?: PartOptions & CustomerKey): Promise<PartInfo>;
+  putPart(upload: UploadPath, number: number, body: Body, options?: PutPartOptions): Promise<PartInfo>;
   /** Creates a part from the source or a range of it. */
   copyPart(
     from: CopySource,

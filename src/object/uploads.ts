@@ -331,6 +331,7 @@ async function commitCompletion(
         encryption: record.encryption && { ...record.encryption, partNumbers: parts.map((part) => part.number) },
       };
       const prepared = await cutNewVersion(context, { session, bucket, version, isRepeated }, call);
+      await options.toStandby?.finish(prepared.version, call);
       const putWith = (committed: VersionRecord) => [
         ...(prepared.putWith?.(committed) ?? []),
         finishedUploadPut(toFinishedUpload(context, { record, request, committed })),

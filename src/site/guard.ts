@@ -23,8 +23,13 @@ import { isSilent, readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
 import type { RoleExchange } from './roles/role-exchange.ts';
+import type { DataSender } from './standby/data-sender.ts';
 
-export type GuardParts = SiteParts & { readonly catchUp: CatchUp; readonly exchange: RoleExchange };
+export type GuardParts = SiteParts & {
+  readonly catchUp: CatchUp;
+  readonly exchange: RoleExchange;
+  readonly sender: DataSender;
+};
 
 const maxHoldMs = 5_000;
 const holdPollMs = 20;

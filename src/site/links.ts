@@ -41,6 +41,10 @@ export class Links {
     for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
   }
 
+  inboundFrom(site: string): Inbound {
+    return getOrCreate(this.#inbound, site, () => new Inbound());
+  }
+
   receivedBytes(): ReadonlyMap<string, number> {
     return new Map([...this.#inbound].map(([site, { receivedBytes }]) => [site, receivedBytes]));
   }
@@ -60,7 +64,7 @@ export class Links {
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
       wanted.set(`roles ${part} ${sites.hold}`, () => ({ bucket: id, job: new RoleKeeper(parts, bucket) }));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
-        const inbound = getOrCreate(this.#inbound, source, () => new Inbound());
+        const inbound = this.inboundFrom(source);
         const link = { ...parts, self, periodMs, inbound, storing: this.#storing, source, bucket };
         wanted.set(`link ${part} ${source}`, () => ({ bucket: id, job: new Link(link) }));
       }

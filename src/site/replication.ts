@@ -34,6 +34,8 @@ export type ReplicationLimits = {
   readonly undoWindowMs: number;
   /** A bucket that loses this part of its objects within an hour is reported. With 0, none is. */
   readonly massDeletePercent: number;
+  /** A standby fetches the data of a version up to this size after the commit. Larger versions send theirs first. */
+  readonly maxBytesAfterCommit: number;
 };
 
 export type ReplicationOptions = {

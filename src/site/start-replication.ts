@@ -2,7 +2,7 @@
 
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
-import { dayMs } from '../base/units.ts';
+import { dayMs, KiB } from '../base/units.ts';
 import { findBucket, listBuckets } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
@@ -42,6 +42,10 @@ import { serveMoves } from './roles/move-home.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
 import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
 import { rejoin } from './run-rejoin.ts';
+import { sendDataFirst } from './standby/data-first.ts';
+import { serveData } from './standby/data-receiver.ts';
+import { DataSender } from './standby/data-sender.ts';
+import { PartSender } from './standby/part-sender.ts';
 import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
 import { Restorer } from './undo/restore-versions.ts';
 import { undoService } from './undo/undo-deletes.ts';
@@ -52,6 +56,7 @@ const defaultLimits: ReplicationLimits = {
   keepTombstonesMs: dayMs,
   undoWindowMs: dayMs,
   massDeletePercent: 20,
+  maxBytesAfterCommit: 64 * KiB,
 };
 /** How often the change log is read while a replica waits for it. This pause adds to the lag of an idle link. */
 const logPauseMs = 100;
@@ -61,7 +66,7 @@ const verifyPauseMs = { min: 1_000, max: 60_000 };
 /** Dropping tombstones reads all of them, so it runs a few times in their lifetime. */
 const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
 
-type Parts = GuardParts & { readonly links: Links };
+type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
 
 export function startReplication(options: ReplicationOptions): Replication {
   const { context, log, wallMs } = options;
@@ -78,7 +83,7 @@ export function startReplication(options: ReplicationOptions): Replication {
     signals: new LinkSignals(),
     onNewRoles,
   };
-  const parts = { ...site, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+  const parts = withComponents(site);
   const jobs = startJobs(parts);
   const restorer = new Restorer(parts);
   const withPartner = (
@@ -116,7 +121,7 @@ export function startReplication(options: ReplicationOptions): Replication {
     flush: withPartner((bucket, site, call) =>
       isWriter(bucket.sites) ? parts.catchUp.waitFor(bucket, site, call) : undefined,
     ),
-    guard: (store) => guardStore(parts, store),
+    guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, older numbers must do.
       await writer.catchUp(call).catch(throwIfBug);
@@ -126,9 +131,20 @@ export function startReplication(options: ReplicationOptions): Replication {
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await Promise.all(Object.values(jobs).map((job) => job.stop()));
-      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
+      await Promise.all([
+        parts.links.run(undefined, []),
+        parts.exchange.run(undefined),
+        writer.settled(),
+        parts.sender.settled(),
+      ]);
     },
   };
+}
+
+function withComponents(site: SiteParts): Parts {
+  const sender = new DataSender(site);
+  const senders = { sender, partSender: new PartSender(site, sender) };
+  return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
 }
 
 function methodsOf(parts: Parts): PeerMethod[] {
@@ -140,6 +156,9 @@ function methodsOf(parts: Parts): PeerMethod[] {
   return [
     ...serveLinks(parts),
     serveBlocks(parts.context.blocks),
+    ...serveData(parts, (site, bytes) => {
+      parts.links.inboundFrom(site).receivedBytes += bytes;
+    }),
     accept,
     ...roles.map((serve) => serve(parts)),
     ...verificationMethods(parts),

@@ -197,3 +197,15 @@ test('a slow commit sends white space, and a late failure cannot be taken for a 
   await expect(second.text()).rejects.toThrow('terminated');
   expect([(await hub.read())?.files, await leftoversIn(hub.store)]).toEqual([{ a: '1' }, []]);
 });
+
+test('a large file that is stored long after its last byte, as with a standby, keeps its connection busy', async () => {
+  await using hub = await startWithModel({ limits: { lateReplyMs: 1 } });
+  const { href = '' } = (await hub.actionsFor('weights'))?.upload ?? {};
+  const put = hub.store.put.bind(hub.store);
+  const confirmed = Promise.withResolvers<void>();
+  const slowPut: typeof put = (...call) => put(...call).finally(() => confirmed.promise);
+  Object.assign(hub.store, { put: slowPut });
+  const response = await fetch(href, { method: 'PUT', body: 'weights' });
+  confirmed.resolve();
+  expect(await response.text()).toMatch(/^ +\{\}$/);
+});

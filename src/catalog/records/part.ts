@@ -1,6 +1,6 @@
 /** A part of a multipart upload. It references its blocks until the upload is completed or aborted. */
 import type { BucketId, UploadId } from '../../base/ids.ts';
-import { blockRefField, checksumField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { blockRefField, checksumField, flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -18,6 +18,8 @@ const fields = {
   manifest: optional(10, blockRefField),
   manifestDepth: optional(11, uintField),
   checksum: optional(12, checksumField),
+  /** The part belongs to an upload or another write in the bucket's home; see early-parts.ts. */
+  isEarly: optional(13, flagField),
 };
 
 export type PartRecord = RecordOf<typeof fields>;

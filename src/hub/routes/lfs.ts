@@ -89,8 +89,18 @@ const digits = v.pipe(v.string(), v.digits(), v.transform(Number));
 const fileSchema = v.object({ sha256, size: v.pipe(digits, size) });
 
 async function receiveFile(call: HubCall): Promise<Reply> {
-  await storeIncoming(call, await findWritable(call), checked(fileSchema, call.params), call.source);
-  return jsonReply({});
+  const received = Promise.withResolvers<void>();
+  const buffers = async function* () {
+    yield* call.source;
+    received.resolve();
+  };
+  const storing = storeIncoming(call, await findWritable(call), checked(fileSchema, call.params), buffers());
+  // A standby may still lack most of a large file when its last byte has arrived.
+  return await slowJsonReply(
+    call,
+    storing.then(() => ({})),
+    received.promise,
+  );
 }
 
 async function findUpload(call: HubCall) {

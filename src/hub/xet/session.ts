@@ -47,7 +47,8 @@ export class XetSession {
 
   /** Resolves when the xorb is durable. Its hash serves only as its name, because the files are verified instead. */
   async storeXorb(hash: string, source: BodySource, declaredBytes: number | undefined): Promise<void> {
-    const { store, options } = this.#bucket;
+    const { store } = this.#bucket;
+    const options = { ...this.#bucket.options, isScratch: true };
     const upload = await this.#create(`xorbs/${hash}`);
     try {
       const indexer = new XorbIndexer();
@@ -88,7 +89,7 @@ export class XetSession {
     if (await this.#discardIfEnded(shard.xorbs, isLast)) return;
     const receipt = Buffer.from(shard.xorbs.join(''), 'hex');
     const upload = await this.#create((isLast ? lastShard : 'shards/') + hex(sha256(receipt)));
-    await orGone(store.putPart(upload, 1, bodyOf(receipt), options));
+    await orGone(store.putPart(upload, 1, bodyOf(receipt), { ...options, isScratch: true }));
     // Another shard may have finished at the same time, and missed this receipt.
     await this.#discardIfEnded(shard.xorbs, isLast);
   }

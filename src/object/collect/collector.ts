@@ -70,6 +70,8 @@ export type ReferencedBytes = { readonly byClass: ReadonlyMap<number, number>; r
 
 /** How long a finished upload is remembered, so that a repeated completion request gets the same answer. */
 const finishedUploadsMs = 24 * 60 * 60 * 1000;
+/** How long a standby keeps the data of a write that the home has not finished, unless the space is needed. */
+const earlyPartsMs = 24 * 60 * 60 * 1000;
 /** How long a block stays in the trash at most while an unresponsive cache tier may still have it. */
 const tierTimeoutMs = 24 * 60 * 60 * 1000;
 /** Pages are small, so that few puts happen between taking a page's delete tokens and deleting its blocks. */
@@ -121,7 +123,7 @@ export class Collector {
     if (hasTrash || hasOldRepairs) await this.#waitFor(barrier, call);
     await removeOrphanUploads(kv, call);
     await abortStrandedUploads(kv, new Stamps(clock), call);
-    await this.#removeOrphanParts(call);
+    await this.#removeOrphanParts(isSpaceNeeded(), call);
     await expireFinishedUploads(kv, clock.wallMs() - finishedUploadsMs, call);
     const beganMs = clock.wallMs();
     const marks = new Marks({ copies: await inventory.countCopies(call), pass: this.#passes++ });
@@ -237,12 +239,14 @@ export class Collector {
   }
 
   /** Deletes the parts that an upload left behind when it ended. */
-  async #removeOrphanParts(call: CallOptions): Promise<void> {
-    const { kv } = this.#options;
+  async #removeOrphanParts(isSpaceNeeded: boolean, call: CallOptions): Promise<void> {
+    const { kv, clock } = this.#options;
     // Parts are sorted by upload, so each upload needs to be checked only once.
     let checked: UploadId | undefined;
     for await (const { record } of scanRecords(kv, partCodec, allParts, call)) {
       if (record.uploadId === checked || !this.#isPastGrace(record.modifiedAtMs)) continue;
+      const isRecent = clock.wallMs() - record.modifiedAtMs < earlyPartsMs && !isMisdated(record.modifiedAtMs, clock);
+      if (record.isEarly === true && isRecent && !isSpaceNeeded) continue;
       checked = record.uploadId;
       if ((await kv.get(uploadKey(record.bucketId, record.key, record.uploadId), call)) === undefined)
         await removeParts(kv, record.uploadId, call);

@@ -53,6 +53,11 @@ export class BlockReservations {
     return this.#receivedBytes;
   }
 
+  /** Whether more of the body may still arrive. */
+  get expectsMore(): boolean {
+    return this.#receivedBytes < (this.#body.declaredBytes ?? Infinity);
+  }
+
   countReceived(bytes: number): void {
     this.#receivedBytes += bytes;
   }

@@ -13,6 +13,7 @@ import type { Content } from '../../catalog/records/version.ts';
 import { type ChunkStream, encryptedBytes } from '../../encryption/chunks.ts';
 import type { ObjectContext } from '../context.ts';
 import { encryptBody } from '../encryption/encrypt-body.ts';
+import type { WithStandby } from '../standby-transfer.ts';
 import type { Body, BodySeal, PooledBuffer } from '../store.ts';
 import { HeaderWatcher } from '../tensors/header-watcher.ts';
 import { BlockReservations } from './block-reservations.ts';
@@ -29,18 +30,19 @@ export type WrittenContent = BodySeal & {
   readonly tensors?: 'cut' | 'uncut' | undefined;
 };
 
-type WriteRule = CallOptions & {
-  readonly blockBytes: number;
-  readonly md5Etags: boolean;
-  /** The ETag is not an MD5, even for a small body. This takes precedence over `md5Etags`. */
-  readonly hidesMd5?: boolean | undefined;
-  /** The body is encrypted as this stream. */
-  readonly stream?: ChunkStream | undefined;
-  /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be a whole, plain object. */
-  readonly cutsTensors?: boolean | undefined;
-  /** Called with the number of bytes received so far. It can throw to reject the body. */
-  readonly checkSize?: ((bytes: number) => void) | undefined;
-};
+type WriteRule = CallOptions &
+  WithStandby & {
+    readonly blockBytes: number;
+    readonly md5Etags: boolean;
+    /** The ETag is not an MD5, even for a small body. This takes precedence over `md5Etags`. */
+    readonly hidesMd5?: boolean | undefined;
+    /** The body is encrypted as this stream. */
+    readonly stream?: ChunkStream | undefined;
+    /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be a whole, plain object. */
+    readonly cutsTensors?: boolean | undefined;
+    /** Called with the number of bytes received so far. It can throw to reject the body. */
+    readonly checkSize?: ((bytes: number) => void) | undefined;
+  };
 
 /** Stores a body durably and verifies its checksums. Nothing is visible before the commit. */
 export async function writeContent(
@@ -120,7 +122,7 @@ const maxParallelWrites = { disks: 2, network: 4 } as const;
 /** A short block counts as its share of a full one, but at least as this much. */
 const minBlockShare = 1 / 8;
 
-async function writeBlocks(writing: BodyWrite, { signal }: CallOptions): Promise<BlockRef[]> {
+async function writeBlocks(writing: BodyWrite, { signal, toStandby }: CallOptions & WithStandby): Promise<BlockRef[]> {
   const { context, session, reservations, blocks } = writing;
   const writes: Promise<BlockRef>[] = [];
   const waitsFor = context.blocks.waitReason(session.classId);
@@ -138,6 +140,9 @@ async function writeBlocks(writing: BodyWrite, { signal }: CallOptions): Promise
       written.catch(() => undefined);
       writes.push(written);
       running.push({ written, share });
+      // The wait for the standby comes before the next reservation, so that it holds no memory.
+      if (toStandby !== undefined && reservations.expectsMore)
+        await toStandby.pace({ written, classId: session.classId, bytes: next.value.bytes }, { signal });
       reserved = await reservations.next();
     }
     return await Promise.all(writes);

@@ -100,8 +100,8 @@ export function bytesOf(piece: SerializedPiece): number {
   return piece.kind === 'span' ? piece.span.bytes : piece.bytes;
 }
 
-/** The signal is not sent, because an abort has its own message. */
-type LocalOption = 'signal';
+/** The signal is not sent, because an abort has its own message. Only the store's thread sets `toStandby`. */
+type LocalOption = 'signal' | 'toStandby';
 
 /**
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
@@ -184,7 +184,10 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
       isInternal: true,
     },
   },
-  putPart: { args: 3, options: { requester: true, md5Etag: true, customerKey: true, isInternal: true } },
+  putPart: {
+    args: 3,
+    options: { requester: true, md5Etag: true, customerKey: true, isInternal: true, isScratch: true },
+  },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },

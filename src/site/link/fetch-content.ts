@@ -143,14 +143,16 @@ export class ContentFetcher {
   }
 }
 
-/** Resolves with false if this site has no intact copy of the block. */
+/**
+ * Resolves with false if this site has no intact copy. A block that `isVerified` is read only if copies are missing.
+ */
 export async function adoptBlock(
   session: WriteSession,
   { name, bytes = 0 }: Block,
-  call: CallOptions,
+  { isVerified, ...call }: CallOptions & { readonly isVerified?: boolean },
 ): Promise<boolean> {
   try {
-    await session.adopt({ name, bytes }, call);
+    await (isVerified === true ? session.share({ name, bytes }, call) : session.adopt({ name, bytes }, call));
     return true;
   } catch (error) {
     throwIfAborted(call.signal);

@@ -10,6 +10,7 @@ import { InFlight } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { KiB, MiB } from '../../base/units.ts';
+import { type EarlyContent, hasArrivedEarly, planTakingEarlyParts } from '../../catalog/early-parts.ts';
 import { classOf } from '../../catalog/records/bucket.ts';
 import { type BucketChange, bucketChangeCodec } from '../../catalog/records/bucket-log.ts';
 import { epochKey } from '../../catalog/records/layout-entry.ts';
@@ -33,6 +34,7 @@ const maxContentBytesPerUnit = 4 * MiB;
  * and more for a quota.
  */
 const reservedOperations = { always: 9, forQuota: 32 };
+const operationsForEarlyPart = 2;
 
 /** Applies the steps of all pages. It reads the next page while earlier ones are still on their way. */
 export async function receive(
@@ -53,12 +55,18 @@ function isSmall({ bytes, manifest }: VersionRecord): boolean {
   return bytes <= maxSmallBytes && manifest === undefined;
 }
 
+/** Whether the home may have sent the version's data before it committed the version; see standby/data-sender.ts. */
+function mayBeEarly({ parts, bucket: { sites } }: LinkRun, version: VersionRecord | undefined): boolean {
+  return sites.standby?.site === sites.self && (version?.bytes ?? 0) > parts.limits.maxBytesAfterCommit;
+}
+
 function endsOverwrite(before: Step | undefined, { change: { removed } }: Step): boolean {
   return removed !== undefined && removed.key === before?.change.version?.key;
 }
 
 /** A large version begins a new unit, so that it does not delay the changes before it. */
-function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Generator<Step[]> {
+function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> {
+  const { parts, bucket } = run;
   const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
   const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
   let unit: Step[] = [];
@@ -66,8 +74,9 @@ function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Gene
   for (const step of steps) {
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
+    const own = operationsOf(step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
     // An overwrite is one commit, as it was in the source. So a version leaves room for the tombstone that may follow.
-    const needed = operationsOf(step.change) + (version === undefined ? 0 : operationsOf({ removed: version }));
+    const needed = own + (version === undefined ? 0 : operationsOf({ removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
     if (unit.length > 0 && !endsOverwrite(unit.at(-1), step) && (isFull || isLarge)) {
@@ -75,7 +84,7 @@ function* cutIntoUnits({ parts, bucket }: LinkRun, steps: readonly Step[]): Gene
       [unit, operations, recordBytes, contentBytes] = [[], 0, 0, 0];
     }
     unit.push(step);
-    operations += operationsOf(step.change);
+    operations += own;
     recordBytes += bytes;
     contentBytes += version === undefined ? 0 : isSmall(version) ? version.bytes : maxContentBytesPerUnit;
   }
@@ -89,6 +98,8 @@ type Unit = {
   readonly tasks: InFlight;
   /** The ids of the versions whose blocks this unit fetches. */
   readonly fetched: Set<string>;
+  /** The contents that are already here as early parts, by the ids of their versions. */
+  readonly early: Map<string, EarlyContent>;
   session?: WriteSession;
   hasStaged: boolean;
   failure?: { readonly error: unknown };
@@ -114,7 +125,14 @@ class Pipeline {
   async add(steps: readonly Step[]): Promise<void> {
     const resources = new DisposableStack();
     resources.use(await this.#slots.acquire(1, this.#abort));
-    const unit: Unit = { steps, resources, tasks: new InFlight(), fetched: new Set(), hasStaged: false };
+    const unit: Unit = {
+      steps,
+      resources,
+      tasks: new InFlight(),
+      fetched: new Set(),
+      early: new Map(),
+      hasStaged: false,
+    };
     await this.#requestBlocks(unit).catch((error: unknown) => {
       unit.failure ??= { error };
     });
@@ -129,7 +147,7 @@ class Pipeline {
   }
 
   async #requestBlocks(unit: Unit): Promise<void> {
-    const versions = await this.#findMissing(unit);
+    const versions = await this.#withoutEarly(unit, await this.#findMissing(unit));
     const track = (task: Promise<void>) => {
       const recordFailure = (error: unknown) => {
         unit.failure ??= { error };
@@ -170,6 +188,16 @@ class Pipeline {
     return [...missing.values()];
   }
 
+  /** Notes which of the versions have early parts, and returns the others. */
+  async #withoutEarly({ early }: Unit, versions: readonly VersionRecord[]): Promise<VersionRecord[]> {
+    const run = this.#run;
+    for (const version of versions.filter((each) => mayBeEarly(run, each))) {
+      const content = { ...version, bucketId: run.bucket.id, classId: this.#fetcher.classId };
+      if (await hasArrivedEarly(run.parts.context.kv, content, run.call)) early.set(idOf(version), content);
+    }
+    return versions.filter((version) => !early.has(idOf(version)));
+  }
+
   async #complete(unit: Unit): Promise<void> {
     using _ = unit.resources;
     await unit.tasks.settled();
@@ -198,12 +226,13 @@ class Pipeline {
     }
   }
 
-  #commit({ fetched, session }: Unit, steps: readonly Step[]): Promise<void> {
+  #commit({ fetched, early, session }: Unit, steps: readonly Step[]): Promise<void> {
     const run = this.#run;
     const { classId } = this.#fetcher;
     const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
     const { link } = steps.at(-1) as Step;
     const { quotaBytes } = run.bucket;
+    const ids = new Set(steps.flatMap(({ change: { version } }) => (version === undefined ? [] : idOf(version))));
     return present(session, 'the session of the unit').commit(async (guard) => {
       const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
       for (let tries = 0; tries < maxTries; tries++) {
@@ -211,7 +240,10 @@ class Pipeline {
           throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
         await run.waitWhilePaused();
         const plan = await planChanges(run, arrival);
-        const failed = await run.commit({ ...plan, expect: [epoch, ...(plan.expect ?? [])], link });
+        const contents = [...ids].flatMap((id) => early.get(id) ?? []);
+        const taken = await planTakingEarlyParts(run.parts.context.kv, contents, run.call);
+        const expect = [epoch, ...(plan.expect ?? []), ...taken.expect];
+        const failed = await run.commit({ ...plan, expect, delete: [...(plan.delete ?? []), ...taken.delete], link });
         if (failed === undefined) return undefined;
         if (failed === 0) return 'layout-moved';
       }

@@ -31,6 +31,7 @@ import { adoptBlock, type Block } from '../link/fetch-content.ts';
 import { bucketFields } from '../link/messages.ts';
 import { decodeMessage, type PeerMethod } from '../peers.ts';
 import { findAgreed } from '../roles/agree.ts';
+import { WriteTransfer } from '../standby/write-transfer.ts';
 import { changeTally } from './kept-monitor.ts';
 import { withNewObjects } from './losses.ts';
 import { originalOf, type Restoration } from './plan-undo.ts';
@@ -137,6 +138,11 @@ export class Restorer {
     try {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);
+      using toStandby = new WriteTransfer(this.#parts, this.#parts.sender, {
+        bucket: record.name,
+        key: task.version.key,
+      });
+      await toStandby.finish({ ...task.version, classId: session.classId }, options);
       await recordKeyUse(context.kv, [task.version], options);
       return await session.commit<Result>(async (guard) => {
         const write = await this.#planWrite(task, options);

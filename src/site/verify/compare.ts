@@ -24,8 +24,7 @@ import type { Partner } from '../roles/agree.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { compareRecords, compareSettings, isSameCopy, kindsOf, type Pair } from './differences.ts';
 import { LocalCopy } from './local-copy.ts';
-import { askLong } from './long-calls.ts';
-import { type Bounds, compareRanges, type DigestedRange, inspectVersions, listRange } from './messages.ts';
+import { askToVerify, type Bounds, compareRanges, type DigestedRange, inspectVersions, listRange } from './messages.ts';
 
 /** The number of versions in a range, at each level of the search. */
 const rangeSizes = [16_384, 512, 16] as const;
@@ -54,7 +53,7 @@ export class Comparison {
   /** A short loss of the connection is waited out. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>): Promise<A> {
     const { parts, call } = this.run;
-    return patiently({ clock: parts.context.clock, ...call }, () => askLong(this.#home, question, request, call));
+    return patiently({ clock: parts.context.clock, ...call }, () => askToVerify(this.#home, question, request, call));
   }
 
   /** Resolves when each site has what the other had at the call. Rejects if a link has stopped or has no contact. */

@@ -1,5 +1,7 @@
 /** The calls of verification. All are long calls (long-calls.ts), because they may read many blocks. */
+
 import { differenceKinds } from '../../admin/verification.ts';
+import { CopysetError } from '../../base/errors.ts';
 import {
   bytesField,
   enumField,
@@ -12,6 +14,7 @@ import {
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
 import { versionCodec, versionNameCodec } from '../../catalog/records/version.ts';
 import { bucketFields, question } from '../link/messages.ts';
+import { askLong, isUnknownCall } from '../long-calls.ts';
 
 /** The versions whose catalog keys follow `after`, up to and including `last`. A missing bound is the bucket's end. */
 const boundsFields = { after: optional(3, bytesField), last: optional(4, bytesField) };
@@ -97,3 +100,11 @@ export const runVerification = question('verify', { ...bucketFields, repair: req
 
 /** Tells the home how the caller's verification has ended. */
 export const reportVerification = question('verify-result', { ...bucketFields, ...countFields }, {});
+
+/** Makes one of these calls. */
+export const askToVerify: typeof askLong = (partner, question, request, options) =>
+  askLong(partner, question, request, options).catch((error: unknown) => {
+    if (!isUnknownCall(error)) throw error;
+    const message = `Site ${partner.site} runs a release that cannot verify buckets. Upgrade it`;
+    throw new CopysetError('site.refused', message);
+  });

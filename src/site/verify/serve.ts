@@ -4,13 +4,13 @@ import { MiB } from '../../base/units.ts';
 import { versionCodec } from '../../catalog/records/version.ts';
 import { type ReplicatedBucket, requireHome } from '../../catalog/replicated.ts';
 import type { BucketRequest } from '../link/messages.ts';
+import { answeringLong, type ProgressOptions } from '../long-calls.ts';
 import type { SiteParts } from '../parts.ts';
 import type { PeerMethod, Question } from '../peers.ts';
 import { findAgreed } from '../roles/agree.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { compareRecords } from './differences.ts';
 import { LocalCopy } from './local-copy.ts';
-import { answeringLong, type ProgressOptions } from './long-calls.ts';
 import {
   compareRanges,
   type DigestedRange,

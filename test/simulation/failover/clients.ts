@@ -20,7 +20,7 @@ const maxStartMs = 10_000;
 type Work = (store: ObjectStore, options: CallOptions) => Promise<unknown>;
 
 /** With blocks of 1,024 bytes, the largest size needs a manifest. */
-function randomBody(random: Random, sizes = [0, 10, 10, 10, 700, 2_500]) {
+function randomBody(random: Random, sizes = [0, 10, 10, 10, 700, 1_500, 2_500]) {
   return bodyOf(seededRandom(random.integer(30)).bytes(pick(random, sizes)));
 }
 

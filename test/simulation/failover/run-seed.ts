@@ -65,7 +65,10 @@ class Story {
     const stopOperator = this.#inAllSites(2_500, (site) => this.#operator.attend(site));
     const stopCollectors = this.#inAllSites(12_000, (site) =>
       group.call(site, async (_node, _call, { storage }) => {
-        group.tally.happened('collected block', '', (await storage.collector.collect()).purged);
+        // A standby that needs space gives up the data of writes that are not committed yet.
+        const isSpaceNeeded = random.float() < 0.5;
+        const { purged } = await storage.collector.collect({ isSpaceNeeded: () => isSpaceNeeded });
+        group.tally.happened('collected block', '', purged);
       }),
     );
     let stopClients = this.#startClients();

@@ -32,7 +32,7 @@ export async function runSeed({ seed, trace }: Parameters<Simulation['runSeed']>
     undoWindowMs: 60_000,
   };
   const world = new World({ seed, trace, limits, nodes: seed % 5 === 0 ? 2 : 1 });
-  const story = new Story(world);
+  const story = new Story(world, { hasStandby: seed % 7 < 3 });
   story.faults.mayDiverge = limits.maxLogChanges < 1_000 && limits.keepTombstonesMs === 0;
   await world.run(() => story.tell());
   return story.tally;
@@ -42,10 +42,12 @@ class Story {
   readonly tally = new Tally();
   readonly faults: Faults;
   readonly #world: World;
+  readonly #hasStandby: boolean;
   #isWriting = true;
   #isOver = false;
 
-  constructor(world: World) {
+  constructor(world: World, { hasStandby }: { readonly hasStandby: boolean }) {
+    this.#hasStandby = hasStandby;
     this.#world = world;
     this.faults = new Faults(world);
   }
@@ -64,14 +66,14 @@ class Story {
       ),
     );
     const others = [...world.sites.values()].flatMap((site) => [
-      this.#repeat(site, 9_000, ({ storage }) =>
-        storage.collector.collect().then(this.tally.collected.bind(this.tally)),
-      ),
+      this.#repeat(site, 9_000, (running) => this.#collect(running)),
       this.#repeat(site, 1_000, () => this.#check(site)),
       this.#repeat(site, 3_000, (running) => this.#operate(site, running)),
     ]);
     await clock.sleep(random.integer(5_000));
     await replicateTo(world, world.replicas);
+    if (this.#hasStandby)
+      await world.inSite(home, ({ nodes }) => present(nodes[0], 'a node').replicate(bucket, { standby: 'b' }));
     if (random.float() < 0.3)
       await world
         .inSite(world.site('b'), ({ storage }) => setQuota(storage.kv, bucket, 5_000, { clock }))
@@ -104,6 +106,7 @@ class Story {
     const leftoversOf = (site: SimSite) => ({
       blocks: countRecords(site, 'object') + countRecords(site, 'part') > 0 ? 0 : countBlocks(site),
       staged: countRecords(site, 'staged'),
+      earlyParts: site === home ? 0 : countRecords(site, 'part'),
       batches: countRecords(site, 'bucketLog'),
     });
     const leftovers = () => [...world.sites.values()].map(leftoversOf);
@@ -147,9 +150,15 @@ class Story {
     }
   }
 
-  async #request({ store }: Running): Promise<void> {
+  /** A standby that needs space gives up the data of writes that are not committed yet. */
+  async #collect({ storage }: Running): Promise<void> {
+    const isSpaceNeeded = this.#world.random.float() < 0.5;
+    this.tally.collected(await storage.collector.collect({ isSpaceNeeded: () => isSpaceNeeded }));
+  }
+
+  async #request({ store, nodes }: Running): Promise<void> {
     const { name, send } = randomRequest(this.#world);
-    await send(store);
+    await send(this.#hasStandby ? pick(this.#world.random, nodes).guard(store) : store);
     this.#world.trace(name);
     this.tally.operated(name);
   }

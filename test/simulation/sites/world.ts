@@ -43,7 +43,7 @@ export class World {
       time: this.time,
       random: this.random,
       nodes,
-      limits: { maxLogChanges: 1_000_000, keepTombstonesMs: 86_400_000, ...limits },
+      limits: { maxLogChanges: 1_000_000, keepTombstonesMs: 86_400_000, maxBytesAfterCommit: 1_000, ...limits },
       peersOf: (site: SimSite) => this.network.peersOf(site),
       groupOf: (site: SimSite) => this.#groupOf(site),
       onCommit: onCommit ?? this.history.onCommit.bind(this.history),

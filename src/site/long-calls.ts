@@ -5,14 +5,14 @@
  *     progress  the byte 0, and a number as a big-endian double
  *     result    the byte 1, and the answer's record up to the end
  */
-import type { CallOptions } from '../../base/async/abort.ts';
-import { concatBytes } from '../../base/bytes.ts';
-import { type Clock, settlesWithin } from '../../base/clock.ts';
-import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { reachMs } from '../catch-up.ts';
-import type { BucketRequest } from '../link/messages.ts';
-import { decodeMessage, maxMessageBytes, type Peer, type PeerMethod, type Question } from '../peers.ts';
-import { explainFailure, type Partner } from '../roles/agree.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { concatBytes } from '../base/bytes.ts';
+import { type Clock, settlesWithin } from '../base/clock.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
+import { reachMs } from './catch-up.ts';
+import type { BucketRequest } from './link/messages.ts';
+import { decodeMessage, maxMessageBytes, type Peer, type PeerMethod, type Question } from './peers.ts';
+import { explainFailure, type Partner } from './roles/agree.ts';
 
 export type ProgressOptions = CallOptions & { readonly onProgress?: ((done: number) => void) | undefined };
 
@@ -38,12 +38,14 @@ export async function askLong<Q, A>(
       if (rest.byteLength > maxMessageBytes) throw new CopysetError('site.refused', `Site ${site} sent too much`);
     }
   } catch (error) {
-    // Older releases say this only in the text of their error.
-    if (!isCopysetError(error, 'site.refused') || !error.message.includes('does not know the call'))
-      throw await explainFailure(partner, error, { signal });
-    throw new CopysetError('site.refused', `Site ${site} runs a release that cannot verify buckets. Upgrade it`);
+    throw await explainFailure(partner, error, { signal });
   }
   return decodeMessage(question.answer, rest.subarray(1), { site, method: question.name });
+}
+
+/** Whether the other site runs a release that lacks the call. It says so only in the text of its error. */
+export function isUnknownCall(error: unknown): boolean {
+  return isCopysetError(error, 'site.refused') && error.message.includes('does not know the call');
 }
 
 /** Works like `answering`. */
