@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { seededRandom } from '../base/random.ts';
 import { addAccessKey, listAccessKeys } from '../catalog/access-keys.ts';
+import { attachmentCodec, attachmentKey } from '../catalog/records/attachment.ts';
 import { edgeCodec, edgeKey } from '../catalog/records/edge.ts';
 import { readRecord } from '../catalog/stored.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -81,9 +82,21 @@ test('a replaced root key takes its data key with it, and cannot be used again',
   const old = await openDataKey({ kv, random }, 'first');
   const box = new SecretBox({ dataKey: old, rootSecret: 'first' });
   await addKey(kv, box);
-  const edge = { id: '0123456789abcdef', name: 'shop', buckets: [], createdAtMs: 0 };
-  const value = edgeCodec.encode({ ...edge, encryptedSecret: box.encrypt(edge.id, 'the token', random) });
-  await kv.commit({ put: [{ key: edgeKey(edge.id), value }] });
+  const edgeId = '0123456789abcdef';
+  const edge = {
+    id: edgeId,
+    name: 'shop',
+    buckets: [],
+    createdAtMs: 0,
+    encryptedSecret: box.encrypt(edgeId, 'the token', random),
+  };
+  const value = attachmentCodec.encode({ id: edgeId, kind: 'edge', owner: edgeId, moves: 0, changedAtMs: 0, edge });
+  await kv.commit({
+    put: [
+      { key: edgeKey(edgeId), value: edgeCodec.encode(edge) },
+      { key: attachmentKey(edgeId), value },
+    ],
+  });
   await begin(kv, 'first', 'second');
   await begin(kv, 'first', 'second');
   expect(await openDataKey({ kv, random }, 'first')).toEqual(old);
@@ -94,8 +107,10 @@ test('a replaced root key takes its data key with it, and cannot be used again',
   await begin(kv, 'second', 'second');
   expect(await openDataKey({ kv, random }, 'second')).toEqual(dataKey);
   expect(await secretAt(kv, 'second')).toBe('the secret');
-  const { encryptedSecret = new Uint8Array() } = (await readRecord(kv, edgeCodec, edgeKey(edge.id)))?.record ?? {};
-  expect(new SecretBox({ dataKey, rootSecret: 'second' }).decrypt(edge.id, encryptedSecret)).toBe('the token');
+  const own = (await readRecord(kv, edgeCodec, edgeKey(edgeId)))?.record;
+  const shared = (await readRecord(kv, attachmentCodec, attachmentKey(edgeId)))?.record.edge;
+  for (const { encryptedSecret } of [own ?? edge, shared ?? edge])
+    expect(new SecretBox({ dataKey, rootSecret: 'second' }).decrypt(edgeId, encryptedSecret)).toBe('the token');
   await expect(openDataKey({ kv, random }, 'first')).rejects.toThrow('has been replaced');
 });
 

@@ -4,6 +4,7 @@ import { utf8 } from '../base/bytes.ts';
 import type { Random } from '../base/random.ts';
 import type { RecordCodec } from '../catalog/codec/record.ts';
 import { accessKeyCodec, accessKeyRange } from '../catalog/records/access-key.ts';
+import { allAttachments, attachmentCodec } from '../catalog/records/attachment.ts';
 import { allEdges, edgeCodec } from '../catalog/records/edge.ts';
 import { groupCodec, groupKey, groupSecretsLabel } from '../catalog/records/group.ts';
 import { type KeyRange, readRecord, scanRecords, transact, unchanged } from '../catalog/stored.ts';
@@ -42,6 +43,12 @@ export async function reencryptSecrets({ kv, random, from, to }: Change, options
 
   await changeAll(accessKeyCodec, accessKeyRange, ({ accessKeyId }) => accessKeyId);
   await changeAll(edgeCodec, allEdges, ({ id }) => id);
+  for await (const { key } of scanRecords(kv, attachmentCodec, allAttachments, options)) {
+    await change(attachmentCodec, key, ({ edge, ...attachment }) => {
+      const encryptedSecret = edge && move(edge.encryptedSecret, utf8(edge.id));
+      return encryptedSecret && { ...attachment, edge: { ...edge, encryptedSecret } };
+    });
+  }
   await change(groupCodec, groupKey, (group) => {
     const encryptedSecrets = move(group.encryptedSecrets, groupSecretsLabel);
     return encryptedSecrets && { ...group, encryptedSecrets };

@@ -3,7 +3,7 @@ import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../bas
 import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Log } from '../observe/log.ts';
-import { edgeMethodPrefix } from '../site/edges/messages.ts';
+import { edgeMethodPrefix, type SyncAnswer } from '../site/edges/messages.ts';
 import { type EdgeToken, linkKeyOf } from '../site/edges/token.ts';
 import type { Peers } from '../site/peers.ts';
 import { connectToPeers, type PeerClient } from '../site/wire/connect.ts';
@@ -24,7 +24,7 @@ export type UpstreamOptions = {
 export class Upstream {
   receivedBytes = 0;
   /** The addresses that the upstream has named last. */
-  named: readonly string[] = [];
+  named: Pick<SyncAnswer, 'addresses' | 'otherSites'> = { addresses: [] };
   /** Why the last attempt to follow the upstream failed. */
   failure: CopysetError | undefined;
   /** Calls the edge's own variants of the methods that sites have. */
@@ -39,7 +39,7 @@ export class Upstream {
   constructor(options: UpstreamOptions) {
     this.#options = options;
     const key = linkKeyOf(options.token);
-    const findRoute = () => ({ ...key, addresses: this.addresses });
+    const findRoute = () => ({ ...key, addresses: this.#allAddresses, fallbacks: this.named.otherSites });
     this.#client = connectToPeers({ ...options, limitOf: () => undefined, findRoute });
     this.peers = {
       call: (site, method, ...rest) =>
@@ -47,9 +47,14 @@ export class Upstream {
     };
   }
 
-  /** The addresses of the token stay, because the upstream's other nodes may be unreachable from here. */
+  /** The addresses of the site that has answered last. */
   get addresses(): readonly string[] {
-    return this.#options.addresses ?? [...new Set([...this.named, ...this.#options.token.addresses])];
+    return this.#allAddresses.filter((address) => this.named.otherSites?.includes(address) !== true);
+  }
+
+  /** The addresses of the token stay, because the upstream's other nodes may be unreachable from here. */
+  get #allAddresses(): readonly string[] {
+    return this.#options.addresses ?? [...new Set([...this.named.addresses, ...this.#options.token.addresses])];
   }
 
   noteBytes(bytes: number): void {

@@ -71,6 +71,9 @@ const stateFields = {
   buckets: required(6, listField(recordField(defineRecord('bucket of an edge', 1, bucketFields)))),
   /** The edge no longer has these buckets, but may still have versions of them. */
   dropped: required(7, listField(idField<BucketId>())),
+  /** The next two fields are those of the last answer. */
+  otherSites: optional(8, listField(textField)),
+  moves: optional(9, uintField),
 };
 
 type BucketView = RecordOf<typeof bucketFields>;
@@ -118,7 +121,7 @@ export class View {
 
   private constructor(options: ViewOptions, state: State) {
     [this.#options, this.#state] = [options, state];
-    options.upstream.named = state.addresses;
+    options.upstream.named = state;
     this.#answeredAtMs = options.clock.monotonicMs();
   }
 
@@ -126,7 +129,7 @@ export class View {
   static async open(options: ViewOptions): Promise<View> {
     const { edgeId } = options;
     const stored = (await readRecord(options.kv, stateCodec, stateKey))?.record;
-    const fresh = { edgeId, position: undefined, addresses: [], isRemoved: false };
+    const fresh = { edgeId, position: undefined, addresses: [], otherSites: [], moves: 0, isRemoved: false };
     const state = { accountId: '', buckets: [], dropped: [], ...stored, ...fresh };
     return new View(options, stored?.edgeId === edgeId ? stored : state);
   }
@@ -211,7 +214,8 @@ export class View {
     const ages = this.buckets().map(({ viewAgeMs }) => viewAgeMs ?? Number.NaN);
     const viewAgeMs = before.position === undefined || ages.includes(Number.NaN) ? undefined : Math.max(0, ...ages);
     const report = { ...listener.report(), viewAgeMs, atMs: 0 };
-    const request = { after: before.position, scanBucket: scanned?.id, scanAfter: scanned?.scanAfter, report };
+    const { position: after, moves } = before;
+    const request = { after, scanBucket: scanned?.id, scanAfter: scanned?.scanAfter, report, moves };
     const askedAtMs = clock.wallMs();
     const to = { peers: upstream.peers, site: upstreamName };
     const answer = await ask(to, syncEdge, request, { ...options, reachMs }).catch((error: unknown) => {
@@ -240,13 +244,14 @@ export class View {
       return nextView(known && { ...known, ...scan }, granted, { ...answer, askedAtMs });
     });
     const gone = before.buckets.filter(({ id }) => !buckets.some((bucket) => bucket.id === id));
-    const { position, accountId, addresses, isRemoved } = answer;
-    const state = { ...before, position, accountId, addresses, isRemoved, buckets, dropped: gone.map(({ id }) => id) };
+    const { position, accountId, addresses, otherSites, moves, isRemoved } = answer;
+    const dropped = gone.map(({ id }) => id);
+    const state = { ...before, position, accountId, addresses, otherSites, moves, isRemoved, buckets, dropped };
     const records = answer.buckets.map(({ record }) => ({
       key: bucketKey(record.name),
       value: bucketCodec.encode(record),
     }));
-    const settings = records.map(({ value }) => hex(value)).join();
+    const settings = [moves, ...addresses, ...records.map(({ value }) => hex(value))].join();
     const versions = [...(page?.entries ?? []), ...answer.changes];
     const isIdle = versions.length === 0 && !page && !answer.hasMore && !isRemoved && settings === this.#settings;
     if (!isIdle || clock.monotonicMs() - this.#storedAtMs > storeEveryMs) {
@@ -254,7 +259,7 @@ export class View {
       await commitLatest(kv, [...removed, ...records, ...versions, { key: stateKey, value: stateCodec.encode(state) }]);
       [this.#settings, this.#storedAtMs] = [settings, clock.monotonicMs()];
     }
-    [this.#state, upstream.named] = [state, addresses];
+    [this.#state, upstream.named] = [state, state];
     [this.#hasAllChanges, this.#answeredAtMs] = [!answer.hasMore, clock.monotonicMs()];
     if (versions.length > 0) listener.onChanges(versions.map(({ key }) => key));
   }

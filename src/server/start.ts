@@ -154,7 +154,7 @@ async function startInto(
     identity: { ...identityOf(store, writeQuorum), version, startedAtMs, metrics: monitoring.url, backend },
     ...{ endpoint: () => endpoint, front: () => s3.status(), hubBuckets: hubBucketsOf(options) },
     serving: () => (monitoring.readiness.isDraining ? 'draining' : 'serving'),
-    ...{ sites, arbiter, backups, notifier, mirror, targets: connectTargets(stack, parts) },
+    ...{ sites, arbiter, backups, notifier, mirror, targets: connectTargets(stack, parts, sites) },
   });
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);

@@ -3,6 +3,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Forward } from '../object/forwarded-request.ts';
+import { Attachments } from './attachments/attachments.ts';
 import { Edges } from './edges/edges.ts';
 import { answerForwarded, forwardToHomes } from './forward.ts';
 import { Group } from './group/group.ts';
@@ -23,6 +24,8 @@ export type Sites = {
   readonly peers: Peers;
   readonly replication: Replication;
   readonly edges: Edges;
+  /** The targets and edges of all sites of the group. */
+  readonly attachments: Attachments;
   /** Sends an S3 request to the home of a bucket. */
   readonly forward: Forward;
   /** Passes the requests that replicas and edges forward to these S3 APIs. Until then they are refused. */
@@ -39,11 +42,14 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     ...options,
     listen: (each) => group.listen(each),
     readAddresses: (each) => group.readAddresses(each),
+    whenCurrent: (each) => attachments.whenCurrent(each),
     s3: (...request) => s3.forEdges(...request),
   });
   const group = new Group({ ...options, kv: context.kv, random: context.random }, edges);
   starting.defer(() => group.stop());
   const { peers } = group;
+  const attachments: Attachments = new Attachments({ ...options, kv: context.kv, random: context.random, peers });
+  starting.defer(() => attachments.stop());
   const replication = startReplication({
     ...options,
     peers,
@@ -55,7 +61,8 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     s3 = apis;
   };
   const forwarded = answerForwarded((...request) => s3.forSites(...request), clock);
-  await group.start([...replication.methods, ...edges.methods, forwarded], call);
+  await group.start([...replication.methods, ...edges.methods, ...attachments.methods, forwarded], call);
+  attachments.start();
   const forward = forwardToHomes({
     ...options,
     peers,
@@ -63,5 +70,5 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     flush: (bucket, each) => replication.flush(bucket, each),
   });
   const running = starting.move();
-  return { group, peers, replication, edges, forward, serveForwarded, stop: () => running.disposeAsync() };
+  return { group, peers, replication, edges, attachments, forward, serveForwarded, stop: () => running.disposeAsync() };
 }

@@ -1,15 +1,16 @@
-/** Checks a new target and stores it. */
+/** Checks a target that is new or comes from another site, and stores a new one. */
 import type { NewTarget } from '../admin/target-service.ts';
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
-import { CopysetError, throwIfBug, toCopysetError } from '../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../base/errors.ts';
 import { newId } from '../base/ids.ts';
 import { findBucket } from '../catalog/buckets.ts';
 import { allTargets, type TargetRecord, targetCodec, targetKey } from '../catalog/records/target.ts';
-import { asRead, scanRecords } from '../catalog/stored.ts';
+import { asRead, collectRecords, scanRecords } from '../catalog/stored.ts';
 import { checkKey } from '../object/names.ts';
 import { parallelSystemCalls } from './copier.ts';
 import type { TargetParts } from './parts.ts';
+import type { Place } from './place.ts';
 import { locate, overlaps, refuseOwnPlace, withoutLinks } from './places/location.ts';
 import { openPlace } from './places/open-place.ts';
 import { shownUrl } from './status.ts';
@@ -24,17 +25,42 @@ export async function addTarget(parts: TargetParts, input: NewTarget, options: C
   const { id: bucketId } = (await findBucket(kv, bucket, options)).record;
   const all = await Array.fromAsync(scanRecords(kv, targetCodec, allTargets, options));
   const earlier = all.find(({ record }) => record.name === name);
-  if (earlier === undefined && all.length >= maxTargets)
-    throw new CopysetError('request.too_large', `A store can have at most ${maxTargets} targets`);
   const { id = newId<string>(random), scans = 0 } = earlier?.record ?? {};
-  const target = { id, name, bucket, bucketId, prefix, url, deletes, overwrites, bytesPerSecond, scans: scans + 1 };
-  refuseOwnPlace(locate(await withoutLinks(url)), await Promise.all(parts.ownPlaces().map(withoutLinks)));
-  for (const { record } of all) await refuseClash(target, record);
+  const settings = { name, bucket, bucketId, prefix, url, deletes, overwrites, bytesPerSecond };
+  const target = { ...earlier?.record, ...settings, id, scans: scans + 1 };
+  const others = all.map(({ record }) => record);
+  await refuseClashes(parts, target, others);
   await prepare(parts, target, options);
   const key = targetKey(name);
   const commit = { expect: [asRead(key, earlier)], put: [{ key, value: targetCodec.encode(target) }] };
   if ((await kv.commit(commit, options)).committed) return target;
   throw new CopysetError('conflict', `Target ${name} was changed meanwhile; try again`);
+}
+
+/**
+ * Rejects unless this site could copy to a target of another site. A directory must have the marker of that target, so
+ * that a directory which only has the same path is not mistaken for it.
+ */
+export async function checkMove(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
+  await refuseClashes(parts, target, await collectRecords(parts.kv, targetCodec, allTargets, options));
+  try {
+    await withPlace(parts, target, (place) => place.checkReachable(), options);
+  } catch (cause) {
+    throwIfBug(cause);
+    const reason = isCopysetError(cause, 'disk.not_found')
+      ? `it lacks the marker of target ${target.name}, so it is another directory or is not mounted`
+      : toCopysetError(cause).message;
+    throw new CopysetError('request.invalid', `Cannot use ${shownUrl(target.url)} from this site: ${reason}`, {
+      cause,
+    });
+  }
+}
+
+async function refuseClashes(parts: TargetParts, target: TargetRecord, all: readonly TargetRecord[]): Promise<void> {
+  if (all.filter(({ name }) => name !== target.name).length >= maxTargets)
+    throw new CopysetError('request.too_large', `A store can have at most ${maxTargets} targets`);
+  refuseOwnPlace(locate(await withoutLinks(target.url)), await Promise.all(parts.ownPlaces().map(withoutLinks)));
+  for (const other of all) await refuseClash(target, other);
 }
 
 /** The records of copies are valid for one place, and two targets must not write the same names. */
@@ -58,15 +84,25 @@ async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<v
     throw new CopysetError('request.invalid', `Target ${other.name} writes to the same place; choose another path`);
 }
 
-async function prepare(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
-  using call = new LinkedAbort(options.signal);
-  const systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
-  using place = await openPlace(parts, target, { signal: call.signal, systemCalls });
-  await place.create().catch((cause: unknown) => {
+export async function prepare(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
+  const explain = (cause: unknown) => {
     throwIfBug(cause);
     // The usual hints of the error codes speak of this store, and `access.denied` would blame the caller's key.
     const hint = 'the bucket or the parent directory must exist, and the server must be able to write there';
     const problem = `Cannot use ${shownUrl(target.url)}: ${toCopysetError(cause).message}`;
     throw new CopysetError('request.invalid', problem, { cause, details: { hint } });
-  });
+  };
+  await withPlace(parts, target, (place) => place.create().catch(explain), options);
+}
+
+async function withPlace(
+  parts: TargetParts,
+  target: TargetRecord,
+  use: (place: Place) => Promise<void>,
+  options: CallOptions,
+) {
+  using call = new LinkedAbort(options.signal);
+  const systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
+  using place = await openPlace(parts, target, { signal: call.signal, systemCalls });
+  await use(place);
 }

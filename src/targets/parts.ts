@@ -1,4 +1,5 @@
 /** What foreign targets need from their server. */
+import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import type { Random } from '../base/random.ts';
 import type { Kv } from '../kv/kv.ts';
@@ -15,6 +16,8 @@ export type TargetParts = {
   readonly isCoordinator: () => boolean;
   /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
   readonly isCatalogOld: () => boolean;
+  /** Resolves when this process has had the time to learn which targets other sites have taken over. */
+  readonly whenCurrent: (options: CallOptions) => Promise<void>;
   /** The directories and URLs in which the store keeps its own files. */
   readonly ownPlaces: () => readonly string[];
 };

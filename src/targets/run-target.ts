@@ -5,6 +5,7 @@
 
 import { LinkedAbort } from '../base/async/abort.ts';
 import { bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
+import { groupCodec, groupKey } from '../catalog/records/group.ts';
 import {
   type TargetProgress,
   type TargetRecord,
@@ -15,6 +16,7 @@ import {
 } from '../catalog/records/target.ts';
 import { mayLackVersions } from '../catalog/replicated.ts';
 import { readRecord, type Stored } from '../catalog/stored.ts';
+import { selfOf } from '../site/group/site-list.ts';
 import { Bandwidth } from '../site/wire/bandwidth.ts';
 import { Backlog } from './backlog.ts';
 import { Copier } from './copier.ts';
@@ -73,6 +75,12 @@ async function findSource({ kv, isCatalogOld }: TargetParts, target: TargetRecor
   const bucket = (await readRecord(kv, bucketCodec, bucketKey(target.bucket), run))?.record;
   if (bucket?.id !== target.bucketId)
     return { pause: `its bucket was deleted; run \`copyset target rm ${target.name}\`` };
+  // A removed site talks to no other site, so it would never hear of a move.
+  const group = bucket.sites && (await readRecord(kv, groupCodec, groupKey, run))?.record;
+  if (group && selfOf(group).isRemoved === true) {
+    const advice = `If another site has taken the target over, run \`copyset target rm ${target.name}\` here`;
+    return { pause: `this site was removed from its group, and has not left it yet. ${advice}` };
+  }
   if (mayLackVersions(bucket)) return { pause: "this site's copy of the bucket is being scanned or must rejoin" };
   return { bucket };
 }

@@ -23,6 +23,7 @@ import {
 } from '../catalog/records/target.ts';
 import { collectRecords, readRecord, type Stored, scanRecords, transact, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
+import type { TargetChecks } from '../site/attachments/attachments.ts';
 import { deleteRange } from '../site/log/trim-log.ts';
 import type { TargetParts } from './parts.ts';
 import { readStatus } from './status.ts';
@@ -77,6 +78,14 @@ export class Targets {
     };
   }
 
+  get checks(): TargetChecks {
+    const load = () => import('./add-target.ts');
+    return {
+      check: async (target, options) => (await load()).checkMove(this.#parts, target, options),
+      prepare: async (target, options) => (await load()).prepare(this.#parts, target, options),
+    };
+  }
+
   /** Adds the targets and their problems to the status of the store. */
   async addTo(status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
     const targets = await this.#list(options);
@@ -128,7 +137,8 @@ export class Targets {
   }
 
   async #manage(options: CallOptions): Promise<void> {
-    const { kv, clock, log, isCoordinator } = this.#parts;
+    const { kv, clock, log, isCoordinator, whenCurrent } = this.#parts;
+    await whenCurrent(options);
     const targets = isCoordinator() ? await collectRecords(kv, targetCodec, allTargets, options) : [];
     for (const [name, job] of this.#jobs) {
       if (targets.some((target) => target.name === name)) continue;

@@ -13,7 +13,12 @@ const fields = {
   createdAtMs: required(5, uintField),
   /** The record of a removed edge stays for some time, so that the edge can learn that it must delete its data. */
   removedAtMs: optional(6, uintField),
+  /** How often the edge has moved to another site. */
+  moves: optional(7, uintField),
 };
+
+/** Every node keeps all edges of its site in memory, and reads them once a second. */
+export const maxEdges = 1_000;
 
 export type EdgeRecord = RecordOf<typeof fields>;
 export const edgeCodec = defineRecord('edge', 1, fields);

@@ -5,6 +5,7 @@ import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const targetFields = {
+  /** A target gets a new id whenever it moves to another site. */
   id: required(1, idField<string>()),
   name: required(2, textField),
   bucket: required(3, textField),
@@ -17,11 +18,19 @@ const targetFields = {
   /** How many scans operators have asked for. */
   scans: required(9, uintField),
   bytesPerSecond: optional(10, uintField),
+  /** The next two fields are set once the target has moved. The list has only the latest ids. */
+  firstId: optional(11, idField<string>()),
+  formerIds: optional(12, listField(idField<string>())),
 };
 
 export type TargetRecord = RecordOf<typeof targetFields>;
 export const targetCodec = defineRecord('target', 1, targetFields);
 export const allTargets = rangeOf('target', textKey('n'));
+
+/** Returns the id by which all sites know the target. */
+export function firstIdOf({ id, firstId = id }: TargetRecord): string {
+  return firstId;
+}
 
 export function targetKey(name: string): Uint8Array {
   return keyOf('target', textKey('n'), textKey(name));

@@ -20,6 +20,7 @@ import {
   edgeKey,
   edgeReportCodec,
   edgeReportKey,
+  maxEdges,
 } from '../../catalog/records/edge.ts';
 import {
   asRead,
@@ -41,8 +42,6 @@ import { linkKeyOf, printToken } from './token.ts';
 const silentMs = 3 * reportEveryMs;
 /** A removed edge that calls within this time is told to delete its data. */
 const keepRemovedMs = 30 * dayMs;
-/** Every node keeps all edges in memory, and reads them once a second. */
-const maxEdges = 1_000;
 /** Every answer to an edge has the settings of all its buckets. */
 const maxBuckets = 32;
 const methodNames = ['sync', 'blocks', 'forward'].map((name) => edgeMethodPrefix + name);
@@ -91,6 +90,7 @@ export class Edges implements OtherCallers, Upstream {
 
   /** Reads the record of the edge that has called. Members of the group have a number, and are refused. */
   async find({ name, number }: Peer, options: CallOptions): Promise<EdgeRecord> {
+    await this.parts.whenCurrent(options);
     const edge = number === 0 ? await readRecord(this.parts.context.kv, edgeCodec, edgeKey(name), options) : undefined;
     if (edge !== undefined) return edge.record;
     throw new CopysetError('site.refused', 'The caller is not an edge of this site');

@@ -51,11 +51,14 @@ const requestFields = {
   scanBucket: optional(2, idField<BucketId>()),
   scanAfter: optional(3, bytesField),
   report: required(4, recordField(edgeReportCodec)),
+  /** The `moves` of the last answer. A site that knows of fewer moves is no longer the upstream, and refuses. */
+  moves: optional(5, uintField),
 };
 
 const answerFields = {
   isRemoved: required(1, flagField),
   accountId: required(2, textField),
+  /** The addresses of the upstream, followed by `otherSites`. */
   addresses: required(3, listField(textField)),
   buckets: required(4, listField(recordField(defineRecord('bucket for an edge', 1, grantedFields)))),
   /** The page that was asked for. An empty page ends the bucket. The changes are newer than the page. */
@@ -66,6 +69,10 @@ const answerFields = {
   needsScan: required(8, flagField),
   /** The changes do not reach up to the time of the call. */
   hasMore: required(9, flagField),
+  /** The addresses of the other sites that have the edge's buckets. They refuse the edge until they take it over. */
+  otherSites: optional(10, listField(textField)),
+  /** How often the edge has moved to another site. */
+  moves: optional(11, uintField),
 };
 
 export type SyncRequest = RecordOf<typeof requestFields>;

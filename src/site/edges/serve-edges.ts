@@ -14,8 +14,9 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { getOrCreate } from '../../base/memoize.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { type EdgeRecord, type EdgeReport, edgeReportCodec, edgeReportKey } from '../../catalog/records/edge.ts';
+import { groupCodec, groupKey } from '../../catalog/records/group.ts';
 import { versionCodec, versionKey } from '../../catalog/records/version.ts';
-import { isReplicated, mayLackVersions, sourcesOf } from '../../catalog/replicated.ts';
+import { isReplicated, mayLackVersions, sitesOf, sourcesOf } from '../../catalog/replicated.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { deriveKey } from '../../encryption/cipher.ts';
 import { walkWithCachedNodes } from '../../object/content/read-content.ts';
@@ -23,6 +24,7 @@ import type { ObjectContext } from '../../object/context.ts';
 import type { Forward } from '../../object/forwarded-request.ts';
 import { answerForwarded } from '../forward.ts';
 import type { GroupParts } from '../group/parts.ts';
+import { peersOf } from '../group/site-list.ts';
 import type { WantedBlock } from '../link/messages.ts';
 import { readOwnReport } from '../link/reports.ts';
 import { serveBlocks } from '../link/serve-blocks.ts';
@@ -42,6 +44,8 @@ export type EdgesParts = Pick<GroupParts, 'clock' | 'dataKey' | 'account'> & {
   /** Opens the listener for other sites if necessary, and returns the addresses of all nodes. */
   readonly listen: (options: CallOptions) => Promise<readonly string[]>;
   readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
+  /** Resolves when this process has had the time to learn which edges other sites have taken over or removed. */
+  readonly whenCurrent: (options: CallOptions) => Promise<void>;
   /** The S3 API for the requests that edges forward. */
   readonly s3: Forward;
 };
@@ -118,6 +122,9 @@ async function sync(
   const { kv } = edges.parts.context;
   const nothing = { accountId: '', addresses: [], buckets: [], changes: [], needsScan: false, hasMore: false };
   if (edge.removedAtMs !== undefined) return { ...nothing, isRemoved: true };
+  const { moves = 0 } = edge;
+  if ((request.moves ?? 0) > moves)
+    throw new CopysetError('site.refused', `The site that answers has not heard that edge ${edge.name} has moved`);
   await storeReport(edges, edge, request.report, options);
   const granted = await readGranted(edges, edge, options);
   const buckets = await Promise.all(granted.map((bucket) => describe(edges, bucket, options)));
@@ -128,8 +135,22 @@ async function sync(
   const digestKey = deriveKey(Buffer.from(edges.parts.dataKey ?? []).toString('hex'), 'copyset edge position v1');
   const changes = await readChanges({ kv, digestKey, buckets: ids }, request.after, options);
   const { accountId } = edges.parts.account.current;
-  const addresses = await edges.parts.readAddresses(options);
-  return { ...changes, isRemoved: false, accountId, addresses, buckets, page: changes.hasMore ? undefined : page };
+  const otherSites = await readOtherSites(edges, granted, options);
+  const upstream = {
+    accountId,
+    moves,
+    otherSites,
+    addresses: [...(await edges.parts.readAddresses(options)), ...otherSites],
+  };
+  return { ...changes, ...upstream, isRemoved: false, buckets, page: changes.hasMore ? undefined : page };
+}
+
+/** Returns the addresses of the sites that could take the edge over. The edge learns of no others. */
+async function readOtherSites({ parts }: Upstream, granted: readonly BucketRecord[], options: CallOptions) {
+  const group = (await readRecord(parts.context.kv, groupCodec, groupKey, options))?.record;
+  const hasAll = (site: string) => granted.every((each) => isReplicated(each) && sitesOf(each.sites).includes(site));
+  const others = group === undefined || granted.length === 0 ? [] : peersOf(group);
+  return others.filter(({ name }) => hasAll(name)).flatMap(({ addresses }) => addresses);
 }
 
 /** A full or failing catalog must not keep edges from reading, so a report that cannot be stored is dropped. */

@@ -9,6 +9,8 @@ import { unlessStalled } from './stall.ts';
 export type Route = {
   /** Each address has the form `host:port`. Any of them may be down. */
   readonly addresses: readonly string[];
+  /** Those of the addresses that are expected to refuse the key, because they only stand in for the others. */
+  readonly fallbacks?: readonly string[] | undefined;
   readonly identity: string;
   readonly key: Uint8Array;
 };
@@ -47,7 +49,11 @@ export async function dial(site: string, route: Route, dialing: Dialing): Promis
   });
 }
 
-function failure(site: string, { addresses }: Route, errors: readonly Error[]): CopysetError {
+function failure(site: string, { addresses, fallbacks = [] }: Route, all: readonly Error[]): CopysetError {
+  const notYet = new CopysetError('site.unreachable', 'this other site has not taken over');
+  const errors = all.map((error, at) =>
+    fallbacks.includes(addresses[at] ?? '') && isCopysetError(error, 'site.refused') ? notYet : error,
+  );
   const reasons = errors.map(({ message }, at) => `${addresses[at]}: ${message}`).join('; ') || 'it has no address';
   const details = { site };
   return errors.some((error) => isCopysetError(error, 'site.refused'))

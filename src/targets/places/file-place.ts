@@ -8,12 +8,16 @@
  * 3. A file is deleted by renaming it into the working directory, also after an announcement.
  *
  * A deposed coordinator cannot announce anything. If it has done so before, its rename fails after step 1.
+ *
+ * A target that moves to another site gets a new ID, and the new site deletes the directories of the former ones. A
+ * site that has not heard of the move then misses its directory, and writes nothing more.
  */
 import { posix } from 'node:path';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import type { Random } from '../../base/random.ts';
+import type { TargetRecord } from '../../catalog/records/target.ts';
 import type { Content } from '../../transfer/copy-version.ts';
 import { isFileName } from '../../transfer/files.ts';
 import type { Found, Place, Write } from '../place.ts';
@@ -28,16 +32,18 @@ export class FilePlace implements Place {
   readonly #random: Random;
   /** This directory also proves that the right file system is mounted. */
   readonly #home: string;
+  readonly #formerIds: readonly string[];
   readonly #work: string;
   /** HDFS creates the missing parents of a new file, so deleted files go to a directory in which none is created. */
   readonly #trash: string;
   /** Renames share this lock. Removing directories takes all of it, because a rename may be about to use them. */
   readonly #tree = new Semaphore('directories of a target', 1024, Number.POSITIVE_INFINITY);
 
-  constructor(files: Files, targetId: string, random: Random) {
+  constructor(files: Files, { id, formerIds = [] }: TargetRecord, random: Random) {
     this.#files = files;
     this.#random = random;
-    this.#home = `${ownName}/${targetId}`;
+    this.#home = `${ownName}/${id}`;
+    this.#formerIds = formerIds;
     this.#work = `${this.#home}/${newId<string>(random)}`;
     this.#trash = `${this.#work}/trash`;
   }
@@ -49,6 +55,7 @@ export class FilePlace implements Place {
 
   async begin(): Promise<void> {
     await this.checkReachable();
+    for (const id of this.#formerIds) await this.#files.removeAll(`${ownName}/${id}`);
     for (const name of await this.#files.list(this.#home)) await this.#files.removeAll(`${this.#home}/${name}`);
     await this.#files.makeDirectory(this.#trash);
   }
@@ -56,7 +63,9 @@ export class FilePlace implements Place {
   async checkReachable(): Promise<void> {
     for (const path of [ownName, this.#home]) {
       if ((await this.#files.stat(path))?.kind === 'directory') continue;
-      const advice = 'mount its disk on every node; if it was emptied on purpose, repeat `copyset target add`';
+      const advice =
+        'unless another site has taken the target over, mount its disk on every node; ' +
+        'if it was emptied on purpose, repeat `copyset target add`';
       throw new CopysetError('disk.not_found', `${this.#files.root}/${this.#home} is missing; ${advice}`);
     }
   }

@@ -26,5 +26,5 @@ export async function openPlace(parts: TargetParts, target: TargetRecord, option
     kind === 'hdfs'
       ? await openHdfsFiles(target.url, root, options.signal)
       : openLocalFiles(root, { ...options, clock: parts.clock });
-  return new FilePlace(files, target.id, parts.random);
+  return new FilePlace(files, target, parts.random);
 }
