@@ -215,7 +215,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} writes wait for a decision in bucket {{ $labels.bucket }} of {{ $labels.job }}"
+          summary: "{{ $value }} writes were set aside in bucket {{ $labels.bucket }} of {{ $labels.job }}; see `copyset unreplicated`"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetunreplicatedwrites
 
       - alert: CopysetClockSkew

@@ -55,7 +55,7 @@ export async function groupHealth(
       ...links.issues,
       ...verified.issues,
       ...kept.flatMap(describeMassDeletion),
-      ...unreplicated.map(describeUnreplicated),
+      ...describeUnreplicated(unreplicated),
       ...kept.flatMap(describeGivenUp),
       ...edges.flatMap(warnAboutEdge),
     ],

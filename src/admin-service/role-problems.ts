@@ -1,5 +1,5 @@
 /** Says what is wrong with the homes and standbys of replicated buckets, and which writes wait for an operator. */
-import { type Issue, issue } from '../admin/issues.ts';
+import { type Issue, issue, type Offer } from '../admin/issues.ts';
 import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
 import { bucketsOf, nameBuckets } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
@@ -97,13 +97,17 @@ function describeArbiter(url: string, failure: string): Issue {
 }
 
 /** Such writes are a warning and no problem, because the replication works and nothing more can be lost. */
-export function describeUnreplicated({ bucket, versions, isAll }: UnreplicatedWrites): Issue {
-  return issue(
-    'replication.set_aside',
-    { buckets: [bucket] },
-    (offer, show) =>
-      `s3://${bucket} has ${isAll ? '' : 'more than '}${counted(versions, 'write')} that a rejoin has set aside, ` +
-      `because the home did not know them. List them with ${show(`copyset ls -r --versions s3://${bucket}`)}, ` +
-      `copy back what you need, and then run ${offer(`copyset rm -r --versions --yes s3://${bucket}`)}.`,
+export function describeUnreplicated(all: readonly UnreplicatedWrites[]): Issue[] {
+  if (all.length === 0) return [];
+  const buckets = all.map(({ bucket }) => bucket);
+  const count = counted(
+    all.reduce((sum, { versions }) => sum + versions, 0),
+    'write',
   );
+  const where = buckets.length === 1 ? `s3://${buckets[0]}` : counted(buckets.length, 'bucket');
+  const text = (offer: Offer, show: Offer) =>
+    `This site has set ${all.every(({ isAll }) => isAll) ? '' : 'more than '}${count} aside in ${where}, because the ` +
+    `home did not have them. ${show('copyset unreplicated')} lists them. To bring back those that replace nothing ` +
+    `newer, run ${offer('copyset unreplicated --restore')}; it says what to do with the rest.`;
+  return [issue('replication.set_aside', { buckets }, text)];
 }

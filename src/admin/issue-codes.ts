@@ -162,7 +162,7 @@ export const issueCodes = {
   'replication.unverified': warning('A verification between sites is overdue.', 'Run `copyset site verify`.'),
   'replication.set_aside': warning(
     'A rejoin has set writes aside.',
-    'Copy back what you need, and remove the rest with `copyset rm`.',
+    'Run `copyset unreplicated --restore`, and discard the rest.',
   ),
   'replication.conflicts': warning(
     'Writes in different sites conflict.',

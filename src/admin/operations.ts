@@ -192,6 +192,18 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   takeOverBucket: { ...change, summary: 'Make this site the home of a bucket', input: { bucket, force: flag } },
   stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },
   rejoinBucket: { ...job, summary: "Make this site's replica equal to the home's bucket", input: { bucket } },
+  handleUnreplicated: {
+    ...job,
+    summary: 'List, restore or discard the writes that a rejoin has set aside',
+    input: {
+      bucket: v.optional(bucket),
+      prefix: maybeText,
+      action: v.picklist(['list', 'restore', 'discard']),
+      force: flag,
+    },
+    // Only the root key may read these writes.
+    needsAdministrator: true,
+  },
   undoDeletes: {
     ...job,
     summary: 'Write deleted versions again through the home; also needs s3:ListBucket',

@@ -1,5 +1,6 @@
-/** The part of the admin API that undoes deletes in replicated buckets. The guarantees of contract.ts apply. */
+/** The part of the admin API that brings back versions of replicated buckets. The guarantees of contract.ts apply. */
 import type { CallOptions } from '../base/async/abort.ts';
+import type { UnreplicatedService } from './unreplicated-service.ts';
 
 export type UndoRequest = {
   readonly bucket: string;
@@ -57,7 +58,7 @@ export type KeptVersions = {
   readonly massDeletion?: MassDeletion | undefined;
 };
 
-export type UndoService = {
+export type UndoService = UnreplicatedService & {
   /**
    * Writes deleted versions again, through the bucket's home. It replaces nothing that was written after the delete.
    * The work ends when the call is aborted, and another call continues it. Rejects with `precondition_failed` if this

@@ -39,6 +39,7 @@ import { siteCommands } from './commands/sites.ts';
 import { follow, scrub, status } from './commands/status.ts';
 import { targetCommands } from './commands/targets.ts';
 import { undo } from './commands/undo.ts';
+import { unreplicated } from './commands/unreplicated.ts';
 import { volumeCommands } from './commands/volumes.ts';
 import { wait } from './commands/wait.ts';
 import { warmup } from './commands/warmup.ts';
@@ -76,6 +77,7 @@ export const commands: readonly Command[] = [
   conflicts,
   undo,
   failover,
+  unreplicated,
   ...objectCommands,
   scrub,
   follow,

@@ -1,4 +1,4 @@
-/** The part of the table of options (options.ts) for undoing deletes. */
+/** The part of the table of options (options.ts) for undoing deletes, and for the writes that were set aside. */
 import { dayMs } from '../base/units.ts';
 import { option, optional } from './option.ts';
 import { anyText, duration, integer, switchValue } from './value.ts';
@@ -16,5 +16,14 @@ export const undoOptions = {
   ),
   since: optional(anyText('TIME'), 'undo the deletes since a time such as `2026-12-24T18:00Z` or `1h` ago'),
   accept: option(switchValue, false, 'undo nothing, and end the report of a mass deletion that was intended'),
+  restoreWrites: {
+    ...option(switchValue, false, 'write them again, through the home of their bucket'),
+    flag: 'restore',
+  },
+  discard: option(switchValue, false, 'delete them for good'),
+  forceWrites: {
+    ...option(switchValue, false, 'let --restore replace later writes and delete for good, or confirm --discard'),
+    flag: 'force',
+  },
   forget: option(switchValue, false, 'undo nothing, and give up the deleted versions that this site keeps'),
 } as const;

@@ -8,11 +8,11 @@ import type { LinkRecord } from '../catalog/records/link.ts';
 import { isReplica, isWriter, readLink, sharedSettings } from '../catalog/replicated.ts';
 import type { ObjectContext } from '../object/context.ts';
 import { readHead } from './link/messages.ts';
-import { setAsideBucketName } from './link/problems.ts';
 import { requestRejoin } from './link/rejoin.ts';
 import { readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { askAbout, withCurrentRoles } from './roles/agree.ts';
+import { setAsideBucketName } from './unreplicated/holding-buckets.ts';
 
 const pollMs = 100;
 /** The wait fails if the link has had a problem for this long. */

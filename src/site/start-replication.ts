@@ -49,6 +49,7 @@ import { PartSender } from './standby/part-sender.ts';
 import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
 import { Restorer } from './undo/restore-versions.ts';
 import { undoService } from './undo/undo-deletes.ts';
+import { unreplicatedService } from './unreplicated/service.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
 
 const defaultLimits: ReplicationLimits = {
@@ -99,8 +100,8 @@ export function startReplication(options: ReplicationOptions): Replication {
     };
   };
   return {
-    methods: [...methodsOf(parts), restorer.method],
-    undo: undoService({ ...parts, restorer }),
+    methods: [...methodsOf(parts), ...restorer.methods],
+    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService({ ...parts, restorer }) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
       setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),

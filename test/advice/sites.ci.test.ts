@@ -53,7 +53,7 @@ test('a replica takes over from a home that is down, and the former home rejoins
   await a.start();
   await followAdvice('replication.stopped', a.directory);
   await followAdvice('replication.set_aside', a.directory);
-  expect(await keysIn(a.client(), Bucket)).toEqual(['first']);
+  expect(await keysIn(a.client(), Bucket)).toEqual(['first', 'unreplicated']);
 });
 
 test('a restored home goes back to its old copy', async () => {

@@ -36,7 +36,7 @@ test('an operator loses a site, fails over, brings the site back and fails back'
 
   await sites.start('east');
   await sites.until('east', 'stopped');
-  expect(await follow(5)).toContain('`copyset ls -r --versions s3://runs.unreplicated`');
+  expect(await follow(5)).toContain('`copyset unreplicated`');
   expect(await sites.has('east', unreplicated)).toBe(false);
   const metrics = async () => (await fetch(`${sites.addresses('east').metrics}/metrics`)).text();
   await expect.poll(metrics, patiently).toContain('copyset_unreplicated_versions{bucket="runs.unreplicated"} 1\n');

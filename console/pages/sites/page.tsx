@@ -22,6 +22,7 @@ import { Members } from './members.tsx';
 import { Picture } from './picture.tsx';
 import { Targets } from './targets.tsx';
 import { Undo } from './undo.tsx';
+import { Unreplicated } from './unreplicated.tsx';
 import { Verifications } from './verification.tsx';
 
 /** An outage affects all buckets alike, and its messages must not push the failover off the screen. */
@@ -39,6 +40,7 @@ export function SitesPage() {
             {group === undefined ? <Alone /> : <Links store={store} group={group} />}
             <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
+            <Unreplicated unreplicated={store.unreplicated ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
             <Undo kept={store.kept ?? []} />
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
@@ -53,7 +55,12 @@ export function SitesPage() {
 }
 
 /** These issues have sections of their own, as targets do. */
-const shownElsewhere: readonly IssueCode[] = ['replication.conflicts', 'replication.differs', 'replication.unverified'];
+const shownElsewhere: readonly IssueCode[] = [
+  'replication.conflicts',
+  'replication.differs',
+  'replication.unverified',
+  'replication.set_aside',
+];
 
 function isAboutLinks({ code, about }: Issue): boolean {
   return /^(site|replication|arbiter)\./.test(code) && !shownElsewhere.includes(code) && about.target === undefined;

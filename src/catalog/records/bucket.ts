@@ -86,6 +86,8 @@ const fields = {
   sites: optional(19, bucketSitesField),
   /** Only the root key may use the bucket. */
   isRootOnly: optional(20, flagField),
+  /** The bucket holds the writes that a rejoin has set aside from the bucket with this id. */
+  setAsideFrom: optional(58, idField<BucketId>()),
   /** How often the settings that all sites share have changed while the bucket was replicated. */
   settingsCount: optional(21, uintField),
   /** A restore into this bucket that is running or was interrupted. */

@@ -86,7 +86,7 @@ const fields = {
   lock: optional(45, versionLockField),
   /** If this is set, the blocks hold ciphertext, which is a little longer than `bytes`. */
   encryption: optional(40, encryptionField),
-  /** In a version that an undo has restored: the id of its original. */
+  /** In a version that was restored: the id of its original. In a rejoin's marker: the version that was removed. */
   undoOf: optional(70, textField),
   /** Only in a kept version (kept.ts): when this site removed it. */
   removedAtMs: optional(71, uintField),

@@ -98,7 +98,7 @@ export class Attachments {
         isFirst = false;
         const exchanged = this.#round({ signal }).then((exchanges) => Promise.all(exchanges));
         await settlesWithin(exchanged, startWaitMs, { clock, signal }).finally(this.#started.resolve);
-      } else if (isCoordinator()) await this.#round({ signal });
+      } else if (isCoordinator()) void (await this.#round({ signal }));
     };
     this.#job = new BackgroundJob({ name: 'targets and edges of the group', clock, log, pauseMs, round });
   }

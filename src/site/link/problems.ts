@@ -2,16 +2,9 @@
 import type { Remedy } from '../../admin/issues.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
-import { setAsideSuffix } from '../../object/names.ts';
+import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
 
 export type LinkEnds = { readonly bucket: string; readonly home: string; readonly replica: string };
-
-const maxBucketNameLength = 63;
-
-/** Returns the name of the bucket to which a rejoin moves the versions that the home does not know. */
-export function setAsideBucketName(bucket: string): string {
-  return bucket.slice(0, maxBucketNameLength - setAsideSuffix.length).replace(/[.-]+$/, '') + setAsideSuffix;
-}
 
 export function notShared(bucket: string, site: string): CopysetError {
   return stop(

@@ -20,16 +20,16 @@ import {
   versionKey,
 } from '../../catalog/records/version.ts';
 import type { ReplicatedBucket } from '../../catalog/replicated.ts';
-import { reserveRemoved, versionIdOf } from '../../catalog/stamps.ts';
+import { realIdOf, reserveRemoved, versionIdOf } from '../../catalog/stamps.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import { deleteMarker } from '../../catalog/versions.ts';
 import type { Commit, Put } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
 import { isSameWrite } from '../core/merge.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
+import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
-import { setAsideBucketName } from './problems.ts';
 
 /** Makes the link begin a new scan as a rejoin. A run of the link that is in progress fails at its next commit. */
 export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedBucket, options: CallOptions) {
@@ -141,7 +141,9 @@ async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Prom
   const markerKey = versionKey(target.record.id, { key, stamp, site });
   // An earlier rejoin may have set this very version aside.
   if ((await kv.get(markerKey, run.call)) !== undefined) return {};
-  const marker = { ...deleteMarker(key), stamp, site, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
+  // The marker names the version that was removed, which tells it from a marker that a client has made.
+  const name = { stamp, site, undoOf: realIdOf({ stamp, site }) };
+  const marker = { ...deleteMarker(key), ...name, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
   return { expect: [unchanged(target)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
 }
 
@@ -162,6 +164,10 @@ async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
   const { copies, writeQuorum, blockBytes, md5Etags, classId } = run.bucket;
   const storage = { copies, writeQuorum, blockBytes, md5Etags, classId };
   const identity = { id: newId<BucketId>(random), name, createdAtMs: stamps.next().modifiedAtMs };
-  await addBucket(kv, { ...identity, ...storage, versioning: 'enabled', isRootOnly: true }, run.call);
+  await addBucket(
+    kv,
+    { ...identity, ...storage, versioning: 'enabled', isRootOnly: true, setAsideFrom: run.bucket.id },
+    run.call,
+  );
   return openSetAsideBucket(run);
 }

@@ -2,6 +2,7 @@
  * The home's side of an undo. It receives the records of deleted versions, and commits each as a new version if its key
  * is still as the caller saw it. Blocks that garbage collection has not deleted yet are used again, and the others are
  * downloaded from the caller. No block is decrypted, so the ETag, the checksums and the encryption stay the same.
+ * The writes that a rejoin has set aside return in the same way, but in order.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
@@ -16,12 +17,18 @@ import { findReplaceable, stillCurrent } from '../../catalog/find-version.ts';
 import { protectionOf } from '../../catalog/object-lock.ts';
 import { type BucketRecord, classOf } from '../../catalog/records/bucket.ts';
 import { tombstoneKey } from '../../catalog/records/tombstone.ts';
-import { type VersionRecord, versionCodec, versionKey, versionNameCodec } from '../../catalog/records/version.ts';
+import {
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionNameCodec,
+} from '../../catalog/records/version.ts';
 import { isReplicated, isWriter, requireHome } from '../../catalog/replicated.ts';
-import { stampsPerMs } from '../../catalog/stamps.ts';
+import { realIdOf, stampsPerMs } from '../../catalog/stamps.ts';
 import { absent, type Stored, unchanged } from '../../catalog/stored.ts';
 import { recordKeyUse } from '../../catalog/used-keys.ts';
-import { type NewVersion, type PutVersion, putVersion, reloadBucket } from '../../catalog/versions.ts';
+import { type NewVersion, type PutVersion, putVersion, reloadBucket, removeVersion } from '../../catalog/versions.ts';
 import { decodeNode, walkContent } from '../../object/content/manifest.ts';
 import { WriteSession } from '../../object/content/write-session.ts';
 import { idOf } from '../core/merge.ts';
@@ -40,6 +47,7 @@ const restorationCodec = defineRecord('restoration', 1, {
   version: required(1, recordField(versionCodec)),
   becomesCurrent: required(2, flagField),
   after: optional(3, recordField(versionNameCodec)),
+  removes: optional(4, recordField(versionNameCodec)),
 });
 
 const resultFields = {
@@ -68,12 +76,17 @@ export const restoreAtHome = {
   },
 };
 
+/** This call has a name of its own, so that an older release refuses it instead of ignoring the order. */
+export const restoreInOrder = { ...restoreAtHome, name: 'restore-in-order' };
+
 export type Batch = {
   readonly bucket: BucketRecord;
   readonly restorations: readonly Restoration[];
   readonly keepsHistory: boolean;
   /** The site that keeps the versions. By default it is this one. */
   readonly from?: string;
+  /** Each restoration commits after the previous one. If one fails, all later ones have the outcome `changed`. */
+  readonly isInOrder?: boolean;
 };
 
 const keepAliveMs = 5_000;
@@ -88,8 +101,11 @@ export class Restorer {
     this.#parts = parts;
   }
 
-  get method(): PeerMethod {
-    const { name } = restoreAtHome;
+  get methods(): PeerMethod[] {
+    return [this.#methodFor(restoreAtHome.name, false), this.#methodFor(restoreInOrder.name, true)];
+  }
+
+  #methodFor(name: string, isInOrder: boolean): PeerMethod {
     const parts = this.#parts;
     const restore = this.restore.bind(this);
     return {
@@ -97,7 +113,7 @@ export class Restorer {
       async *answer(peer, bytes, { signal }) {
         const request = decodeMessage(restoreAtHome.request, bytes, { site: peer.name, method: name });
         const bucket = await findAgreed(parts, request, peer, { signal });
-        const work = restore({ ...request, bucket, from: peer.name }, { signal });
+        const work = restore({ ...request, bucket, from: peer.name, isInOrder }, { signal });
         const ended = work.catch(() => undefined);
         while (!(await settlesWithin(ended, keepAliveMs, { clock: parts.context.clock, signal })))
           yield Uint8Array.of(0);
@@ -120,9 +136,17 @@ export class Restorer {
       const stored = await findBucket(kv, bucket.name, options);
       requireHome(stored.record);
       if (stored.record.id !== bucket.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
-      const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) =>
-        this.#restoreOne({ ...restoration, bucket: stored, batch, downloader }, options).catch(asFailure),
-      );
+      let mayCommit = Promise.resolve(true);
+      const results = await mapBounded(batch.restorations, versionsAtOnce, (restoration) => {
+        const task = { ...restoration, bucket: stored, batch, downloader, mayCommit };
+        const result = this.#restoreOne(task, options).catch(asFailure);
+        if (batch.isInOrder === true)
+          mayCommit = result.then(
+            ({ outcome }) => outcome === 'restored',
+            () => false,
+          );
+        return result;
+      });
       // No link brings these objects to this site, so nothing else takes them off its losses.
       const count = batch.restorations.filter((each, at) => each.becomesCurrent && results[at]?.outcome === 'restored');
       await changeTally(parts, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
@@ -132,12 +156,14 @@ export class Restorer {
   }
 
   async #restoreOne(task: Task, options: CallOptions): Promise<Result> {
+    if (task.removes !== undefined) return await this.#remove(task, task.removes, options);
     const { context } = this.#parts;
     const { record } = task.bucket;
     const session = new WriteSession(context, { classId: classOf(record), quorum: record.writeQuorum });
     try {
       if ((await this.#planWrite(task, options)) === undefined) return { outcome: 'changed' };
       await this.#storeContent(session, task, options);
+      if (!(await task.mayCommit)) return { outcome: 'changed' };
       using toStandby = new WriteTransfer(this.#parts, this.#parts.sender, {
         bucket: record.name,
         key: task.version.key,
@@ -154,6 +180,15 @@ export class Restorer {
     } finally {
       session.end();
     }
+  }
+
+  async #remove({ bucket, mayCommit }: Task, version: VersionName, options: CallOptions): Promise<Result> {
+    const { kv, stamps } = this.#parts.context;
+    if (!(await mayCommit)) return { outcome: 'changed' };
+    // A removal with a condition is refused outside the home.
+    const removal = { ...options, stamps, versionId: realIdOf(version), condition: () => undefined };
+    await removeVersion(kv, bucket, version.key, removal);
+    return { outcome: 'restored' };
   }
 
   /** Resolves with undefined if the restoration no longer fits the key or the bucket. */
@@ -222,6 +257,8 @@ type Task = Restoration & {
   readonly bucket: Stored<BucketRecord>;
   readonly batch: Batch;
   readonly downloader: Downloader | undefined;
+  /** Resolves when the restoration may commit, or with false if it must not. Its blocks are stored meanwhile. */
+  readonly mayCommit: Promise<boolean>;
 };
 
 /** A lock that no longer protects the version is left out, so that the bucket's default retention applies. */

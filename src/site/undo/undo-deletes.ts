@@ -18,17 +18,17 @@ import { catchUpWith } from '../catch-up.ts';
 import { type GuardParts, seeEarlierWrites } from '../guard.ts';
 import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
 import { acceptDeletion, giveUp } from './kept-monitor.ts';
-import { type Decision, planUndo, type Restoration } from './plan-undo.ts';
-import { type Restorer, type Result, restoreAtHome } from './restore-versions.ts';
+import { type Decision, planUndo } from './plan-undo.ts';
+import { type Batch, type Restorer, type Result, restoreAtHome, restoreInOrder } from './restore-versions.ts';
 
-type UndoParts = GuardParts & { readonly restorer: Restorer };
+export type UndoParts = GuardParts & { readonly restorer: Restorer };
 
-const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+export const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
 const versionsPerReport = 1_000;
 
 type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
 
-export function undoService(parts: UndoParts): UndoService {
+export function undoService(parts: UndoParts): Omit<UndoService, 'handleUnreplicated'> {
   return {
     undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
     forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
@@ -58,7 +58,7 @@ async function* undoDeletes(
     if (result.outcome === 'restored') counts.restoredBytes += bytes;
   };
   const notes: string[] = [];
-  await catchUp(parts, name, options).catch((error: unknown) => {
+  await catchUpWithHome(parts, name, options).catch((error: unknown) => {
     if (!dryRun || !isSiteFailure(error)) throw error;
     notes.push(`${error.message}.`);
   });
@@ -84,11 +84,11 @@ async function* undoDeletes(
   for (const becomesCurrent of [true, false].filter((pass) => !dryRun && passes.has(pass))) {
     yield report();
     for await (const batch of inBatches(planUndo(scope), becomesCurrent)) {
-      const results = await restore(parts, bucket, batch, options);
+      const results = await sendToHome(parts, bucket, { restorations: batch }, options);
       for (const [at, decision] of batch.entries()) finish(decision, becomesCurrent, outcomeOf(results[at]));
       yield report();
     }
-    await catchUp(parts, name, options);
+    await catchUpWithHome(parts, name, options);
   }
   yield { ...report(), isDone: true, notes };
 }
@@ -101,7 +101,7 @@ function outcomeOf(result: Result | undefined): Outcome {
 }
 
 /** Writers that do not answer are not waited for. The home's commits cannot hide their writes. */
-function catchUp(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+export function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
     if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
@@ -110,7 +110,7 @@ function catchUp(parts: UndoParts, name: string, options: CallOptions): Promise<
     await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
       if (!isSiteFailure(cause)) throw cause;
       const advice = `If that site is lost, first run \`copyset failover ${name} --force\` here`;
-      const message = `An undo needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
+      const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
       throw new CopysetError(cause.code, message, { cause });
     });
   };
@@ -163,12 +163,18 @@ async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: bo
 }
 
 /** The home may have moved since the plan was made. Every restoration has its own condition, so that does no harm. */
-function restore(parts: UndoParts, planned: BucketRecord, restorations: readonly Restoration[], options: CallOptions) {
+export function sendToHome(
+  parts: UndoParts,
+  planned: BucketRecord,
+  { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,
+  options: CallOptions,
+) {
+  const question = isInOrder ? restoreInOrder : restoreAtHome;
   const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
   const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
     if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
-    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket }, options);
-    return (await askAbout({ parts, bucket, site: bucket.sites.home }, restoreAtHome, request, options)).results;
+    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket, isInOrder }, options);
+    return (await askAbout({ parts, bucket, site: bucket.sites.home }, question, request, options)).results;
   };
   return withCurrentRoles(parts, planned.name, attempt, options);
 }

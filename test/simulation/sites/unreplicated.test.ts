@@ -1,0 +1,215 @@
+/** The writes that a rejoin has set aside are listed, restored and discarded. */
+import { expect, test } from 'vitest';
+import type { UnreplicatedRequest } from '../../../src/admin/unreplicated-service.ts';
+import { present } from '../../../src/base/assert.ts';
+import { findBucket } from '../../../src/catalog/buckets.ts';
+import { versionCodec, versionsOf } from '../../../src/catalog/records/version.ts';
+import { firstRecord } from '../../../src/catalog/stored.ts';
+import { inOrder } from '../../../src/site/unreplicated/in-order.ts';
+import { readAll } from '../../support/bodies.ts';
+import { deleteBlock } from '../../support/delete-block.ts';
+import { type RolesStory, tellRoles } from './roles-story.ts';
+import { bucket } from './world.ts';
+
+const two = { replicas: ['b'] };
+const holder = `${bucket}.unreplicated`;
+const everything = { prefix: '', delimiter: '', after: undefined, limit: 1000 };
+
+type Step = () => Promise<unknown>;
+
+/** Site a acknowledges `lost` while it is cut off. Site b takes over and does `since`, and then site a rejoins. */
+async function failOver(sites: RolesStory, lost: Step, since?: Step): Promise<void> {
+  await sites.settled('a', 'b');
+  sites.cutOff('a');
+  await sites.clock.sleep(2_000);
+  await lost();
+  await sites.replication('b').takeOver(bucket, { force: true });
+  await since?.();
+  sites.heal();
+  await sites.stoppedIn('a');
+  await sites.replication('a').rejoin(bucket);
+}
+
+async function write(sites: RolesStory, site: string, ...keys: readonly string[]): Promise<void> {
+  for (const key of keys) await sites.write(site, key, `from ${site}`);
+}
+
+/** Returns `outcome key` for each write, with a minus before the key of a delete. */
+async function handle(sites: RolesStory, action: UnreplicatedRequest['action'], more: object = {}): Promise<string[]> {
+  const writes = await Array.fromAsync(sites.replication('a').undo.handleUnreplicated({ action, ...more }));
+  return writes.map(({ outcome, isDelete, key }) => `${outcome} ${isDelete ? '-' : ''}${key}`);
+}
+
+/** Returns each version at the home as `key=content`, or as `-key` for a delete marker, the newest of a key first. */
+async function history(sites: RolesStory): Promise<string[]> {
+  const store = sites.store('b');
+  const describe = async ({
+    key,
+    versionId,
+    isDeleteMarker,
+  }: {
+    key: string;
+    versionId?: string | undefined;
+    isDeleteMarker?: boolean;
+  }) =>
+    isDeleteMarker
+      ? `-${key}`
+      : `${key}=${Buffer.from(await readAll(await store.get(bucket, key, { versionId }))).toString()}`;
+  return Promise.all((await store.listVersions(bucket, everything)).versions.map(describe));
+}
+
+const kvOf = (sites: RolesStory, site: string) => present(sites.site(site).running, 'a running site').context.kv;
+const hasHolder = async (sites: RolesStory) =>
+  (await sites.store('a').listBuckets()).some(({ name }) => name === holder);
+
+test.for([{}, { isMultiPrimary: true }])(
+  'a restore replaces nothing newer, and deletes nothing, unless it is forced (%o)',
+  (roles) =>
+    tellRoles({ ...two, roles }, async (sites) => {
+      for (const key of ['both', 'deleted', 'deleted-and-rewritten', 'twice']) await sites.write('a', key, 'old');
+      const lost = async () => {
+        await write(sites, 'a', 'twice', 'new', 'both', 'twice');
+        for (const key of ['deleted', 'deleted-and-rewritten']) await sites.client('a').delete(bucket, key);
+        // Site a is only cut off, so its write can be later than that of the new home.
+        await sites.replication('b').takeOver(bucket, { force: true });
+        await write(sites, 'b', 'both', 'deleted-and-rewritten', 'late');
+        await sites.clock.sleep(5_000);
+        await write(sites, 'a', 'late');
+      };
+      await failOver(sites, lost);
+      const plan = ['waiting new', 'skipped both', 'waiting twice', 'skipped late', 'skipped -deleted'];
+      expect(await handle(sites, 'list')).toEqual(plan);
+      expect(await handle(sites, 'restore')).toEqual(plan.map((line) => line.replace('waiting', 'restored')));
+      const [rewritten, restored] = ['deleted-and-rewritten=from b', ['new=from a', 'twice=from a']];
+      expect(await history(sites)).toEqual(['both=from b', 'deleted=old', rewritten, 'late=from b', ...restored]);
+
+      await handle(sites, 'restore', { bucket: holder, force: true });
+      expect(await history(sites)).toEqual(['both=from a', rewritten, 'late=from a', ...restored]);
+      expect([await hasHolder(sites), await handle(sites, 'restore', { bucket: holder })]).toEqual([false, []]);
+    }),
+);
+
+test('with versioning and a standby, the history of a key returns in order, with its markers', () =>
+  tellRoles(two, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+    for (const key of ['gone-since', 'key', 'purged']) await sites.write('a', key, '0');
+    const { versionId } = await sites.store('a').head(bucket, 'purged');
+    const lost = async () => {
+      await sites.write('a', 'key', '1');
+      await sites.client('a').delete(bucket, 'key');
+      await sites.write('a', 'key', '2');
+      await sites.client('a').delete(bucket, 'purged', { versionId });
+      await sites.write('a', 'gone-since', '1');
+    };
+    await failOver(sites, lost, () => sites.client('b').delete(bucket, 'gone-since'));
+    await sites.replication('b').replicate(bucket, { standby: 'a' });
+    await sites.settled('a', 'b');
+    const plan = ['waiting key', 'waiting -key', 'waiting key', 'skipped gone-since', 'skipped -purged'];
+    expect(await handle(sites, 'list')).toEqual(plan);
+    await handle(sites, 'restore');
+    const others = ['-gone-since', 'gone-since=0', 'key=2', '-key', 'key=1', 'key=0'];
+    expect(await history(sites)).toEqual([...others, 'purged=0']);
+
+    // The delete was about one version, so it must not hide a newer one when that version is gone.
+    await sites.client('b').delete(bucket, 'purged', { versionId });
+    await sites.write('b', 'purged', '1');
+    await handle(sites, 'restore', { bucket, prefix: 'purged', force: true });
+    expect(await history(sites)).toEqual([...others, 'purged=1']);
+  }));
+
+test('the last file of a checkpoint comes last, and waits if another one is skipped or unreadable', () =>
+  tellRoles(two, async (sites) => {
+    const lost = async () => {
+      for (const step of ['whole', 'mixed', 'damaged']) {
+        await sites.put(`${step}/shard`, 60_000);
+        await write(sites, 'a', `${step}/.metadata`);
+      }
+    };
+    await failOver(sites, lost, () => write(sites, 'b', 'mixed/shard'));
+    const kv = kvOf(sites, 'a');
+    const { id } = (await findBucket(kv, holder)).record;
+    const { record } = present(await firstRecord(kv, versionCodec, versionsOf(id, 'damaged/shard')), 'the shard');
+    const block = { name: present(record.blocks[0] ?? record.manifest, 'a block').name, classId: record.classId };
+    for (const volume of sites.site('a').disks.volumes.values()) await deleteBlock(volume, { ...block, fragment: 0 });
+    expect(await handle(sites, 'restore')).toEqual([
+      ...['restored whole/shard', 'restored whole/.metadata', 'skipped mixed/shard', 'skipped mixed/.metadata'],
+      ...['failed damaged/shard', 'skipped damaged/.metadata'],
+    ]);
+    const revisionOf = async (key: string) => {
+      const home = kvOf(sites, 'b');
+      return (await firstRecord(home, versionCodec, versionsOf((await findBucket(home, bucket)).record.id, key)))
+        ?.revision;
+    };
+    expect(await revisionOf('whole/.metadata')).toBeGreaterThan((await revisionOf('whole/shard')) ?? Number.NaN);
+    await handle(sites, 'restore', { force: true });
+    expect(sites.keys('b')).toEqual(['mixed/.metadata', 'mixed/shard', 'whole/.metadata', 'whole/shard']);
+  }));
+
+test("a table's log is restored only if the prefix names it", () =>
+  tellRoles(two, async (sites) => {
+    const logs = ['delta/_delta_log/11.json', 'delta/_delta_log/12.json', 'ice/metadata/00012-x.metadata.json'];
+    await failOver(
+      sites,
+      () => write(sites, 'a', ...logs),
+      () => write(sites, 'b', 'delta/_delta_log/11.json'),
+    );
+    expect(await handle(sites, 'restore', { force: true })).toEqual(logs.map((key) => `skipped ${key}`));
+    const named = { bucket, prefix: 'ice/metadata/', force: true };
+    expect(await handle(sites, 'restore', named)).toEqual([`restored ${logs[2]}`]);
+  }));
+
+test('a restore that is interrupted again and again writes each version once', () =>
+  tellRoles(two, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { versioning: 'enabled' });
+    const keys = Array.from({ length: 20 }, (_, at) => `key-${(at * 3) % 7}`);
+    await failOver(sites, async () => {
+      for (const [at, key] of keys.entries()) await sites.write('a', key, String(at));
+    });
+    const { record } = await findBucket(kvOf(sites, 'a'), holder);
+    const names = await Array.fromAsync(inOrder(kvOf(sites, 'a'), record, { prefix: '', window: 3 }));
+    expect(names.map(({ key }) => key)).toEqual(keys);
+
+    let interruptions = 0;
+    for (let runs = 0; runs < 50 && (await hasHolder(sites)); runs++) {
+      const before = (await history(sites)).length;
+      const running = handle(sites, 'restore').catch(() => void interruptions++);
+      await sites.until(
+        'the home has more',
+        async () => before === keys.length || (await history(sites)).length > before,
+      );
+      sites.network.lostAnswers.add('a>b');
+      await running;
+      sites.network.lostAnswers.clear();
+      await sites.settled('a', 'b');
+      if (before === keys.length) await handle(sites, 'restore');
+    }
+    const versions = keys.map((key, at) => `${key}=${at}`).toReversed();
+    expect(await history(sites)).toEqual(
+      versions.toSorted((left, right) => left.slice(0, 5).localeCompare(right.slice(0, 5))),
+    );
+    expect([interruptions > 0, await hasHolder(sites)]).toEqual([true, false]);
+  }));
+
+test('discarding needs force and spares a locked write, which a restore moves with its lock', () =>
+  tellRoles(two, async (sites) => {
+    await sites.client('a').changeBucket(bucket, { versioning: 'enabled', objectLock: {} });
+    await failOver(sites, async () => {
+      await write(sites, 'a', 'locked', 'plain');
+      await sites.client('a').changeObject(bucket, 'locked', { lock: { hasLegalHold: true } });
+    });
+    await expect(handle(sites, 'discard')).rejects.toThrow('the only copy of 2 writes to s3://runs');
+    expect(await handle(sites, 'discard', { force: true })).toEqual(['skipped locked', 'discarded plain']);
+    await sites.replication('a').takeOver(bucket);
+    expect([await handle(sites, 'restore'), await hasHolder(sites)]).toEqual([['restored locked'], false]);
+    await sites.settled('a', 'b');
+    expect((await sites.store('b').head(bucket, 'locked')).lock).toMatchObject({ hasLegalHold: true });
+  }));
+
+test('the writes are not restored into another bucket that has the same name', () =>
+  tellRoles(two, async (sites) => {
+    await failOver(sites, () => write(sites, 'a', 'secret'));
+    await sites.replication('a').stopReplicating(bucket, { force: true });
+    await sites.store('a').deleteBucket(bucket);
+    await sites.store('a').createBucket(bucket);
+    expect(await handle(sites, 'restore', { bucket, force: true })).toEqual(['skipped secret']);
+  }));
