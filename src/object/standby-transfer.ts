@@ -2,8 +2,7 @@
  * The contract through which a write sends its data to the bucket's standby before it commits. site/standby/ implements
  * it and explains why. In a bucket without a standby, both methods return at once.
  */
-import type { CallOptions } from '../base/async/abort.ts';
-import { LinkedAbort } from '../base/async/abort.ts';
+import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import type { Clock, Deadline } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';

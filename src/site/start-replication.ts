@@ -132,12 +132,8 @@ export function startReplication(options: ReplicationOptions): Replication {
     stop: async () => {
       stopping.abort(new CopysetError('closed', 'replication is stopping'));
       await Promise.all(Object.values(jobs).map((job) => job.stop()));
-      await Promise.all([
-        parts.links.run(undefined, []),
-        parts.exchange.run(undefined),
-        writer.settled(),
-        parts.sender.settled(),
-      ]);
+      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
+      await parts.sender.settled();
     },
   };
 }

@@ -203,7 +203,7 @@ test('a large file that is stored long after its last byte, as with a standby, k
   const { href = '' } = (await hub.actionsFor('weights'))?.upload ?? {};
   const put = hub.store.put.bind(hub.store);
   const confirmed = Promise.withResolvers<void>();
-  const slowPut: typeof put = (...call) => put(...call).finally(() => confirmed.promise);
+  const slowPut: typeof put = async (...call) => (await Promise.all([put(...call), confirmed.promise]))[0];
   Object.assign(hub.store, { put: slowPut });
   const response = await fetch(href, { method: 'PUT', body: 'weights' });
   confirmed.resolve();

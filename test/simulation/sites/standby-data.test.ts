@@ -171,7 +171,7 @@ test('no request waits for the data that an undo brings back from a third site',
         return countBlocks(sites.site('b')) === 0;
       });
       await expectNoWaits(sites, () =>
-        Array.fromAsync(sites.replication('c').undo.undoDeletes({ bucket, sinceMs: 0 })),
+        Array.fromAsync(sites.replication('c').undo.undoDeletes({ bucket, prefix: '', sinceMs: 0 })),
       );
       await expectInStandby(sites);
     },
