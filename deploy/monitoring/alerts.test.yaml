@@ -390,6 +390,7 @@ tests:
       - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="backup"}', values: "1x60" }
       - { series: 'copyset_backup_overdue{job="copyset", instance="a", kind="drill"}', values: "0x60" }
       - { series: 'copyset_backup_unreadable_objects{job="copyset", instance="a", kind="drill"}', values: "2x60" }
+      - { series: 'copyset_backup_missing_keys{job="copyset", instance="a"}', values: "1x60" }
     promql_expr_test:
       - expr: count by (alertname, kind) (ALERTS{alertstate="firing"})
         eval_time: 16m
@@ -397,6 +398,7 @@ tests:
           - { labels: '{alertname="CopysetBackupFailed", kind="drill"}', value: 1 }
           - { labels: '{alertname="CopysetBackupOverdue", kind="backup"}', value: 1 }
           - { labels: '{alertname="CopysetBackupIncomplete", kind="drill"}', value: 1 }
+          - { labels: '{alertname="CopysetBackupKeyMissing"}', value: 1 }
 
   - name: targets that are down, behind or incomplete
     interval: 1m

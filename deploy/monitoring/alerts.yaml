@@ -352,6 +352,14 @@ groups:
           summary: "The last {{ $labels.kind }} could not read {{ $value }} objects"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupincomplete
 
+      - alert: CopysetBackupKeyMissing
+        expr: max by (job) (copyset_backup_missing_keys) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Some backups of {{ $labels.job }} need a master key that is missing"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetbackupkeymissing
+
       - alert: CopysetTargetDown
         expr: max by (job, target) (copyset_target_state{state=~"unreachable|full|read-only|paused"})
         for: 5m

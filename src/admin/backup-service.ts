@@ -24,7 +24,19 @@ export type SnapshotStatus = {
   readonly addedBytes: number;
   /** The versions that the store could not read, so that the snapshot lacks their data. */
   readonly unreadable: number;
+  /** The keys that its encrypted objects need; see `isMasterKey`. Undefined if an earlier release has made it. */
+  readonly neededKeys?: readonly string[] | undefined;
 };
+
+/** A needed key is the id of a master key, or the oldest needed version of a key in the key service, as `NAME:v1`. */
+export function isMasterKey(key: string): boolean {
+  return !key.includes(':');
+}
+
+/** Names needed keys in a sentence. */
+export function describeKeys(keys: readonly string[]): string {
+  return keys.map((key) => (isMasterKey(key) ? `master key ${key}` : `key ${key} of the key service`)).join(', ');
+}
 
 /** The snapshots, oldest first, and the names of the snapshot files that cannot be read. */
 export type SnapshotList = { readonly snapshots: readonly SnapshotStatus[]; readonly damaged: readonly string[] };
@@ -33,6 +45,8 @@ export type SnapshotList = { readonly snapshots: readonly SnapshotStatus[]; read
 export type BackupResult = {
   /** One or two sentences for the operator. */
   readonly summary: string;
+  /** What the operator must know although the job may have succeeded, such as a setting that was not restored. */
+  readonly warnings?: readonly string[];
   readonly snapshot?: SnapshotStatus;
   /** The snapshots that pruning has removed, or would remove in a dry run. */
   readonly removed?: readonly SnapshotStatus[];
@@ -57,7 +71,20 @@ export type RunStatus = {
   readonly isOverdue: boolean;
 };
 
-export type BackupStatus = { readonly url: string; readonly backup: RunStatus; readonly drill: RunStatus };
+/** Servers of earlier releases send only `url`, `backup` and `drill`. */
+export type BackupStatus = {
+  readonly url: string;
+  readonly backup: RunStatus;
+  readonly drill: RunStatus;
+  /** The store's date, to which the times of the runs refer. It can differ from the caller's clock. */
+  readonly nowMs?: number;
+  /** The keys that some snapshot needs. Undefined until this release has made a backup or pruned. */
+  readonly neededKeys?: readonly string[] | undefined;
+  /** The master keys among them that this node lacks. */
+  readonly missingKeys?: readonly string[];
+  /** Why the last pruning failed. */
+  readonly pruneError?: string | undefined;
+};
 
 export type RestoreRequest = BackupLocation &
   SnapshotChoice & {
@@ -67,14 +94,20 @@ export type RestoreRequest = BackupLocation &
     readonly into?: string | undefined;
     /** Whether existing objects are replaced. */
     readonly overwrite?: boolean | undefined;
-    /** Whether the whole store is restored even if this one has other data. */
+    /**
+     * With a bucket, whether `overwrite` also writes versions that the server cannot decrypt. Without one, whether the
+     * whole store is restored even if this one has other data.
+     */
     readonly force?: boolean | undefined;
   };
 
 export type BackupService = {
-  /** Takes a snapshot. With `adopt`, it does so even if another store has made the newest one. */
+  /**
+   * Takes a snapshot. With `adopt`, it does so even if all earlier ones have disappeared. With `force` as well, it
+   * takes the backups over from another store.
+   */
   createBackup(
-    input: BackupLocation & { readonly adopt?: boolean },
+    input: BackupLocation & { readonly adopt?: boolean; readonly force?: boolean },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
   listBackups(input: BackupLocation, options?: CallOptions): Promise<SnapshotList>;
@@ -86,6 +119,11 @@ export type BackupService = {
   /** Removes the snapshots that the configured retention does not keep, and the data that only they need. */
   pruneBackups(
     input: BackupLocation & { readonly dryRun?: boolean },
+    options?: CallOptions,
+  ): AsyncIterable<BackupProgress>;
+  /** Gives up snapshots, which are named by the beginnings of their ids. Without `force`, it only says what is lost. */
+  removeBackups(
+    input: BackupLocation & { readonly snapshots: readonly string[]; readonly force?: boolean },
     options?: CallOptions,
   ): AsyncIterable<BackupProgress>;
   /** Restores everything that is not damaged. The same call resumes a restore that was interrupted. */

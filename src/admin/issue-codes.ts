@@ -116,7 +116,14 @@ export const issueCodes = {
     'The last drill failed, or a drill is overdue.',
     'Run `copyset backup verify`. If the backup is damaged, first run `copyset backup create`.',
   ),
-  'backup.prune_failed': problem('Old backups could not be removed.', 'Run `copyset backup prune`.'),
+  'backup.key_missing': problem(
+    'Some backups need a master key that the server lacks.',
+    'Put the key back into the master key file, or remove these snapshots.',
+  ),
+  'backup.prune_failed': problem(
+    'Old backups could not be removed.',
+    'Run `copyset backup prune`. If snapshots are damaged, first give them up with `copyset backup rm`.',
+  ),
   'backup.restore_unfinished': problem('A restore is running or was interrupted.', 'Repeat `copyset backup restore`.'),
 
   'site.unreachable': problem(

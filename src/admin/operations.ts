@@ -250,7 +250,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   createBackup: {
     ...job,
     summary: 'Take a snapshot of the store',
-    input: { ...backupLocation, adopt: flag },
+    input: { ...backupLocation, adopt: flag, force: flag },
     needsAdministrator: ['url', 'secret'],
   },
   listBackups: { ...read, summary: 'List the snapshots', input: backupLocation, needsAdministrator: ['url'] },
@@ -264,6 +264,16 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
     summary: 'Remove the snapshots that the retention does not keep',
     input: { ...backupLocation, dryRun: flag },
     needsAdministrator: ['url', 'secret'],
+  },
+  removeBackups: {
+    ...job,
+    summary: 'Give up snapshots that the retention would keep',
+    input: {
+      ...backupLocation,
+      snapshots: v.pipe(v.array(text), v.minLength(1), v.maxLength(1000)),
+      force: flag,
+    },
+    needsAdministrator: true,
   },
   restoreBackup: {
     ...job,

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { CopysetError } from '../base/errors.ts';
 import { silentLog } from '../observe/log.ts';
+import type { BackupService } from './backup-service.ts';
 import { operator } from './caller.ts';
 import { connectAdmin } from './client.ts';
 import type { AdminService, JobProgress, StoreStatus } from './contract.ts';
@@ -42,6 +43,7 @@ function farEnd(): FarEnd {
   };
   const service: AdminService = {
     ...({} as EdgeService & LocalityService & NodeService & GroupService & ReplicationService & TargetService),
+    ...({} as BackupService),
     status: async () => status,
     addVolume: async (input) => {
       calls.push(input);
@@ -62,11 +64,6 @@ function farEnd(): FarEnd {
     cachedObject: refuse,
     acceptOldCatalog: async () => ({ wasOld: false }),
     rewrapKeys: async function* () {},
-    createBackup: async function* () {},
-    verifyBackup: async function* () {},
-    pruneBackups: async function* () {},
-    restoreBackup: async function* () {},
-    listBackups: async () => ({ snapshots: [], damaged: [] }),
     listConflicts: async function* () {},
     cutTensors: async function* () {},
     measureSharing: async () => ({ objects: 0, bytes: 0, distinctBytes: 0, isEstimate: false, isAll: true }),

@@ -8,8 +8,10 @@
  * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
  *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
  *
- * Finally it writes the records as segments, and then the snapshot's document.
+ * Finally it writes the records as segments, checks that the target still has all files, and writes the snapshot's
+ * document.
  */
+import { present } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { successor } from '../base/bytes.ts';
@@ -23,18 +25,18 @@ import { openCursor, removeCursor } from '../catalog/cursors.ts';
 import { allVersions, contentDecoder, versionCodec } from '../catalog/records/version.ts';
 import { type KeyRange, scanRecords } from '../catalog/stored.ts';
 import type { Kv, Put, Revision } from '../kv/kv.ts';
+import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
 import type { PackWriter } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
 import { type Dates, datesAfter } from './snapshot-dates.ts';
-import { type Source, type Turn, takeTurn } from './turn.ts';
+import { type Source, type Turn, type TurnOptions, takeTurn } from './turn.ts';
 
-export type CreateOptions = WorkOptions & {
-  readonly scope: Snapshot['scope'];
-  /** Lets this store continue a repository that another store has written. */
-  readonly adopts?: boolean | undefined;
-};
+export type CreateOptions = WorkOptions &
+  TurnOptions & {
+    readonly scope: Snapshot['scope'];
+  };
 
 /** A restore applies all increments since the base, so a new base is made at these limits. */
 const maxIncrements = 200;
@@ -53,25 +55,27 @@ type Moment = { readonly revision: Revision; readonly incarnation: string; reado
 const undated: Dates = { laterMs: 0, earlierMs: 0 };
 
 /**
- * Resolves with the snapshot, and with the versions whose data the store cannot read; everything else is backed up.
+ * Resolves with the snapshot, the earlier ones, and the versions whose data the store cannot read; everything else is
+ * backed up.
  * Rejects as `takeTurn` does, and with the target's error if that fails. Earlier snapshots are never harmed.
  */
 export async function createSnapshot(
   repository: Repository,
   source: Source,
   options: CreateOptions,
-): Promise<{ readonly snapshot: Snapshot; readonly unreadable: readonly Damage[] }> {
+): Promise<{
+  readonly snapshot: Snapshot;
+  readonly earlier: readonly Snapshot[];
+  readonly unreadable: readonly Damage[];
+}> {
   const call = { signal: options.signal };
   const turn = await takeTurn(repository, source, options);
-  if (options.scope === 'store') {
-    if (turn.last.snapshot !== undefined && turn.snapshots.length === 0 && options.adopts !== true)
-      throw allGone(repository);
-    await repository.keepReserve(call);
-  }
+  if (options.scope === 'store') await repository.keepReserve(call);
   using run = new Run(repository, source, options);
   try {
     await run.begin(turn);
     await run.copyBlocks();
+    await run.surveyCatalog();
     const endWrite = source.writes.begin();
     try {
       run.records.round += 1;
@@ -85,6 +89,7 @@ export async function createSnapshot(
   }
   const { snapshot, moment, unreadable } = await run.describe(turn);
   const name = `snapshots/${snapshot.id}`;
+  await requireFiles(repository, snapshot, call);
   await turn.commit();
   await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
   await turn
@@ -94,12 +99,19 @@ export async function createSnapshot(
       if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
       throw error;
     });
-  return { snapshot, unreadable };
+  return { snapshot, earlier: turn.snapshots, unreadable };
 }
 
-function allGone({ target }: Repository): CopysetError {
-  return new CopysetError('precondition_failed', `All earlier backups have disappeared from ${target.url}`, {
-    details: { hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`' },
+/** Rejects with `format.damaged` if something that ignores turns has deleted files while the backup was running. */
+async function requireFiles({ target, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
+  const stored = await documents.list('catalog', options);
+  const lost = [
+    ...segments.map((id) => `catalog/${id}`).filter((name) => !stored.has(name)),
+    ...(await packs.findVanished(options)),
+  ];
+  if (lost.length === 0) return;
+  throw new CopysetError('format.damaged', `${lost[0]} disappeared from ${target.url} during the backup`, {
+    details: { hint: 'check that no other store and no lifecycle rule deletes files there' },
   });
 }
 
@@ -113,6 +125,8 @@ class Run {
   readonly #progress = { done: 0, total: 0 };
   /** The snapshot to which the records are an increment. */
   #parent: Snapshot | undefined;
+  /** What `surveyCatalog` has found. */
+  #surveyed: Survey | undefined;
   #moment: Moment = { revision: 0, incarnation: '', dates: undated };
 
   constructor(repository: Repository, source: Source, options: CreateOptions) {
@@ -139,7 +153,11 @@ class Run {
     if (scope !== this.#options.scope || unreadable > 0) return false;
     if (increments >= maxIncrements || Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
     const stored = await documents.list('catalog', this.#call);
-    return segments.every((id) => stored.has(`catalog/${id}`));
+    if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
+    // A copy of the catalog is made every minute, which is too often to read the previous one.
+    for (const id of scope === 'store' ? segments : [])
+      if ((await documents.read(`catalog/${id}`, this.#call)).content === undefined) return false;
+    return true;
   }
 
   /** Brings the records to the present, and makes them a base if the change log does not reach back. */
@@ -281,24 +299,37 @@ class Run {
     return written;
   }
 
-  /** An increment does not know the sizes of the versions that were deleted, so it reads the catalog. */
-  async #measure(): Promise<Pick<Snapshot, 'versions' | 'bytes'>> {
-    const size = { versions: 0, bytes: 0 };
-    if (this.#options.scope !== 'store') return size;
-    const versions =
-      this.#parent === undefined
-        ? this.records.existing(allVersions, this.#call)
-        : scanRecords(this.#source.kv, { decode: () => ({}) }, allVersions, this.#call);
-    for await (const { value } of versions) {
-      size.versions += 1;
-      size.bytes += sizeDecoder.decode(value).bytes;
-    }
-    return size;
+  /**
+   * An increment has only the records that have changed, so it learns about the others from the catalog. That must
+   * happen before round 2: a version that changes afterwards is among the records, so no needed key is missed.
+   */
+  async surveyCatalog(): Promise<void> {
+    if (this.#options.scope !== 'store' || this.#parent === undefined) return;
+    this.#surveyed = await survey(scanRecords(this.#source.kv, { decode: () => ({}) }, allVersions, this.#call));
+  }
+
+  async #measure(): Promise<Pick<Snapshot, 'versions' | 'bytes' | 'neededKeys'>> {
+    if (this.#options.scope !== 'store') return { versions: 0, bytes: 0 };
+    const own = await survey(this.records.existing(allVersions, this.#call));
+    const { versions, bytes, keys } = this.#parent === undefined ? own : present(this.#surveyed, 'the survey');
+    return { versions, bytes, neededKeys: new NeededKeys([...keys.list, ...own.keys.list]).list };
   }
 
   [Symbol.dispose](): void {
     this.records[Symbol.dispose]();
   }
+}
+
+type Survey = { versions: number; bytes: number; readonly keys: NeededKeys };
+
+async function survey(versions: AsyncIterable<{ readonly value: Uint8Array }>): Promise<Survey> {
+  const found = { versions: 0, bytes: 0, keys: new NeededKeys() };
+  for await (const { value } of versions) {
+    found.versions += 1;
+    found.bytes += sizeDecoder.decode(value).bytes;
+    found.keys.addVersion(value);
+  }
+  return found;
 }
 
 type Needed = { readonly version: Put; readonly classId: number; readonly block: NeededBlock };

@@ -1,7 +1,8 @@
 /**
  * Deletes the snapshots that the retention does not keep, and the data that only they needed.
  *
- * 1. It finds the blocks that the kept snapshots need. If it cannot read one of them, it deletes nothing.
+ * 1. It finds the blocks that the kept snapshots need. If it cannot read some of them, it deletes nothing, and
+ *    names them all. The operator can give them up with `copyset backup rm`.
  * 2. It deletes the other snapshots, and then their segments.
  * 3. It deletes the packs that have no needed block. That frees space in a full target without writing much.
  * 4. It copies the needed blocks out of packs that are mostly garbage, and deletes those.
@@ -11,16 +12,19 @@
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { type BlockName, decodeBlockName, encodeBlockName } from '../base/block-name.ts';
-import { CopysetError } from '../base/errors.ts';
+import { counted } from '../base/counted.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { allVersions, contentDecoder } from '../catalog/records/version.ts';
+import type { Put } from '../kv/kv.ts';
+import { NeededKeys } from './needed-keys.ts';
 import { blocksOf, Records } from './records.ts';
 import type { Location, Pack } from './repository/block-index.ts';
 import { openScratch } from './repository/local-database.ts';
 import type { BlockReader } from './repository/packs.ts';
 import type { Repository, WorkOptions } from './repository.ts';
 import { chooseKept, type Retention } from './retention.ts';
-import type { Snapshot } from './snapshot.ts';
-import { type Source, type Turn, takeTurn } from './turn.ts';
+import { idOfSnapshotFile, printTime, type Snapshot, shortId } from './snapshot.ts';
+import { inspect, type Source, type Turn, takeTurn } from './turn.ts';
 
 export type PruneOptions = WorkOptions & {
   readonly keep: Retention;
@@ -34,29 +38,35 @@ const minNeededShare = 0.5;
 const packsPerStep = 32;
 const deletesPerStep = 500;
 
-/** `freedBytes` counts the garbage in the deleted packs. Rejects with `format.damaged` in step 1. */
+/**
+ * `freedBytes` counts the garbage in the deleted packs, and `neededKeys` are those of the kept snapshots. Rejects with
+ * `format.damaged` in step 1.
+ */
 export async function prune(repository: Repository, source: Source, options: PruneOptions) {
   const { keep, nowMs, dryRun, signal } = options;
-  const { packs, index, target } = repository;
-  const turn = await takeTurn(repository, source, { signal });
-  if (turn.damaged.length > 0)
-    throw new CopysetError('format.damaged', `Nothing was pruned, because ${turn.damaged[0]} cannot be read`, {
-      details: { hint: `to give up that backup, delete both of its files in ${target.url}` },
-    });
-  const hadSamePacks = turn.last.packs === packs.digest();
-  const kept = chooseKept(turn.snapshots, keep, nowMs);
-  const removed = turn.snapshots.filter((snapshot) => !kept.has(snapshot));
+  const { packs, index } = repository;
+  // A dry run takes no turn, because that would make this store the owner of an empty target.
+  const turn = dryRun === true ? undefined : await takeTurn(repository, source, { signal });
+  const { snapshots, damaged, last } = turn ?? (await inspect(repository, source, { signal }));
+  if (turn === undefined) await packs.refresh({ signal });
+  const hadSamePacks = last.packs === packs.digest();
+  const kept = chooseKept(snapshots, keep, nowMs);
+  const removed = snapshots.filter((snapshot) => !kept.has(snapshot));
   using needed = new NeededBlocks(repository);
-  await needed.mark(
-    turn.snapshots.filter((snapshot) => kept.has(snapshot)),
+  const broken = await needed.mark(
+    snapshots.filter((snapshot) => kept.has(snapshot)),
     { signal },
   );
+  // No command reaches the copies of a catalog, and a new one has just been made, so damaged ones are simply deleted.
+  const ids = [...broken.map(({ id }) => id), ...(repository.isInVolume ? [] : damaged.map(idOfSnapshotFile))];
+  if (ids.length > 0) throw blockedBy(ids, broken);
   const dataBytes = ({ bytes, start }: Pack) => bytes - 2 * start;
   const isSparse = (pack: Pack) =>
     packs.retired.has(pack.id) || needed.bytesIn(pack) < minNeededShare * dataBytes(pack);
   const victims = index.packs.filter(isSparse);
   const freedBytes = victims.reduce((sum, pack) => sum + pack.bytes - needed.bytesIn(pack), 0);
-  if (dryRun === true) return { removed, freedBytes };
+  const result = { removed, freedBytes, neededKeys: needed.keys.list };
+  if (turn === undefined) return result;
   await deleteDocuments(repository, turn, { kept: [...kept], removed }, { signal });
   const sparse = victims.filter((pack) => needed.bytesIn(pack) > 0);
   const unneeded = victims.filter((pack) => needed.bytesIn(pack) === 0).map(({ id }) => id);
@@ -70,7 +80,20 @@ export async function prune(repository: Repository, source: Source, options: Pru
   }
   if (hadSamePacks) await turn.commit({ ...turn.last, packs: packs.digest() });
   if (victims.length > 0) await index.compact(() => repository.pause({ signal }));
-  return { removed, freedBytes };
+  return result;
+}
+
+/** The error is stored in the catalog, so its command names a limited number of snapshots. */
+const maxNamedSnapshots = 200;
+
+/** `ids` are those of all snapshots that cannot be read, and `dated` has the ones whose own files are intact. */
+function blockedBy(ids: readonly string[], dated: readonly Snapshot[]): CopysetError {
+  const [first, last] = [dated[0], dated.at(-1)].map((each) => each && printTime(each.atMs));
+  const when = first === undefined ? '' : first === last ? ` (of ${first})` : ` (from ${first} to ${last})`;
+  const problem = `Nothing was pruned, because ${counted(ids.length, 'snapshot is', 'snapshots are')} damaged${when}`;
+  const command = `copyset backup rm ${ids.slice(0, maxNamedSnapshots).map(shortId).join()} --force`;
+  const hint = `bring back the lost files, or give up whatever can still be restored from there with \`${command}\``;
+  return new CopysetError('format.damaged', problem, { details: { hint } });
 }
 
 /** Step 2. The segments are listed before the turn is checked, so none of them belongs to a later job. */
@@ -86,7 +109,8 @@ async function deleteDocuments(
     kept.flatMap(({ id, segments }) => [`snapshots/${id}`, ...segments.map((each) => `catalog/${each}`)]),
   );
   await turn.commit();
-  for (const { id } of removed) await documents.delete(`snapshots/${id}`, options);
+  for (const name of [...removed.map(({ id }) => `snapshots/${id}`), ...turn.damaged])
+    await documents.delete(name, options);
   for (const name of segments.keys()) if (!needed.has(name)) await documents.delete(name, options);
   // A crash can leave a document with one copy.
   for (const name of needed) if (listed.get(name) === 1) await documents.repair(name, options);
@@ -137,6 +161,7 @@ async function copyNeeded(repository: Repository, needed: NeededBlocks, sparse: 
 
 /** The blocks that the kept snapshots need. A block that is in several packs is assigned to one of them. */
 class NeededBlocks {
+  readonly keys = new NeededKeys();
   readonly #repository: Repository;
   readonly #database;
   readonly #add;
@@ -149,28 +174,44 @@ class NeededBlocks {
     this.#add = this.#database.prepare('INSERT OR IGNORE INTO needed VALUES (?, ?, ?)');
   }
 
-  /** Step 1. If a snapshot continues the one before it, only the versions in its own segments are looked at. */
-  async mark(snapshots: readonly Snapshot[], options: CallOptions): Promise<void> {
+  /**
+   * Step 1. Resolves with the snapshots that cannot be read. If a snapshot continues the one before it, only the
+   * versions in its own segments are looked at.
+   */
+  async mark(snapshots: readonly Snapshot[], options: CallOptions): Promise<Snapshot[]> {
     using records = new Records(this.#repository);
     const reader = this.#repository.packs.reader(options);
-    let loaded: readonly string[] = [];
-    for (const { id, segments, unreadable } of snapshots.filter(({ scope }) => scope === 'store')) {
-      // Without its manifest, the other blocks of a version would look like garbage. The pack may only be away.
-      const readManifest = async (name: BlockName) => {
-        const content = await reader.read(name);
-        if (content !== undefined || (unreadable > 0 && this.#repository.index.find(name).length === 0)) return content;
-        throw new CopysetError('format.damaged', `Nothing was pruned, because backup ${id.slice(0, 8)} is damaged`, {
-          details: { hint: 'run `copyset backup verify` and make a new backup, or wait until that one expires' },
-        });
-      };
-      const continues = loaded.every((id, at) => segments[at] === id);
-      if (!continues) records.clear();
+    const broken: Snapshot[] = [];
+    /** The segments that `records` has, or undefined after a failure. */
+    let loaded: readonly string[] | undefined;
+    for (const snapshot of snapshots.filter(({ scope }) => scope === 'store')) {
+      const { id, segments } = snapshot;
+      const done = loaded?.every((each, at) => segments[at] === each) ? loaded.length : 0;
+      if (done === 0) records.clear();
       records.round += 1;
-      await records.load(segments.slice(continues ? loaded.length : 0), options);
-      loaded = segments;
-      for await (const { value } of records.existing(allVersions, { ...options, round: records.round }))
-        for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest))
-          await this.#need(name, reader);
+      try {
+        await records.load({ id, segments: segments.slice(done) }, options);
+        await this.#markVersions(snapshot, records.existing(allVersions, { ...options, round: records.round }), reader);
+        loaded = segments;
+      } catch (error) {
+        if (!isCopysetError(error, 'format.damaged')) throw error;
+        broken.push(snapshot);
+        loaded = undefined;
+      }
+    }
+    return broken;
+  }
+
+  async #markVersions({ unreadable }: Snapshot, versions: AsyncIterable<Put>, reader: BlockReader): Promise<void> {
+    // Without its manifest, the other blocks of a version would look like garbage. The pack may only be away.
+    const readManifest = async (name: BlockName) => {
+      const content = await reader.read(name);
+      if (content !== undefined || (unreadable > 0 && this.#repository.index.find(name).length === 0)) return content;
+      throw new CopysetError('format.damaged', 'a manifest cannot be read');
+    };
+    for await (const { value } of versions) {
+      this.keys.addVersion(value);
+      for await (const { name } of blocksOf(contentDecoder.decode(value), readManifest)) await this.#need(name, reader);
     }
   }
 

@@ -14,7 +14,7 @@ import type { Put } from '../kv/kv.ts';
 import { decodeNode } from '../object/content/manifest.ts';
 import { inTransaction, openScratch } from './repository/local-database.ts';
 import type { Repository } from './repository.ts';
-import { type ChangedRecord, type Damage, type Snapshot, segmentCodec } from './snapshot.ts';
+import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, shortId } from './snapshot.ts';
 
 /** Later rounds have few records, and the index finds them without a pass over all others. */
 const schema = `
@@ -75,20 +75,21 @@ export class Records {
   }
 
   /** Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. */
-  async load(segments: readonly string[], options: CallOptions & { readonly checksAll?: boolean }): Promise<string[]> {
+  async load(
+    { id: snapshot, segments }: Pick<Snapshot, 'id' | 'segments'>,
+    options: CallOptions & { readonly checksAll?: boolean },
+  ): Promise<string[]> {
     const { documents, target } = this.#repository;
     const damagedFiles: string[] = [];
     for (const id of segments) {
       const { content, damaged } = await documents.read(`catalog/${id}`, options);
       damagedFiles.push(...damaged);
-      if (content === undefined)
-        throw new CopysetError(
-          'format.damaged',
-          `Both copies of catalog/${id} in ${target.url} are damaged or missing`,
-          {
-            details: { hint: 'backups that do not need this file are intact; `copyset backup verify` checks them' },
-          },
-        );
+      if (content === undefined) {
+        const cause = `both copies of catalog/${id} in ${target.url} are damaged or missing`;
+        throw new CopysetError('format.damaged', `Snapshot ${shortId(snapshot)} cannot be restored: ${cause}`, {
+          details: { hint: 'other snapshots may be intact; `copyset backup ls` lists them, and --at chooses one' },
+        });
+      }
       this.apply(segmentCodec.decode(content).records);
     }
     return damagedFiles;
@@ -114,7 +115,7 @@ export async function* readRecords(
   options: CallOptions = {},
 ): AsyncGenerator<Put> {
   using records = new Records(repository);
-  await records.load(snapshot.segments, options);
+  await records.load(snapshot, options);
   for (const range of kinds?.map((kind) => rangeOf(kind)) ?? [everything]) yield* records.existing(range, options);
 }
 

@@ -30,6 +30,10 @@ export type RepositoryOptions = {
   readonly workDir: string;
   /** A pack is uploaded when it has this size. */
   readonly packBytes?: number;
+  /**
+   * Whether this is the copy of a catalog inside a volume. The volume keeps other stores out, so it has no owner files.
+   */
+  readonly isInVolume?: boolean;
 };
 
 export type WorkOptions = CallOptions & { readonly onProgress?: ((progress: Progress) => void) | undefined };
@@ -46,8 +50,10 @@ export class Repository {
   readonly documents: Documents;
   readonly index: BlockIndex;
   readonly packs: Packs;
+  readonly isInVolume: boolean;
 
-  constructor({ target, secret, random, clock, workDir, packBytes = 16 * MiB }: RepositoryOptions) {
+  constructor({ target, secret, random, clock, workDir, packBytes = 16 * MiB, isInVolume = false }: RepositoryOptions) {
+    this.isInVolume = isInVolume;
     const keys = new Keys(secret);
     [this.target, this.clock, this.random, this.workDir] = [target, clock, random, workDir];
     this.documents = new Documents(target, keys);

@@ -2,19 +2,19 @@ import { CopysetError } from '../base/errors.ts';
 import { type BucketRecord, bucketCodec, bucketRange } from '../catalog/records/bucket.ts';
 import { versionCodec, versionsIn } from '../catalog/records/version.ts';
 import type { ObjectContext } from '../object/context.ts';
+import { type BucketPair, describeLostSettings } from './lost-settings.ts';
 import { Records } from './records.ts';
-import type { Repository, WorkOptions } from './repository.ts';
+import type { Repository } from './repository.ts';
 import { closeBucket, openBucket } from './restore-bucket.ts';
-import { Restore, type Saved } from './restore-versions.ts';
+import { Restore, type Saved, type WriteOptions } from './restore-versions.ts';
 import type { Damage, Snapshot } from './snapshot.ts';
 
-export type RestoreOptions = WorkOptions & {
+export type RestoreOptions = WriteOptions & {
   /** The default is all buckets. */
   readonly bucket?: string | undefined;
   readonly prefix?: string | undefined;
   /** Another name for `bucket`. The objects then lose their ACLs, and a new bucket gets no policy. */
   readonly into?: string | undefined;
-  readonly overwrites?: boolean | undefined;
 };
 
 /** The lists name at most 10,000 versions each. */
@@ -30,6 +30,15 @@ export type RestoreReport = {
   /** The objects that differ from the snapshot and were not overwritten. */
   readonly kept: readonly Damage[];
   readonly keptVersions: number;
+  /** The objects that were not overwritten, because this server cannot decrypt their saved versions. */
+  readonly spared: readonly Damage[];
+  readonly sparedVersions: number;
+  /** The number of versions that the store now has but cannot decrypt. */
+  readonly undecryptable: number;
+  /** Names the keys that these versions and the spared ones need. */
+  readonly missingKeys: string | undefined;
+  /** Sentences about the settings that the buckets had in the snapshot, and do not have now. */
+  readonly lostSettings: readonly string[];
   readonly damage: readonly Damage[];
   readonly damagedVersions: number;
 };
@@ -51,7 +60,7 @@ export async function restoreObjects(
     throw new CopysetError('request.invalid', 'Only a single bucket can be restored under another name');
   await repository.packs.refresh(call);
   using records = new Records(repository);
-  await records.load(snapshot.segments, call);
+  await records.load(snapshot, call);
   const buckets = await chooseBuckets(records, options);
   const restore = new Restore(context, repository.packs.reader(call), await records.bucketNames(call), options);
   const versionsOf = async function* ({ id, name }: BucketRecord): AsyncGenerator<Saved> {
@@ -70,9 +79,11 @@ export async function restoreObjects(
     throw new CopysetError('not_found', `This backup has no object whose key begins with "${prefix}"`, {
       details: { hint: 'check the prefix, or choose another backup with --at' },
     });
+  const pairs: BucketPair[] = [];
   for (const saved of buckets) {
     const task = { saved, name: into ?? saved.name, snapshot: snapshot.id, prefix };
     const { bucket, state } = await openBucket(context, task, call);
+    pairs.push({ saved, restored: bucket.record });
     const damagedBefore = restore.damage.count;
     if (state === 'existing') await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: false });
     else if (state === 'partial') {
@@ -83,10 +94,12 @@ export async function restoreObjects(
     await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
   }
   const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);
-  const { counts, kept, damage } = restore;
+  const { counts, kept, spared, damage, keys } = restore;
   return {
     ...{ ...counts, unfinished, buckets: buckets.map(({ name }) => into ?? name) },
     ...{ kept: kept.named, keptVersions: kept.count, damage: damage.named, damagedVersions: damage.count },
+    ...{ spared: spared.named, sparedVersions: spared.count, lostSettings: describeLostSettings(pairs) },
+    missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
   };
 }
 

@@ -1,5 +1,6 @@
 /** Writes the versions of a snapshot, with their blocks, into the buckets of a running store. */
 
+import { describeKeys } from '../admin/backup-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import { Semaphore } from '../base/async/semaphore.ts';
@@ -23,6 +24,7 @@ import type { ObjectContext } from '../object/context.ts';
 import { encryptionInfo } from '../object/encryption/encryption.ts';
 import { headersOf } from '../object/info.ts';
 import { tryCommitVersion } from '../object/objects.ts';
+import { KeyCheck } from './needed-keys.ts';
 import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
 import type { BlockReader } from './repository/packs.ts';
 import type { WorkOptions } from './repository.ts';
@@ -39,13 +41,22 @@ const maxHeldBytes = 48 * MiB;
 /** A version with its key and its value in the snapshot. */
 export type Saved = Put & { readonly version: VersionRecord };
 
-type WriteOptions = WorkOptions & { readonly overwrites?: boolean | undefined };
+export type WriteOptions = WorkOptions & {
+  readonly overwrites?: boolean | undefined;
+  /** Lets `overwrites` replace objects with versions that this server cannot decrypt. */
+  readonly force?: boolean | undefined;
+};
 
 export class Restore {
   readonly progress = { done: 0, total: 0 };
-  readonly counts = { restored: 0, bytes: 0, unchanged: 0 };
+  readonly counts = { restored: 0, bytes: 0, unchanged: 0, undecryptable: 0 };
   readonly kept = new DamageList();
+  /** The objects that were not overwritten, because their saved versions cannot be decrypted. */
+  readonly spared = new DamageList();
   readonly damage = new DamageList();
+  /** The first check tries the keys of saved versions, and the second those of the store's own. */
+  readonly keys: KeyCheck;
+  readonly #keysInStore: KeyCheck;
   readonly #context: ObjectContext;
   readonly #reader: BlockReader;
   readonly #names: ReadonlyMap<BucketId, string>;
@@ -64,12 +75,15 @@ export class Restore {
     this.#names = names;
     this.#options = options;
     this.#call = { signal: options.signal };
+    this.keys = new KeyCheck(context.keys, this.#call);
+    this.#keysInStore = new KeyCheck(context.keys, this.#call);
   }
 
   /** Fills a new bucket. */
   addAll(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { mayExist }: { readonly mayExist: boolean }) {
     const add = (batch: readonly Saved[]) =>
       this.#inSession(bucket, async (session) => {
+        for (const { version } of batch) if (await this.keys.findMissing(version)) this.counts.undecryptable += 1;
         const missing = mayExist ? await this.#withoutExisting(bucket, batch) : batch;
         for (const saved of batch) if (!missing.includes(saved)) this.#skip(saved, 'unchanged');
         const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
@@ -149,15 +163,22 @@ export class Restore {
     saved: Saved,
     { checked, isCounted }: { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
   ): Promise<void> {
-    const { overwrites = false } = this.#options;
+    const { overwrites = false, force = false } = this.#options;
     const { kv } = this.#context;
     const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
     const current = found.current?.record;
     const encrypts = needsEncryption(bucket.record, saved.version);
     const isSame =
       current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
-    if (isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current))))
-      return isCounted ? undefined : this.#skip(saved, 'unchanged');
+    const isIntact = isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current)));
+    const skipUnchanged = () => (isCounted ? undefined : this.#skip(saved, 'unchanged'));
+    // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
+    if (isIntact && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged();
+    const missingKey = await this.keys.findMissing(saved.version);
+    if (isIntact && missingKey !== undefined) {
+      if (!isCounted) this.counts.undecryptable += 1;
+      return skipUnchanged();
+    }
     // While versioning is suspended, a write also replaces a null version that a delete marker hides.
     const replaced =
       bucket.record.versioning === 'enabled' ? [] : await findNullVersions(kv, bucket.record, found, this.#call);
@@ -165,6 +186,11 @@ export class Restore {
       (version) => version?.isDeleteMarker === false && !(isSame && version.stamp === current.stamp),
     );
     if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
+    if (isInTheWay && missingKey !== undefined && !force) {
+      this.spared.add(saved, this.#names, `it was kept, because its backup needs ${describeKeys([missingKey])}`);
+      return this.#advance(saved.version.bytes);
+    }
+    if (missingKey !== undefined) this.counts.undecryptable += 1;
     await this.#inSession(bucket, async (session) => {
       const stored = encrypts
         ? await this.#encryptBlocks(session, bucket.record, saved)
@@ -174,7 +200,7 @@ export class Restore {
       const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.passedMs());
       const version = { ...stored, ...unrelated, lock, classId: session.classId };
       await recordKeyUse(kv, [version], this.#call);
-      const expect = overwrites ? [] : stillCurrent(bucket.record, found);
+      const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
       const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
       if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
       else this.#count(saved);

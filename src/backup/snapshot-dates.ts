@@ -50,8 +50,17 @@ export function byDate(left: Snapshot, right: Snapshot): number {
   return left.atMs - right.atMs;
 }
 
-/** The snapshot with the latest date up to `atMs`. Without a time, it is the one that was made last. */
-export function snapshotAt(snapshots: readonly Snapshot[], atMs: number | undefined): Snapshot | undefined {
-  if (atMs === undefined) return snapshots.at(-1);
-  return snapshots.toSorted(byDate).findLast((each) => each.atMs <= atMs);
+/**
+ * Returns the snapshots that may be the last one up to `atMs`. That is the one with the latest date. It has a rival if
+ * a snapshot that was made after it may also be from before `atMs`. One of their dates is then wrong, and nothing says
+ * which.
+ */
+export function snapshotsAt(snapshots: readonly Snapshot[], atMs: number): Snapshot[] {
+  const latest = snapshots.toSorted(byDate).findLast((each) => each.atMs <= atMs);
+  if (latest === undefined) return [];
+  const following = snapshots.slice(snapshots.indexOf(latest) + 1);
+  // If the store has doubted its clock ever since, no later snapshot has confirmed or corrected those dates.
+  const isInDoubt = latest.earlierMs === undefined && following.every(({ earlierMs }) => earlierMs !== undefined);
+  const rival = following.findLast((each) => (isInDoubt ? (each.earlierMs ?? each.atMs) : each.atMs) <= atMs);
+  return rival === undefined ? [latest] : [latest, rival];
 }

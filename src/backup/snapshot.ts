@@ -27,7 +27,7 @@ const fields = {
   /** The time of that base, and the number of snapshots since. */
   baseAtMs: required(6, uintField),
   increments: required(7, uintField),
-  /** The next two fields give the size of a store. An increment counts them a moment after `atMs`. */
+  /** The next two fields give the size of a store. An increment counts them a moment before `atMs`. */
   versions: required(8, uintField),
   bytes: required(9, uintField),
   /** The bytes that this snapshot has written to the target. */
@@ -38,12 +38,32 @@ const fields = {
   /** The store's later date, if that is not `orderMs`, and its earlier date, if it doubted its clock. */
   laterMs: optional(13, uintField),
   earlierMs: optional(14, uintField),
+  /** The keys that its encrypted versions need; see needed-keys.ts. Earlier releases did not record them. */
+  neededKeys: optional(15, listField(textField)),
 };
 
 export type StoredSnapshot = RecordOf<typeof fields>;
 /** The snapshot has every write that was acknowledged before `atMs`. snapshot-dates.ts determines that time. */
 export type Snapshot = StoredSnapshot & { readonly atMs: number };
 export const snapshotCodec = defineRecord('snapshot', 1, fields);
+
+/** The beginning of an id, as commands show it. */
+export function shortId(id: string): string {
+  return id.slice(0, 8);
+}
+
+/** `name` is that of a document, such as `snapshots/ID`. */
+export function idOfSnapshotFile(name: string): string {
+  return name.slice(name.indexOf('/') + 1);
+}
+
+export function printTime(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+/, '');
+}
+
+export function describeSnapshot({ id, atMs }: Pick<Snapshot, 'id' | 'atMs'>): string {
+  return `snapshot ${shortId(id)} of ${printTime(atMs)}`;
+}
 
 /** A record that has no value was deleted. */
 const recordFields = { key: required(1, bytesField), value: optional(2, bytesField) };

@@ -1,12 +1,14 @@
 /**
  * Checks that a snapshot can be restored. It reads all of its records, checks that every block is in a pack, and reads
- * a share of those packs completely. It changes nothing in the repository.
+ * a share of those packs completely. It also tries the keys of encrypted versions. It changes nothing in the
+ * repository.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import type { BlockName } from '../base/block-name.ts';
 import { MiB } from '../base/units.ts';
 import { allVersions, contentDecoder } from '../catalog/records/version.ts';
+import { encryptionDecoder, type KeyCheck, keyOf, NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, Records } from './records.ts';
 import type { Pack } from './repository/block-index.ts';
 import { documentOf } from './repository/documents.ts';
@@ -20,6 +22,8 @@ export type VerifyOptions = WorkOptions & {
   readonly share: number;
   /** Consecutive rounds read different packs, until each has been read. */
   readonly round?: number | undefined;
+  /** Without this, no key is tried. */
+  readonly keys?: KeyCheck | undefined;
 };
 
 export type Verification = {
@@ -28,6 +32,9 @@ export type Verification = {
   readonly damagedVersions: number;
   /** The files that are damaged or missing, including those of which another copy is intact. */
   readonly damagedFiles: readonly string[];
+  /** The keys that the snapshot needs, and the number of versions whose key cannot be used. */
+  readonly neededKeys: readonly string[];
+  readonly undecryptable: number;
   readonly versions: number;
   readonly readBytes: number;
 };
@@ -46,10 +53,19 @@ export async function verifySnapshot(
   using records = new Records(repository);
   const damagedFiles = [
     ...(await documents.read(`snapshots/${snapshot.id}`, { ...call, checksAll: true })).damaged,
-    ...(await records.load(snapshot.segments, { ...call, checksAll: true })),
+    ...(await records.load(snapshot, { ...call, checksAll: true })),
     ...packs.unreadable.filter((id) => !packs.retired.has(id)).map((id) => `packs/${id}`),
   ];
-  if (snapshot.scope !== 'store') return { damage: [], damagedVersions: 0, damagedFiles, versions: 0, readBytes: 0 };
+  if (snapshot.scope !== 'store')
+    return {
+      damage: [],
+      damagedVersions: 0,
+      damagedFiles,
+      neededKeys: [],
+      undecryptable: 0,
+      versions: 0,
+      readBytes: 0,
+    };
   const used = new Set<Pack>();
   const damagedCopies = new Set<string>();
   const hasCopy = (name: BlockName) => {
@@ -60,7 +76,8 @@ export async function verifySnapshot(
     return intact.length > 0;
   };
   let found = await findDamage(repository, records, hasCopy, call);
-  const chosen = [...used].filter((pack) => isChosen(pack, options));
+  // A retired pack is always read, or a check of a small share would pass a snapshot whose damage is already known.
+  const chosen = [...used].filter((pack) => packs.retired.has(pack.id) || isChosen(pack, options));
   const progress = { done: 0, total: chosen.reduce((sum, { bytes }) => sum + bytes, 0) };
   const check = async (pack: Pack) => {
     const { isIntact, lost } = await checkPack(repository, pack, call);
@@ -72,7 +89,26 @@ export async function verifySnapshot(
   await eachBounded(chosen, readBounds, check, call);
   if (damagedCopies.size > 0) found = await findDamage(repository, records, hasCopy, call);
   const { damage, versions } = found;
-  return { damage: damage.named, damagedVersions: damage.count, damagedFiles, versions, readBytes: progress.done };
+  const keys = await checkKeys(records, options);
+  return {
+    damage: damage.named,
+    damagedVersions: damage.count,
+    damagedFiles,
+    ...keys,
+    versions,
+    readBytes: progress.done,
+  };
+}
+
+async function checkKeys(records: Records, { keys, signal }: VerifyOptions) {
+  const needed = new NeededKeys();
+  let undecryptable = 0;
+  for await (const { value } of records.existing(allVersions, { signal })) {
+    const version = encryptionDecoder.decode(value);
+    needed.add(keyOf(version.encryption));
+    if ((await keys?.findMissing(version)) !== undefined) undecryptable += 1;
+  }
+  return { neededKeys: needed.list, undecryptable };
 }
 
 function isChosen({ id }: Pack, { share, round = 0 }: VerifyOptions): boolean {
@@ -125,7 +161,8 @@ export async function noteDamage(
 ) {
   const { packs, documents } = repository;
   const turn = await takeTurn(repository, source, options);
-  await turn.commit({});
+  // Without a digest of the packs, the next snapshot is a base.
+  await turn.commit({ snapshot: turn.last.snapshot });
   const damagedPacks = new Set(damagedFiles.flatMap((file) => /^packs\/(.*)/.exec(file)?.[1] ?? []));
   if (damagedPacks.size > 0) await packs.setRetired(packs.retired.union(damagedPacks), options);
   for (const name of new Set(damagedFiles.flatMap((file) => documentOf(file) ?? [])))

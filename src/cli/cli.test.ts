@@ -67,6 +67,7 @@ const service: AdminService = {
   createBackup: () => each([]),
   verifyBackup: () => each([]),
   pruneBackups: () => each([]),
+  removeBackups: () => each([]),
   restoreBackup: () => each([]),
   listBackups: async () => ({ snapshots: [], damaged: [] }),
   listConflicts: () => each([]),

@@ -48,5 +48,9 @@ export const backupOptions = {
     'a snapshot id, or the last snapshot before a time such as `2026-12-24T18:00Z` or `3h` ago; by default the newest',
   ),
   into: optional(anyText('BUCKET'), 'restore into this bucket instead of the original one; it is created if missing'),
-  adopt: option(switchValue, false, "continue another store's backups; that store can then no longer write them"),
+  adopt: option(
+    switchValue,
+    false,
+    "begin again where all backups have disappeared; with `--force`, take over another store's backups",
+  ),
 } as const;

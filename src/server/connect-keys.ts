@@ -24,9 +24,20 @@ type Settings = KeySettings & { readonly directory: string };
 
 /** Does not call the key service, so that a store starts while that service is down. */
 export async function connectKeys(opened: OpenStore, settings: Settings): Promise<KeySources> {
-  const { kmsUrl: url, kmsTokenFile = '' } = settings;
-  const service = url && new Transit({ url, readToken: () => readToken(kmsTokenFile), clock: systemClock });
-  return { ring: await openRing(opened, settings), service: service || undefined };
+  return { ring: await openRing(opened, settings), service: openService(settings) };
+}
+
+/** For a command that has no store. Resolves with undefined if the settings name no source of keys. */
+export async function openNamedKeys(settings: KeySettings): Promise<KeySources | undefined> {
+  await checkKeySettings(settings);
+  const { masterKeyFile: path } = settings;
+  const ring = path === undefined ? undefined : new KeyRing(() => readMasterKeys(path), systemClock);
+  const service = openService(settings);
+  return (ring ?? service) && { ring, service };
+}
+
+function openService({ kmsUrl: url, kmsTokenFile = '' }: KeySettings): Transit | undefined {
+  return url ? new Transit({ url, readToken: () => readToken(kmsTokenFile), clock: systemClock }) : undefined;
 }
 
 async function openRing({ catalog, directory }: OpenStore, settings: Settings): Promise<KeyRing | undefined> {

@@ -3,16 +3,15 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { followAdvice } from '../support/advice.ts';
 import { S3Client } from '../support/client.ts';
 import { copyset, startDev } from '../support/dev-process.ts';
 import { runCommand, runWithText } from '../support/run-command.ts';
-import { backup, backupFolder, digestOf, filesIn, objectsIn } from './support.ts';
+import { backup, backupFolder, digestOf, failure, filesIn, objectsIn } from './support.ts';
 
 async function fill(client: S3Client, keys: readonly string[]): Promise<void> {
   await Promise.all(keys.map((key) => client.put('models', key, randomBytes(50_000))));
 }
-
-const failure = (text: string) => ({ code: 3, last: { state: 'failed', error: expect.stringContaining(text) } });
 
 test('a deleted prefix and an overwritten one return as they were at an earlier backup', async () => {
   const { path, manual, url } = await backupFolder();
@@ -76,7 +75,11 @@ test('a trial restore beside the running original changes neither it nor its bac
   const [own, other] = [await original.status(), await trial.status()];
   expect([other.accountId, other.storeId === own.storeId, own.problems]).toEqual([own.accountId, false, []]);
 
-  await backup('create', '--adopt', '--dir', path('trial'));
+  const adopt = ['create', '--adopt', '--dir', path('trial')];
+  expect(await runCommand(['backup', ...adopt])).toMatchObject(failure('will prune its 1 snapshot'));
+  expect(await filesIn(url)).toEqual(files);
+  await followAdvice('backup.failed', path('trial'), { choose: '--adopt --force' });
+  expect(await runCommand(['backup', 'verify', '--dir', path('store')])).toMatchObject(failure('has taken over'));
   expect(await runCommand(['backup', 'create', '--dir', path('store')])).toMatchObject(failure('another store'));
 });
 

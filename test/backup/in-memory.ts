@@ -62,7 +62,7 @@ export class Backups {
   }
 
   /** Opens the repository as another machine would, without a cache. */
-  open({ target = this.target, key = secret } = {}): Repository {
+  open({ target = this.target, key = secret, isInVolume = false } = {}): Repository {
     const workDir = mkdtempSync(join(tmpdir(), 'copyset-backup-'));
     const repository = new Repository({
       target,
@@ -71,6 +71,7 @@ export class Backups {
       clock: systemClock,
       workDir,
       packBytes: 8192,
+      isInVolume,
     });
     onTestFinished(async () => {
       await repository.close();

@@ -1,5 +1,6 @@
 /** Backups that meet lost packs, full targets and unusual objects. */
 import { expect, test } from 'vitest';
+import { createSnapshot } from '../../src/backup/create-snapshot.ts';
 import { type RestoreOptions, restoreObjects } from '../../src/backup/restore-objects.ts';
 import type { Target } from '../../src/backup/target.ts';
 import { noteDamage, verifySnapshot } from '../../src/backup/verify.ts';
@@ -114,6 +115,27 @@ test('drills recover from a pack that was cut to nothing', async () => {
     await backups.prune();
   }
   expect(files).toEqual([]);
+});
+
+test('a check of a small share does not pass a snapshot in which a drill has found damage', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  const snapshot = await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  backups.disk.corrupt(pack, 150, new Uint8Array(8));
+  await noteDamage(backups.repository, backups.source, [pack]);
+  expect((await verifySnapshot(backups.repository, snapshot, { share: 0 })).damagedVersions).toBe(1);
+});
+
+test('a damaged snapshot does not stop the pruning of the copies of a catalog', async () => {
+  const backups = await Backups.start();
+  const repository = backups.open({ isInVolume: true });
+  const copy = () => createSnapshot(repository, backups.source, { scope: 'catalog' });
+  const { snapshot } = await copy();
+  for (const at of [1, 2]) backups.disk.corrupt(`snapshots/${snapshot.id}.${at}`, 20, new Uint8Array(8));
+  await copy();
+  await backups.prune(repository);
+  expect(await repository.snapshots()).toMatchObject({ snapshots: [{}], damaged: [] });
 });
 
 test('a restore without --overwrite destroys no version', async () => {

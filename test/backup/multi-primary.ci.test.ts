@@ -25,7 +25,8 @@ test('a conflict returns as it was, and any writer can restore without --overwri
   await expect.poll(() => client.listVersions('runs'), patiently).toHaveLength(2);
   await backup('create', ...from, ...dir);
 
-  await backup('restore', ...from, 's3://runs', '--into', 'copy', ...dir);
+  const { warnings } = await backup('restore', ...from, 's3://runs', '--into', 'copy', ...dir);
+  expect(warnings).toEqual([expect.stringContaining('No other site has a replica of bucket copy')]);
   expect(await client.listVersions('copy')).toEqual(await client.listVersions('runs'));
   for (const bucket of ['copy', 'runs']) {
     await client.delete(bucket, 'key');

@@ -34,8 +34,10 @@ test('a restore that overwrites adds a version, and locks it only in a bucket wi
   await backups.put('key', 'newer');
   await store.createBucket('scratch');
   const before = await stateOf(store);
-  for (const into of ['runs', 'scratch'])
-    await restoreObjects(backups.open(), snapshot, backups.storage.context, { bucket: 'runs', into, overwrites: true });
+  const restore = (into: string) =>
+    restoreObjects(backups.open(), snapshot, backups.storage.context, { bucket: 'runs', into, overwrites: true });
+  expect((await restore('runs')).lostSettings).toEqual([]);
+  expect((await restore('scratch')).lostSettings).toEqual([expect.stringContaining('lock is off in bucket scratch')]);
   expect(await stateOf(store)).toEqual(expect.arrayContaining(before));
   expect(await store.head('runs', 'key')).toMatchObject({ etag: saved.etag, lock: saved.lock });
   await store.delete('scratch', 'key');

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import type { BackupResult } from '../../src/admin/backup-service.ts';
 import type { S3Client } from '../support/client.ts';
+import { TestSite } from '../support/joined-sites.ts';
 import { runCommand } from '../support/run-command.ts';
 
 /** Creates a key and an empty directory for backups, and returns the flags that make a server use them. */
@@ -31,6 +32,26 @@ export async function backup(...args: readonly string[]): Promise<BackupResult> 
   const { code, last, err } = await runCommand(['backup', ...args]);
   expect({ code, error: last.error, err }).toEqual({ code: 0, err: '' });
   return last.result as BackupResult;
+}
+
+/** Matches the result of a command whose job has failed with this text in its error. */
+export function failure(text: string) {
+  return { code: 3, last: { state: 'failed', error: expect.stringContaining(text) } };
+}
+
+/** Starts a store in this process that backs up only when it is told to. It has the bucket `models`. */
+export async function startWithBackups() {
+  const folder = await backupFolder();
+  const settings = { backupUrl: folder.url, backupKeyFile: folder.path('key'), backupSchedule: 'off' };
+  const site = await TestSite.start('a', { ...settings, drillSchedule: 'off' });
+  onTestFinished(() => site[Symbol.asyncDispose]());
+  const client = site.client();
+  await client.createBucket({ Bucket: 'models' });
+  const dir = ['--dir', site.directory];
+  const run = (...args: readonly string[]) => runCommand(['backup', ...args, ...dir]);
+  const create = async () => (await backup('create', ...dir)).snapshot?.id.slice(0, 8) ?? '';
+  const metrics = async () => (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text();
+  return { ...folder, site, client, dir, run, create, metrics };
 }
 
 export function digestOf(content: Uint8Array): string {

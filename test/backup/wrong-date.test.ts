@@ -6,6 +6,7 @@ import { chooseSnapshot } from '../../src/backup/service/snapshots.ts';
 import type { Snapshot } from '../../src/backup/snapshot.ts';
 import { dayMs } from '../../src/base/units.ts';
 import { Stamps } from '../../src/catalog/stamps.ts';
+import { printBackups } from '../../src/cli/commands/backup/status.ts';
 import { Backups } from './in-memory.ts';
 
 const firstMs = Date.parse('2030-01-01T12:00Z');
@@ -46,6 +47,25 @@ test('a date in the future that was believed affects no later snapshot', async (
 
 test('a date in the past that was believed makes no earlier snapshot look old', async () => {
   const { chosen, keptOn } = await backUpOn(0, 1, 2, -365);
-  expect([await chosen(), await chosen(1.5)]).toEqual([-365, 1]);
+  expect(await chosen()).toBe(-365);
   expect(await keptOn(3, 4)).toEqual([0, 1, 2, -365]);
+});
+
+test.each([
+  { wrong: 'a believed date in the future', days: [0, 4, 1, 2, 3], at: 5 },
+  { wrong: 'a believed date in the past', days: [0, 1, 2, -365], at: 1.5 },
+  { wrong: 'a doubted date that no backup has followed', days: [0, [366, 1] as [number, number]], at: 2 },
+])('--at names both snapshots that may fit after $wrong, and chooses neither', async ({ days, at }) => {
+  await expect((await backUpOn(...days)).chosen(at)).rejects.toThrow(/both snapshot \w{8} .* and snapshot \w{8} /);
+});
+
+test('--at works while the date is unconfirmed after a long stop', async () => {
+  const { chosen } = await backUpOn(0, [30, 0.1], [31, 1.1]);
+  expect([await chosen(30.5), await chosen(32)]).toEqual([30, 31]);
+});
+
+test("status gives the age of a backup by the store's date, even if that is a year ahead of the caller's", () => {
+  const run = { lastGoodMs: msOf(363), unreadable: 0, isOverdue: false };
+  const backups = { url: '/backups', backup: run, drill: run, nowMs: msOf(365), neededKeys: [] };
+  expect(printBackups(backups, msOf(0))).toContain('last good backup 2 d');
 });

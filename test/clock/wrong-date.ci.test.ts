@@ -84,9 +84,11 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     const [target, key] = [join(folder, 'backups'), join(folder, 'key')];
     await mkdir(target);
     await copyset('backup', 'create-key', key);
+    let metricsUrl = '';
     const startWithBackups = async (aheadHours: number) => {
       const args = ['--volumes', '1', '--backup-url', target, '--backup-key-file', key];
-      const { status } = await startAt(aheadHours, args);
+      const { status, metrics } = await startAt(aheadHours, args);
+      metricsUrl = `${metrics}/metrics`;
       return async () => (await status()).backups?.backup;
     };
     const hoursAgo = (ms = 0) => Math.round((clock.wallMs() - ms) / hourMs);
@@ -105,5 +107,6 @@ describeClient({ name: 'a wrong date', debianPackage: 'faketime' }, findFakeTime
     const backup = await startWithBackups(72);
     await expect.poll(backup, waiting).toMatchObject({ error: expect.any(String), isOverdue: true });
     expect(hoursAgo((await backup())?.lastGoodMs)).toBe(48);
+    expect(await (await fetch(metricsUrl)).text()).toContain('copyset_backup_overdue{kind="backup"} 1');
   });
 });

@@ -25,7 +25,7 @@ describe.skipIf(noBrowser)(`the page Backups${needsBrowser}`, () => {
     await visit.review('backups-empty');
   });
 
-  test('backs up, verifies, restores and prunes', async () => {
+  test('backs up, verifies, restores, prunes and removes', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'copyset-backups-'));
     running.defer(() => rm(folder, { recursive: true }));
     const [backupUrl, backupKeyFile] = [join(folder, markup), join(folder, 'key')];
@@ -70,6 +70,13 @@ describe.skipIf(noBrowser)(`the page Backups${needsBrowser}`, () => {
     await visit.confirm('Prune', 'prune');
     await jobs.getByText('Prune done').waitFor();
     expect((await site.admin.listBackups({})).snapshots).toHaveLength(1);
+
+    const [oldest] = (await site.admin.listBackups({})).snapshots;
+    await Array.fromAsync(site.admin.createBackup({}));
+    await page.getByRole('button', { name: 'Remove' }).nth(1).click();
+    await visit.confirm('Remove', oldest?.id.slice(0, 8));
+    await jobs.getByText('Removed 1 snapshot. The next pruning').waitFor();
+    expect((await site.admin.listBackups({})).snapshots).not.toContainEqual(oldest);
   });
 
   test('shows a read-only key no action, and a key for one prefix nothing', async () => {

@@ -10,6 +10,7 @@ import { currentKey } from '../../src/encryption/master-keys.ts';
 import { startServer } from '../../src/library/index.ts';
 import { readMasterKeys } from '../../src/storage/master-key-file.ts';
 import { startRedis, whyNoRedis } from '../../tools/engines/redis.ts';
+import { backup, backupFolder, failure } from '../backup/support.ts';
 import { programsOf } from '../deploy/conda.ts';
 import { startDev } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
@@ -138,4 +139,22 @@ test.skipIf(missing)(`a key in Vault is rotated under load, retired and missed${
   expect(await outcome(s3.putObject({ Bucket, Key: 'never', Body }))).toBe('503 ServiceUnavailable');
   expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(2);
   expect((await server.admin.status()).problems).toEqual([expect.stringContaining(vault.url)]);
+});
+
+test.skipIf(missing)(`a backup that needs a retired version of a key in Vault is not trusted${skipped}`, async () => {
+  const { path, from } = await backupFolder();
+  const vault = await vaultWithKey(path);
+  await using server = await startServer({ directory: path('store'), kmsUrl: vault.url, kmsTokenFile: path('token') });
+  using s3 = sdkFor({ ...server, ...server.credentials });
+  const dir = ['--dir', path('store')];
+  await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket, Key: 'key', Body: 'saved', ...kms });
+  await vault.call('transit/keys/models/rotate');
+  await s3.putObject({ Bucket, Key: 'later', Body: 'saved', ...kms });
+  expect((await backup('create', ...from, ...dir)).snapshot?.neededKeys).toEqual(['models:v1']);
+  const verify = () =>
+    runCommand(['backup', 'verify', ...from, '--kms-url', vault.url, '--kms-token-file', path('token')]);
+  expect((await verify()).code).toBe(0);
+  await vault.call('transit/keys/models/config', { min_decryption_version: 2 });
+  expect(await verify()).toMatchObject(failure('1 object cannot be decrypted without key models:v1'));
 });

@@ -94,6 +94,21 @@ export function RestoreDialog({ snapshot, url, job, onClose }: SnapshotProps & {
   );
 }
 
+export function RemoveDialog({ snapshot, job, onClose }: SnapshotProps) {
+  return (
+    <ActionDialog
+      title={`Remove the snapshot of ${timeOf(snapshot.atMs)}`}
+      label="Remove"
+      command={sh`copyset backup rm ${shortId(snapshot)} --force`}
+      confirmName={shortId(snapshot)}
+      run={() => job.start((signal) => streamAdmin('removeBackups', { snapshots: [snapshot.id], force: true }, signal))}
+      onClose={onClose}
+    >
+      <Text>Objects that are only in this snapshot can never be restored again. The next pruning frees the space.</Text>
+    </ActionDialog>
+  );
+}
+
 export function PruneDialog({ job, onClose }: Props) {
   const { progress, error, start } = useJob<BackupProgress>();
   const [refusal, setRefusal] = useState<unknown>();

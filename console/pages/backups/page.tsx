@@ -1,7 +1,12 @@
 /** The state of the backups, and their snapshots. */
 import { Stack, Text } from '@mantine/core';
 import { Archive } from 'lucide-react';
-import type { BackupProgress, BackupStatus, RunStatus } from '../../../src/admin/backup-service.ts';
+import {
+  type BackupProgress,
+  type BackupStatus,
+  describeKeys,
+  type RunStatus,
+} from '../../../src/admin/backup-service.ts';
 import type { JobKind } from '../../../src/admin/contract.ts';
 import { counted } from '../../../src/base/counted.ts';
 import { streamAdmin, useJob, useStatus } from '../../api/admin.ts';
@@ -57,6 +62,11 @@ export function BackupsPage() {
       {backups && <Summary {...backups} />}
       <Jobs own={job} running={running}>
         {result && <Text>{result.summary}</Text>}
+        {result?.warnings?.map((warning) => (
+          <Notice key={warning} tone="warn">
+            {warning}
+          </Notice>
+        ))}
       </Jobs>
       <Snapshots backups={backups} job={job} runningJobs={running.length} />
     </>
@@ -68,7 +78,7 @@ export function BackupsPage() {
   );
 }
 
-function Summary({ backup, drill }: BackupStatus) {
+function Summary({ backup, drill, neededKeys = [], missingKeys = [], pruneError }: BackupStatus) {
   const last = ({ lastGoodMs }: RunStatus) => (lastGoodMs === undefined ? 'None yet' : <Ago ms={lastGoodMs} />);
   const next = ({ nextMs }: RunStatus) =>
     nextMs === undefined ? 'No schedule' : nextMs <= Date.now() ? 'Due now' : <Ago ms={nextMs} />;
@@ -78,14 +88,21 @@ function Summary({ backup, drill }: BackupStatus) {
     { name: 'Last good drill', value: last(drill), detail: 'verifies the newest snapshot' },
     { name: 'Next drill', value: next(drill), detail: 'set by drill-schedule' },
   ];
+  const problems = [
+    ...problemsOf('backup', backup),
+    ...problemsOf('drill', drill),
+    ...(missingKeys.length === 0 ? [] : [`Some backups cannot be decrypted without ${describeKeys(missingKeys)}.`]),
+    ...(pruneError === undefined ? [] : [sentence(`The last pruning has failed: ${pruneError}`)]),
+  ];
   return (
     <>
-      {[...problemsOf('backup', backup), ...problemsOf('drill', drill)].map((problem) => (
+      {problems.map((problem) => (
         <Notice key={problem} tone="bad">
           {problem}
         </Notice>
       ))}
       <Figures figures={figures} />
+      {neededKeys.length > 0 && <Text c="dimmed">The snapshots need {describeKeys(neededKeys)}.</Text>}
     </>
   );
 }

@@ -14,7 +14,7 @@ import { Named } from '../../ui/named.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { PruneDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
+import { PruneDialog, RemoveDialog, RestoreDialog, shortId, VerifyDialog } from './dialogs.tsx';
 
 const firstRows = 10;
 
@@ -79,6 +79,13 @@ function SnapshotTable({ snapshots, damaged, backups, job }: Props & SnapshotLis
         dialog={(onClose) => (
           <RestoreDialog snapshot={snapshot} url={backups?.url ?? 'URL'} job={job} onClose={onClose} />
         )}
+      />
+      <ActionButton
+        id={`remove:${snapshot.id}`}
+        label="Remove"
+        look="small"
+        needs={{ action: 'admin:removeBackups', administrator: true }}
+        dialog={(onClose) => <RemoveDialog snapshot={snapshot} job={job} onClose={onClose} />}
       />
     </Group>
   );

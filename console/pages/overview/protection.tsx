@@ -123,8 +123,11 @@ function describeBackups({ backups }: StoreStatus): Layer {
       ),
   };
   if (error !== undefined || backups.drill.error !== undefined) return { ...facts, tone: 'bad', state: 'Failed' };
+  if (backups.missingKeys?.length) return { ...facts, tone: 'bad', state: 'Key missing' };
+  if (backups.pruneError !== undefined) return { ...facts, tone: 'warn', state: 'Not pruned' };
   if (unreadable + backups.drill.unreadable > 0) return { ...facts, tone: 'warn', state: 'Incomplete' };
-  if (isOverdue) return { ...facts, tone: 'warn', state: 'Overdue' };
+  if (isOverdue || (lastGoodMs !== undefined && backups.drill.isOverdue))
+    return { ...facts, tone: 'warn', state: 'Overdue' };
   return lastGoodMs === undefined
     ? { ...facts, tone: 'neutral', state: 'Waiting' }
     : { ...facts, tone: 'good', state: 'Current' };

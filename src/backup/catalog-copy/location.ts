@@ -30,5 +30,5 @@ export function copyUrl(volumeUrl: string, rootKeyId: string): string {
 export async function openCopy(volumeUrl: string, rootSecret: string, workDir: string): Promise<Repository> {
   const target = await openTarget(copyUrl(volumeUrl, rootKeyIdOf(rootSecret)));
   const secret = hex(deriveKey(rootSecret, 'copyset catalog copy v1'));
-  return new Repository({ target, secret, random: systemRandom, clock: systemClock, workDir });
+  return new Repository({ target, secret, random: systemRandom, clock: systemClock, workDir, isInVolume: true });
 }

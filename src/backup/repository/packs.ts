@@ -90,6 +90,16 @@ export class Packs {
     for (const name of outdated) await documents.delete(name, options);
   }
 
+  /**
+   * Returns the names of the packs that a new snapshot can rely on according to the index, but that the target lacks.
+   */
+  async findVanished(options: CallOptions): Promise<string[]> {
+    const { target, index } = this.#parts;
+    const expected = new Set(index.packs.map(({ id }) => id)).difference(this.retired);
+    for await (const { name } of target.list('packs', options)) expected.delete(name);
+    return [...expected].map((id) => `packs/${id}`);
+  }
+
   /** Returns a text that changes whenever a pack appears, disappears or changes its size. */
   digest(): string {
     const lines = this.#parts.index.packs.map(({ id, bytes }) => `${id} ${bytes}`);

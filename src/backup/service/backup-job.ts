@@ -31,8 +31,6 @@ export function startJob(jobs: Jobs, request: JobRequest, work: (job: BackupJob)
 /** A job reports only the message of its error, so the advice must be part of that. */
 export function messageOf(thrown: unknown): string {
   const { message, details } = toCopysetError(thrown);
-  if (details.reason === 'foreign-repository')
-    return `${message}. If this store replaces that one, run \`copyset backup create --adopt\``;
   return typeof details.hint === 'string' ? `${message}; ${details.hint}` : message;
 }
 

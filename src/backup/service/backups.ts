@@ -10,7 +10,7 @@ import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import { type BackupJob, type StartedJob, startJob } from './backup-job.ts';
-import { backUp, drill, pruneBackups } from './operations.ts';
+import { backUp, drill, pruneBackups, removeBackups } from './operations.ts';
 import type { BackupParts } from './parts.ts';
 import type { Location } from './repositories.ts';
 import { restore } from './restore.ts';
@@ -47,14 +47,16 @@ export class Backups {
     const { settings, clock, log } = parts;
     this.#parts = parts;
     this.service = {
-      createBackup: ({ adopt = false, ...given }, options) =>
-        this.#follow('backup', backUp, { ...this.#locate(given), adopts: adopt }, options),
+      createBackup: ({ adopt = false, force = false, ...given }, options) =>
+        this.#follow('backup', backUp, { ...this.#locate(given), adopt, force }, options),
       listBackups: async (given, options = {}) =>
         parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, options)),
       verifyBackup: ({ percent = 100, ...choice }, options) =>
         this.#follow('drill', drill, { ...this.#locate({}), ...choice, percent }, options),
       pruneBackups: ({ dryRun = false, ...given }, options) =>
         this.#follow('prune', pruneBackups, { ...this.#locate(given), dryRun }, options),
+      removeBackups: ({ snapshots, force = false, ...given }, options) =>
+        this.#follow('prune', removeBackups, { ...this.#locate(given), snapshots, force }, options),
       restoreBackup: (request, options) =>
         this.#follow('restore', restore, { ...request, ...this.#locate(request) }, options),
     };

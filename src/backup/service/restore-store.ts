@@ -65,7 +65,9 @@ export async function checkDestination(
     begun === undefined
       ? 'This store has buckets or access keys'
       : `This store has a part of snapshot ${begun.snapshot.slice(0, 8)}`;
-  throw refuse(problem, 'Restore into a new --dir, or add --force to add the backup to it and take over its account');
+  const loss =
+    "It then gets the original's account id and access keys, and its root key is replaced unless it is configured";
+  throw refuse(problem, `Restore into a new --dir, or add --force to add the backup to it. ${loss}`);
 }
 
 /** Step 1. */

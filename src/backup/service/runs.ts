@@ -1,9 +1,10 @@
 /** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
 
-import type { BackupStatus, RunStatus } from '../../admin/backup-service.ts';
+import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../admin/backup-service.ts';
 import { type Issue, issue, type Offer, offerFrom } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { counted } from '../../base/counted.ts';
+import { throwIfBug } from '../../base/errors.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
 import { type BackupRun, backupRunCodec, backupRunKey, type RunKind } from '../../catalog/records/backup-run.ts';
 import { asRead, readRecord, transact } from '../../catalog/stored.ts';
@@ -20,7 +21,11 @@ export async function readRun({ context, settings }: Parts, kind: RunKind, optio
   return run?.url === (settings.backupUrl ?? run?.url) ? run : undefined;
 }
 
-type RunChange = { readonly kind: RunKind; readonly url: string; readonly change: (run: BackupRun) => BackupRun };
+export type RunChange = {
+  readonly kind: RunKind;
+  readonly url: string;
+  readonly change: (run: BackupRun) => BackupRun;
+};
 
 /**
  * Creates or changes a record, and removes its dates in the future. Backups that are made by hand at another URL than
@@ -63,31 +68,56 @@ export async function reportBackups(parts: Parts, options: CallOptions): Promise
     ...{ lastGoodMs: run.goodAtMs, error: run.error, unreadable: run.unreadable ?? 0 },
     ...(backupUrl === undefined ? { isOverdue: false } : { nextMs, isOverdue: isOverdue(schedule, run, nowMs) }),
   });
+  const { neededKeys } = lastBackup;
   const backups = {
-    url,
+    ...{ url, nowMs, neededKeys, missingKeys: await findMissingKeys(parts, neededKeys), pruneError: pruning?.error },
     backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
     drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
   };
   if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup.examples ?? ''));
-  if (backupUrl !== undefined && pruning?.error !== undefined)
-    issues.push(
-      issue('backup.prune_failed', {}, (offer) => {
-        const again = `${offer('copyset backup prune')} tries again.`;
-        return `Old backups could not be removed: ${offerFrom(`${pruning.error}`, adviceInErrors, offer)}. ${again}`;
-      }),
-    );
+  if (backupUrl !== undefined && backups.missingKeys.length > 0) issues.push(missingKeysIssue(backups.missingKeys));
+  if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning.error));
   return { backups, issues };
 }
 
 /** The commands that the stored error of a run can recommend. */
 const adviceInErrors = [
+  'backup create --adopt --force',
   'backup create --adopt',
+  'backup create',
   'backup prune',
   'backup verify',
   'backup ls',
   'catalog accept-old',
   'status',
 ].map((command) => `copyset ${command}`);
+
+/** The key service is not asked, because `status` must be cheap. Drills try its keys. */
+async function findMissingKeys({ context }: Parts, needed: readonly string[] = []): Promise<string[]> {
+  const masterKeys = needed.filter(isMasterKey);
+  const file = masterKeys.length === 0 ? undefined : await context.keys?.ring?.reread().catch(throwIfBug);
+  return masterKeys.filter((key) => !file?.keys.some(({ id }) => id === key));
+}
+
+function missingKeysIssue(keys: readonly string[]): Issue {
+  return issue(
+    'backup.key_missing',
+    {},
+    (_, show) =>
+      `Some backups cannot be decrypted, because this server lacks ${describeKeys(keys)}. Put its line back into the ` +
+      `master key file. If it is lost for good, make a new backup, and remove the snapshots that need it with ` +
+      `\`backup rm\`; ${show('copyset backup ls')} shows them.`,
+  );
+}
+
+/** The error of a pruning contains no names of objects, so a command in it cannot come from a client. */
+function pruningIssue(error: string): Issue {
+  const removal = /copyset backup rm [0-9a-f,]+ --force/.exec(error) ?? [];
+  return issue('backup.prune_failed', {}, (offer) => {
+    const reason = offerFrom(error, [...removal, ...adviceInErrors], offer);
+    return `Old backups could not be removed: ${reason}. ${offer('copyset backup prune')} tries again.`;
+  });
+}
 
 function unfinishedRestore(url: string): Issue {
   const message = `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
@@ -130,7 +160,7 @@ function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: R
   const describe = (offer: Offer) => {
     if (error === undefined) return `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`;
     const isDamaged = kind === 'drill' && unreadable > 0;
-    const repair = isDamaged ? `${offer('copyset backup create')} saves the damaged objects again. After that, ` : '';
+    const repair = isDamaged ? `${offer('copyset backup create')} saves these objects again. After that, ` : '';
     const again = `${repair}${offer(command)} tries again.`;
     return `The last ${kind} failed: ${offerFrom(error.replace(/\.$/, ''), adviceInErrors, offer)}. ${again}`;
   };

@@ -1,5 +1,5 @@
 /** The results of the last backup, drill and pruning, and the state of a restore of the whole store. */
-import { flagField, textField, uintField } from '../codec/fields.ts';
+import { flagField, listField, textField, uintField } from '../codec/fields.ts';
 import { keyOf, textKey } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -20,6 +20,8 @@ const runFields = {
   goodRuns: optional(8, uintField),
   /** The date that had certainly come when the last good run began. It replaces a `goodAtMs` in the future. */
   goodEarlierMs: optional(9, uintField),
+  /** Only in the record of backups: the keys that the snapshots need, as backup/needed-keys.ts names them. */
+  neededKeys: optional(10, listField(textField)),
 };
 
 export type RunKind = 'backup' | 'drill' | 'prune';
@@ -29,6 +31,10 @@ export const backupRunCodec = defineRecord('backup run', 1, runFields);
 export function backupRunKey(kind: RunKind): Uint8Array {
   return keyOf('backupRun', textKey(kind));
 }
+
+/** How many jobs of this store have begun to change backups. See backup/owner.ts. */
+export const backupJobsCodec = defineRecord('backup jobs', 1, { count: required(1, uintField) });
+export const backupJobsKey = Uint8Array.from(keyOf('backupRun', textKey('jobs')));
 
 const restoreFields = {
   url: required(1, textField),

@@ -1,7 +1,8 @@
 /** The commands for encryption at rest. All but `rewrap` work on the master key file, and need no running server. */
 import { resolve } from 'node:path';
+import { describeKeys } from '../../admin/backup-service.ts';
 import type { StoreStatus } from '../../admin/contract.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
 import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { type Column, printTable } from '../../command/print.ts';
@@ -15,6 +16,7 @@ import {
 } from '../../storage/master-key-file.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
+import { describeNeeds } from './backup/status.ts';
 
 const onFile = { options: ['masterKeyFile', 'dir', 'json'], fromServerFile: ['masterKeyFile'] } as const;
 
@@ -42,6 +44,25 @@ function show({ output }: CommandContext, path: string, { keys, names }: MasterK
   return exitCodes.ok;
 }
 
+/** Resolves with undefined if no server answers, or if the caller may not read its status. */
+async function readStatus({ connect }: CommandContext, dir: string): Promise<StoreStatus | undefined> {
+  try {
+    return await connect(dir).status({});
+  } catch (error) {
+    throwIfBug(error);
+    return undefined;
+  }
+}
+
+/** Says which keys must not be retired yet. */
+function describeUse(status: StoreStatus | undefined): string {
+  if (status === undefined) return 'Keep every key that `copyset status` lists for objects or for backups.';
+  const { encryption, backups } = status;
+  const ofObjects = describeKeys(encryption?.neededKeys ?? []) || 'no master key';
+  const ofBackups = backups === undefined ? '' : ` The backups in ${backups.url} need ${describeNeeds(backups)}.`;
+  return `The objects of this site need ${ofObjects}.${ofBackups} Other sites and other backups may need further keys.`;
+}
+
 const createMasterKey = defineCommand({
   name: 'encryption create-master-key',
   text: 'write a new random master key to a file',
@@ -61,7 +82,11 @@ const list = defineCommand({
   ...onFile,
   run: async ({ options }, context) => {
     const path = pathOf(options, context);
-    return show(context, path, await readMasterKeys(path));
+    const file = await readMasterKeys(path);
+    const status = await readStatus(context, options.dir);
+    // The file may belong to another store than the one in --dir.
+    const isOfStore = file.keys.some(({ id }) => id === status?.encryption?.currentKey);
+    return show(context, path, file, describeUse(isOfStore ? status : undefined));
   },
 });
 
@@ -91,7 +116,8 @@ const rotate = defineCommand({
     const keys = await changeMasterKeys(path, (before) => change(before, systemRandom));
     const note = options.prepare
       ? 'Copy this file to all nodes, all sites and your safe place. Then run `copyset encryption rotate`.'
-      : 'New objects use the new key. Update all copies of this file. For older objects, see `encryption rewrap`.';
+      : 'New objects use the new key, so update all copies of this file. Keep the old key: objects need it until ' +
+        '`encryption rewrap`, and backups until they are pruned.';
     return show(context, path, keys, note);
   },
 });
@@ -101,7 +127,11 @@ const rewrap = defineCommand({
   text: "wrap the keys of this site's objects with the current keys, without rewriting data",
   arguments: [],
   options: ['dir', 'json'],
-  run: ({ options }, context) => followProgress(context.connect(options.dir).rewrapKeys({}), context),
+  run: async ({ options }, context) => {
+    const exitCode = await followProgress(context.connect(options.dir).rewrapKeys({}), context);
+    if (!context.output.lines) context.output.note(describeUse(await readStatus(context, options.dir)));
+    return exitCode;
+  },
 });
 
 export const encryptionCommands = [createMasterKey, list, addKey, rotate, rewrap];

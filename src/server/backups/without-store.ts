@@ -3,10 +3,11 @@
 import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../admin/backup-service.ts';
 import { startJob } from '../../backup/service/backup-job.ts';
 import { type Location, readRepository } from '../../backup/service/repositories.ts';
-import { checkSnapshot, chooseSnapshot, failIfDamaged, listSnapshots } from '../../backup/service/snapshots.ts';
+import { checkSnapshot, chooseSnapshot, failIfUnrestorable, listSnapshots } from '../../backup/service/snapshots.ts';
 import { systemClock } from '../../base/clock.ts';
 import { dayMs } from '../../base/units.ts';
 import { Jobs } from '../../jobs/jobs.ts';
+import { type KeySettings, openNamedKeys } from '../connect-keys.ts';
 
 /** Rejects with `not_found` if there are no backups, because the URL is probably wrong. */
 export function listBackups(location: Location): Promise<SnapshotList> {
@@ -19,13 +20,14 @@ export function listBackups(location: Location): Promise<SnapshotList> {
 
 /** If only a part of the data is read, it is another part each day. */
 export function verifyBackup(
-  request: Location & SnapshotChoice & { readonly percent: number },
+  request: Location & SnapshotChoice & KeySettings & { readonly percent: number },
 ): AsyncIterable<BackupProgress> {
   const round = Math.floor(systemClock.wallMs() / dayMs);
   return startJob(new Jobs(systemClock), { kind: 'drill', unit: 'bytes' }, (job) =>
     readRepository(request, async (repository) => {
+      const keys = await openNamedKeys(request);
       const chosen = await chooseSnapshot(repository, request, job);
-      failIfDamaged(await checkSnapshot(repository, { ...chosen, percent: request.percent, round }, job));
+      failIfUnrestorable(await checkSnapshot(repository, { ...chosen, percent: request.percent, round, keys }, job));
     }),
   ).follow();
 }

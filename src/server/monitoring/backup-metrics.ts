@@ -1,4 +1,4 @@
-/** The metrics of backups and drills. They come from the catalog, so all nodes report the same values. */
+/** The metrics of backups and drills. All nodes report the same values, except for the keys that they lack. */
 import type { RunStatus } from '../../admin/backup-service.ts';
 import type { StatusGauge } from './status-gauge.ts';
 
@@ -13,7 +13,16 @@ export function defineBackups(gauge: StatusGauge): void {
   each('success_timestamp_seconds', 'The Unix time at which the last good run began.', ({ lastGoodMs }) =>
     lastGoodMs === undefined ? undefined : lastGoodMs / 1000,
   );
-  each('failed', '1 if the last run has failed.', ({ error }) => Number(error !== undefined));
+  gauge('copyset_backup_failed', '1 if the last backup, drill or pruning has failed.', ({ backups }) => {
+    const errors = backups && { backup: backups.backup.error, drill: backups.drill.error, prune: backups.pruneError };
+    return Object.entries(errors ?? {}).map(([kind, error]) => ({
+      value: Number(error !== undefined),
+      labels: { kind },
+    }));
+  });
   each('overdue', '1 if a scheduled run has not succeeded in time.', ({ isOverdue }) => Number(isOverdue));
   each('unreadable_objects', 'Objects that the last run could not read.', ({ unreadable }) => unreadable);
+  gauge('copyset_backup_missing_keys', 'Master keys that some backup needs and this node lacks.', ({ backups }) =>
+    backups === undefined ? [] : [{ value: backups.missingKeys?.length ?? 0 }],
+  );
 }

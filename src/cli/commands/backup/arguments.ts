@@ -8,6 +8,9 @@ import { readBackupKey } from '../../../server/server-options.ts';
 import { locationOnServer } from '../../connect-admin.ts';
 import { parseTime } from '../../parse-time.ts';
 
+/** The options that name the keys of encrypted objects. */
+export const keyOptions = ['masterKeyFile', 'kmsUrl', 'kmsTokenFile'] as const;
+
 type KeyOption = { readonly backupKeyFile?: string | undefined };
 
 /**

@@ -4,10 +4,11 @@ import { resolve } from 'node:path';
 import type { SnapshotStatus } from '../../../admin/backup-service.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
 import { type Command, defineCommand, exitCodes } from '../../../command/command.ts';
 import { type Column, printBytes, printCount, printTable } from '../../../command/print.ts';
-import { choiceOf, complete, locationOf } from './arguments.ts';
+import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';
 import { backupRestore } from './restore.ts';
 
@@ -25,6 +26,10 @@ const columns: readonly Column<SnapshotStatus>[] = [
   { head: 'ADDED', cell: ({ addedBytes }) => printBytes(addedBytes), right: true },
   { head: 'UNREADABLE', cell: ({ unreadable }) => printCount(unreadable), right: true },
   { head: 'STORE', cell: ({ storeId }) => storeId },
+  {
+    head: 'NEEDS KEYS',
+    cell: ({ neededKeys }) => (neededKeys === undefined ? 'unknown' : neededKeys.join() || 'none'),
+  },
 ];
 
 const createKey = defineCommand({
@@ -47,9 +52,9 @@ const create = defineCommand({
   name: 'backup create',
   text: 'back up the running store now: objects, versions, buckets, policies and access keys',
   arguments: [urlArgument],
-  options: ['backupKeyFile', 'adopt', 'dir', 'json'],
+  options: ['backupKeyFile', 'adopt', 'force', 'dir', 'json'],
   run: async ({ args: [url], options }, context) => {
-    const request = { ...(await locationOf(url, options, context)), adopt: options.adopt };
+    const request = { ...(await locationOf(url, options, context)), adopt: options.adopt, force: options.force };
     return followBackupJob(context.connect(options.dir).createBackup(request), context, ({ snapshot }) =>
       snapshot === undefined
         ? ''
@@ -79,19 +84,27 @@ const verify = defineCommand({
   name: 'backup verify',
   text: 'check that a snapshot can be restored, and list the objects that cannot; without a URL, this is a drill',
   arguments: [urlArgument],
-  options: ['backupKeyFile', 'at', 'readPercent', 'dir', 'json'],
-  fromServerFile: ['backupKeyFile'],
-  run: async ({ args: [url], options }, context) => {
+  options: ['backupKeyFile', ...keyOptions, 'at', 'readPercent', 'dir', 'json'],
+  fromServerFile: ['backupKeyFile', ...keyOptions],
+  run: async ({ args: [url], options, origins }, context) => {
     const request = { ...choiceOf(options.at, systemClock.wallMs()), percent: options.readPercent };
     const given = await locationOf(url, options);
     if (url === undefined) {
+      const flag = keyOptions.map((name) => origins[name]).find((origin) => origin.startsWith('--'));
+      if (flag !== undefined)
+        throw new CopysetError(
+          'request.invalid',
+          `a drill tries the server's keys; with ${flag}, name the URL as well`,
+        );
       const service = context.connect(options.dir);
       // A drill uses the server's key, so the key that the operator has named is checked separately.
       if (given.secret !== undefined) await service.listBackups(given);
       return await followBackupJob(service.verifyBackup(request), context);
     }
     const location = complete(given);
-    return followBackupJob((await loadOffline()).verifyBackup({ ...location, ...request }), context);
+    const { masterKeyFile, kmsUrl, kmsTokenFile } = options;
+    const keys = { masterKeyFile, kmsUrl, kmsTokenFile };
+    return followBackupJob((await loadOffline()).verifyBackup({ ...location, ...request, ...keys }), context);
   },
 });
 
@@ -111,9 +124,20 @@ const prune = defineCommand({
   },
 });
 
+const remove = defineCommand({
+  name: 'backup rm',
+  text: 'give up snapshots that are damaged or no longer wanted; without --force, it only says what would be lost',
+  arguments: [{ name: 'snapshots', text: 'ids from `backup ls`, separated by commas' }, urlArgument],
+  options: ['backupKeyFile', 'force', 'dir', 'json'],
+  run: async ({ args: [ids = '', url], options }, context) => {
+    const request = { ...(await locationOf(url, options, context)), snapshots: ids.split(','), force: options.force };
+    return followBackupJob(context.connect(options.dir).removeBackups(request), context);
+  },
+});
+
 /** Loaded on demand, so that other commands start quickly. */
 function loadOffline() {
   return import('../../../server/backups/without-store.ts');
 }
 
-export const backupCommands: readonly Command[] = [createKey, create, list, backupRestore, verify, prune];
+export const backupCommands: readonly Command[] = [createKey, create, list, backupRestore, verify, prune, remove];

@@ -20,6 +20,8 @@ export async function followBackupJob(
     context.output.progress(last?.total ? `${bar(last.done / last.total)}  ${text.replace(/, \d+ %/, '')}` : text);
   const exitCode = await followProgress(watched(), { ...context, output: { ...context.output, progress } });
   const result = last?.result;
-  if (result !== undefined && !context.output.lines) context.terminal.out(`${result.summary}\n${details(result)}`);
+  if (result === undefined || context.output.lines) return exitCode;
+  const warnings = (result.warnings ?? []).map((warning) => `Warning: ${warning}\n`);
+  context.terminal.out(`${result.summary}\n${warnings.join('')}${details(result)}`);
   return exitCode;
 }

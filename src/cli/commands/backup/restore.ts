@@ -11,7 +11,7 @@ import { shellWord } from '../../../base/shell-word.ts';
 import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../command/command.ts';
 import { flagOf } from '../../../config/options.ts';
 import { parseBucket, parseS3Location } from '../../s3-location.ts';
-import { choiceOf, complete, locationOf } from './arguments.ts';
+import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';
 
 /** The options of `serve` that shape a new store. Those of its listeners, caches and sites are never used here. */
@@ -27,6 +27,7 @@ const storeOptions = [
   'rootAccessKeyId',
   'rootSecretKey',
   'rootSecretKeyFile',
+  ...keyOptions,
 ] as const;
 
 const ownOptions = ['backupKeyFile', 'at', 'into', 'overwrite', 'force', 'dir', 'json'] as const;
@@ -91,12 +92,13 @@ async function restoreIntoDirectory(
 }
 
 function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[]): string {
-  const { dir, catalog, rootAccessKeyId, rootSecretKeyFile } = options;
+  const { dir, catalog, rootAccessKeyId, rootSecretKeyFile, masterKeyFile, kmsUrl, kmsTokenFile } = options;
   const given = {
     dir,
     catalog: catalog?.replace(/:\/\/[^/]*@/, '://USER:PASSWORD@'),
     rootAccessKeyId,
     rootSecretKeyFile,
+    ...{ masterKeyFile, kmsUrl, kmsTokenFile },
   };
   const flags = Object.entries(given).flatMap(([name, value]) =>
     value === undefined ? [] : [flagOf(name as keyof typeof given), value],
@@ -105,6 +107,6 @@ function nextSteps({ options, origins }: RestoreCall, keyFlags: readonly string[
   const words = [...(file === undefined ? flags : ['--config', file]), ...keyFlags].map(shellWord);
   return (
     `Start the store with \`copyset serve ${words.join(' ')}\`.\n` +
-    'If it replaces the original, `copyset backup create --adopt` then lets it continue these backups.\n'
+    'If it replaces the original, `copyset backup create --adopt --force` then takes these backups over from it.\n'
   );
 }

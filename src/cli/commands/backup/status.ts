@@ -1,14 +1,22 @@
 /** The line of `status` about backups. */
-import type { BackupStatus, RunStatus } from '../../../admin/backup-service.ts';
+import { type BackupStatus, describeKeys, type RunStatus } from '../../../admin/backup-service.ts';
 import { printDuration } from '../../../command/print.ts';
 
 /** Returns an empty string if the store has no backups. */
-export function printBackups(backups: BackupStatus | undefined, nowMs: number): string {
+export function printBackups(backups: BackupStatus | undefined, wallMs: number): string {
   if (backups === undefined) return '';
-  const { url, backup, drill } = backups;
+  const { url, backup, drill, nowMs = wallMs } = backups;
   const age = (name: string, { lastGoodMs }: RunStatus) =>
     lastGoodMs === undefined ? `no good ${name} yet` : `last good ${name} ${printDuration(nowMs - lastGoodMs)} ago`;
   const inMs = (backup.nextMs ?? Number.NaN) - nowMs;
   const next = inMs > 0 ? `next in ${printDuration(inMs)}` : backup.nextMs === undefined ? 'no schedule' : 'due now';
-  return `Backups in ${url}: ${age('backup', backup)} (${next}), ${age('drill', drill)}\n`;
+  const keys =
+    backup.lastGoodMs === undefined || backups.neededKeys?.length === 0 ? '' : `; they need ${describeNeeds(backups)}`;
+  return `Backups in ${url}: ${age('backup', backup)} (${next}), ${age('drill', drill)}${keys}\n`;
+}
+
+export function describeNeeds({ neededKeys }: BackupStatus): string {
+  return neededKeys === undefined
+    ? 'keys that are unknown until the next pruning'
+    : describeKeys(neededKeys) || 'no key';
 }
