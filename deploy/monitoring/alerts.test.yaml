@@ -282,6 +282,7 @@ tests:
       - { series: 'copyset_standby_ready{job="copyset-b", bucket="n", standby="a"}', values: "1x20 0x40" }
       - { series: 'copyset_bucket_held{job="copyset-a", bucket="m", reason="moving"}', values: "1x20" }
       - { series: 'copyset_bucket_held{job="copyset-a", bucket="o", reason="restored"}', values: "_x21 1x40" }
+      - { series: 'copyset_bucket_dropped{job="copyset-a", bucket="p"}', values: "_x21 1x40" }
       - { series: 'copyset_arbiter_up{job="copyset-a", instance="x"}', values: "1x60" }
       - { series: 'copyset_arbiter_up{job="copyset-a", instance="y"}', values: "1x20 0x40" }
       - { series: 'copyset_unreplicated_versions{job="copyset-a", bucket="m.unreplicated"}', values: "_x21 3x40" }
@@ -291,6 +292,7 @@ tests:
         eval_time: 50m
         exp_samples:
           - { labels: '{alertname="CopysetStandbyNotReady"}', value: 1 }
+          - { labels: '{alertname="CopysetCopyDropped"}', value: 1 }
           - { labels: '{alertname="CopysetHomeRestored"}', value: 1 }
           - { labels: '{alertname="CopysetArbiterUnreachable"}', value: 1 }
           - { labels: '{alertname="CopysetUnreplicatedWrites"}', value: 1 }

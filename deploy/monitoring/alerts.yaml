@@ -194,12 +194,20 @@ groups:
           summary: "{{ $value }} buckets are unprotected, because their standby, site {{ $labels.standby }}, is not ready"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetstandbynotready
 
+      - alert: CopysetCopyDropped
+        expr: count by (job) (max by (job, bucket) (copyset_bucket_dropped))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} buckets are read-only in {{ $labels.job }}, because they are no longer replicated to it"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetcopydropped
+
       - alert: CopysetHomeRestored
         expr: count by (job) (max by (job, bucket) (copyset_bucket_held{reason="restored"}))
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} was restored from an old copy, and accepts no writes to {{ $value }} buckets"
+          summary: "{{ $labels.job }} was restored from an old copy, and does not serve {{ $value }} buckets"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysethomerestored
 
       - alert: CopysetArbiterUnreachable

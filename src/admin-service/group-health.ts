@@ -4,7 +4,12 @@ import type { StoreStatus } from '../admin/contract.ts';
 import type { EdgeStatus } from '../admin/edge-service.ts';
 import type { GroupStatus } from '../admin/group-service.ts';
 import { type Issue, issue } from '../admin/issues.ts';
-import type { BucketReplicationStatus, LinkStatus, UnreplicatedWrites } from '../admin/replication-status.ts';
+import {
+  type BucketReplicationStatus,
+  type LinkStatus,
+  nameBuckets,
+  type UnreplicatedWrites,
+} from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
@@ -12,6 +17,7 @@ import { versionsIn } from '../catalog/records/version.ts';
 import type { Kv } from '../kv/kv.ts';
 import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
 import { judgeLinks } from './link-problems.ts';
+import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
 import { describeUnreplicated, judgeRoles } from './role-problems.ts';
 import type { ServiceParts } from './service-parts.ts';
 import { judgeVerifications } from './verification-problems.ts';
@@ -19,7 +25,7 @@ import { judgeVerifications } from './verification-problems.ts';
 type GroupHealth = {
   readonly fields: Pick<
     StoreStatus,
-    'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'receivedBytes' | 'kept'
+    'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'dropped' | 'receivedBytes' | 'kept'
   >;
   readonly issues: readonly Issue[];
   /** The worst problem, as the end of the status summary. */
@@ -44,14 +50,24 @@ export async function groupHealth(
   const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
   const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
   const kept = await parts.sites.replication.kept(options);
-  const roles = judgeRoles(replication, { self: group?.self, arbiter });
-  const links = judgeLinks(replication, { group, nowMs: systemClock.wallMs() });
+  const dropped = buckets.flatMap(({ name, sites }) =>
+    sites?.dropped ? [{ bucket: name, home: sites.dropped.home }] : [],
+  );
+  const attachments = await parts.sites.attachments.list(options);
+  const outages = group === undefined ? noOutages : judgeOutages({ group, replication, attachments });
+  const roles = judgeRoles(replication, { self: group?.self, arbiter, outages });
+  const links = judgeLinks(replication, { group, outages, nowMs: systemClock.wallMs() });
+  const isOfOutage = ({ code, about }: Issue) =>
+    code.endsWith('unreachable') && outages.down.includes(about.site ?? '');
   const verified = judgeVerifications(replication);
   return {
-    fields: { group, edges, replication, arbiter, unreplicated, receivedBytes, kept },
+    fields: { group, edges, replication, arbiter, unreplicated, dropped, receivedBytes, kept },
     issues: [
+      ...outages.issues,
       ...roles.issues,
-      ...(group?.issues ?? []),
+      ...(group?.issues ?? []).filter((each) => !isOfOutage(each)),
+      // A site that was removed has one next step, which is to leave its group.
+      ...(group?.isRemoved === true ? [] : dropped.map(describeDropped)),
       ...links.issues,
       ...verified.issues,
       ...kept.flatMap(describeMassDeletion),
@@ -59,7 +75,11 @@ export async function groupHealth(
       ...kept.flatMap(describeGivenUp),
       ...edges.flatMap(warnAboutEdge),
     ],
-    degradation: roles.degradation ?? links.degradation ?? verified.degradation,
+    degradation:
+      roles.degradation ??
+      links.degradation ??
+      verified.degradation ??
+      (dropped.length > 0 ? `${nameBuckets(dropped)} can only be read here` : undefined),
   };
 }
 

@@ -12,6 +12,7 @@ import {
 } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 import { remediesIn } from '../site/link/problems.ts';
+import { noOutages, type Outages } from './outage-problems.ts';
 
 /** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
 const maxLagMs = 15 * 60_000;
@@ -24,13 +25,20 @@ export type LinkHealth = {
   readonly degradation: string | undefined;
 };
 
-/** A site that the group cannot reach is among the group's problems already, so its links add none. */
+type LinkFacts = {
+  readonly group: Pick<GroupStatus, 'self' | 'sites'> | undefined;
+  readonly outages?: Outages;
+  readonly nowMs: number;
+};
+
+/** A site that the group cannot reach has an issue already, so its links add none. */
 export function judgeLinks(
   replication: readonly BucketReplicationStatus[],
-  { group, nowMs }: { readonly group: Pick<GroupStatus, 'self' | 'sites'> | undefined; readonly nowMs: number },
+  { group, outages = noOutages, nowMs }: LinkFacts,
 ): LinkHealth {
   const peerOf = ({ from, to }: BucketLink) => (to === group?.self ? from : to);
-  const isCutOff = (site: string) => group?.sites.find(({ name }) => name === site)?.state === 'unreachable';
+  const isCutOff = (site: string) =>
+    outages.down.includes(site) || group?.sites.find(({ name }) => name === site)?.state === 'unreachable';
   const isUnreachable = (link: BucketLink) => link.state === 'unreachable' || isCutOff(peerOf(link));
   const links = linksOf(replication);
   const stopped = links.filter(({ state }) => state === 'stopped');
@@ -51,7 +59,7 @@ export function judgeLinks(
     degradation: degradations[0],
     issues: [
       ...listSome(
-        stopped.map(describeStopped),
+        stopped.filter(({ to, bucket }) => !outages.awaitsFailback(to, bucket)).map(describeStopped),
         (more) => `${counted(more, 'more link has', 'more links have')} stopped.`,
       ),
       ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),

@@ -5,6 +5,7 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError } from '../base/errors.ts';
 import { findBucket } from '../catalog/buckets.ts';
+import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import type { JobControl } from '../jobs/jobs.ts';
 import type { Replication, RoleChange } from '../site/replication.ts';
 import { withoutContact } from './group-health.ts';
@@ -19,6 +20,7 @@ export function replicationService(parts: ServiceParts): ReplicationService {
   };
   return {
     ...parts.sites.replication.undo,
+    ...parts.sites.failover,
     replicateBucket: async ({ bucket, force, ...given }, options) => {
       const replication = await replicationOf(parts);
       const change = Object.entries({ ...given, standby: given.standby === '' ? null : given.standby });
@@ -32,8 +34,9 @@ export function replicationService(parts: ServiceParts): ReplicationService {
     takeOverBucket: async ({ bucket, force }, options) =>
       (await replicationOf(parts)).takeOver(bucket, { ...options, force }),
     stopReplicating: async ({ bucket, force }, options) => {
-      const replication = await replicationOf(parts);
-      const before = await statusOf(replication, bucket, options);
+      const { replication } = parts.sites;
+      const { sites } = (await findBucket(parts.storage.context.kv, bucket, options)).record;
+      const before = sites?.dropped ? droppedStatus(bucket, sites) : await statusOf(replication, bucket, options);
       await replication.stopReplicating(bucket, { ...options, force });
       return before;
     },
@@ -53,8 +56,13 @@ export function replicationService(parts: ServiceParts): ReplicationService {
   };
 }
 
+function droppedStatus(bucket: string, { self, epoch }: BucketSites): BucketReplicationStatus {
+  return { bucket, home: self, sites: [self], links: [], epoch, readsLatest: false, failsOverAutomatically: false };
+}
+
 async function replicationOf({ sites }: ServiceParts): Promise<Replication> {
   if ((await sites.group.view()) !== undefined) return sites.replication;
+  if (sites.group.removal !== undefined) await sites.group.requireMember();
   throw new CopysetError(
     'precondition_failed',
     'this store is not connected to another site. Run `copyset site invite NAME` here, and `copyset site join` there',

@@ -4,24 +4,36 @@ import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from 
 import { bucketsOf, nameBuckets } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 import { type LinkHealth, listSome } from './link-problems.ts';
+import { noOutages, type Outages } from './outage-problems.ts';
 
 type Buckets = readonly BucketReplicationStatus[];
 type BucketIssue = { readonly bucket: string; readonly found: Issue };
 
-export function judgeRoles(
-  replication: Buckets,
-  { self, arbiter }: { readonly self: string | undefined; readonly arbiter: ArbiterStatus | undefined },
-): LinkHealth {
+type RoleFacts = {
+  readonly self: string | undefined;
+  readonly arbiter: ArbiterStatus | undefined;
+  readonly outages?: Outages;
+};
+
+/** What follows from the outage of a site is part of that site's issue, and gets none here. */
+export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOutages }: RoleFacts): LinkHealth {
   const restored = replication.filter(({ hold }) => hold === 'restored');
   const unprotected = replication.filter(({ standby }) => standby !== undefined && standby.state !== 'ready');
   // An arbiter that is down is one problem, and not one for each bucket.
   const ofBuckets = replication
     .flatMap(({ bucket, issues = [] }) => issues.map((found) => ({ bucket, found })))
-    .filter(({ found }) => found.code !== 'arbiter.failed' || arbiter?.failure === undefined);
+    .filter(({ found }) => found.code !== 'arbiter.failed' || arbiter?.failure === undefined)
+    .filter(
+      ({ found }) => found.code !== 'replication.home_unreachable' || !outages.down.includes(found.about.site ?? ''),
+    );
   const blocked = replication.filter((status) => status.home === self && isWaitingForStandby(status));
-  const byStandby = (buckets: Buckets) => [...Map.groupBy(buckets, ({ standby }) => standby?.site ?? '')];
+  const hasOwnCause = ({ bucket, standby }: BucketReplicationStatus) =>
+    standby !== undefined && !outages.down.includes(standby.site) && !outages.awaitsFailback(standby.site, bucket);
+  const byStandby = (buckets: Buckets) => [
+    ...Map.groupBy(buckets.filter(hasOwnCause), ({ standby }) => standby?.site ?? ''),
+  ];
   const degradations = [
-    restored.length > 0 && `this site was restored, and accepts no writes to ${nameBuckets(restored)}`,
+    restored.length > 0 && `this site was restored, and does not serve ${nameBuckets(restored)}`,
     unprotected.length > 0 && `the standby of ${nameBuckets(unprotected)} is not ready`,
   ];
   return {
@@ -60,7 +72,7 @@ function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boole
 }
 
 function describeBlocked(site: string, buckets: Buckets): Issue {
-  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby none --failover manual`;
+  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby none --force`;
   return issue(
     'replication.standby_unreachable',
     { site, buckets: bucketsOf(buckets) },

@@ -31,7 +31,7 @@ import type { NodeService } from './node-service.ts';
 import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
 import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
 import type { ReplicationService } from './replication-service.ts';
-import type { ArbiterStatus, BucketReplicationStatus, UnreplicatedWrites } from './replication-status.ts';
+import type { ArbiterStatus, BucketReplicationStatus, DroppedCopy, UnreplicatedWrites } from './replication-status.ts';
 import type { RoleService } from './role-service.ts';
 import type { RootKeyReplacement } from './root-key-replacement.ts';
 import type { SharingService } from './sharing-service.ts';
@@ -167,6 +167,7 @@ export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
   readonly arbiter?: ArbiterStatus | undefined;
   /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
   readonly unreplicated?: readonly UnreplicatedWrites[];
+  readonly dropped?: readonly DroppedCopy[] | undefined;
   readonly kept?: readonly KeptVersions[];
   /** The bytes of blocks that the asked process has received from each other site since it started. */
   readonly receivedBytes?: Readonly<Record<string, number>>;

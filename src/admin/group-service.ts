@@ -10,6 +10,10 @@ export type GroupSiteStatus = {
   readonly number: number;
   /** A site that does not answer is `connecting` for five seconds, and `unreachable` after that. */
   readonly state: 'this-site' | 'connected' | 'connecting' | 'unreachable';
+  /** A sentence that says why the site is unreachable. */
+  readonly failure?: string | undefined;
+  /** Whether the site is unreachable although it runs, because the two sites do not accept each other. */
+  readonly isRefusing?: boolean | undefined;
   /** The host and port of each of its nodes. */
   readonly addresses: readonly string[];
   /** When the site last answered. Undefined for this site, and if it has not answered since this node started. */
@@ -25,6 +29,8 @@ export type GroupStatus = {
   readonly self: string;
   /** The name of the site that decides about the list of sites and the access keys. */
   readonly home: string;
+  /** The site from which a failover has moved the group's home, until `copyset failback` has run there. */
+  readonly formerHome?: string | undefined;
   /** Whether this site has learned that it was removed from the group. */
   readonly isRemoved: boolean;
   /** All sites, including this one, in the order in which they joined. */
@@ -62,21 +68,28 @@ type Nothing = Readonly<Record<never, never>>;
 export type GroupService = {
   /**
    * Invites a site, which gets the given name. A site that is in no group founds one, with `as` as its own name. With
-   * `replace`, the new site takes the place of the site with that name when it joins.
+   * `replace`, the new site takes the place of the site with that name when it joins. If that site still answers, the
+   * call needs `force`.
    */
   inviteSite(
-    input: { readonly name: string; readonly as?: string; readonly replace?: boolean },
+    input: { readonly name: string; readonly as?: string; readonly replace?: boolean; readonly force?: boolean },
     options?: CallOptions,
   ): Promise<SiteInvitation>;
   /** Joins the group. If the sites are incompatible, neither changes. A call that was interrupted can be repeated. */
   joinSite(input: { readonly invitation: string }, options?: CallOptions): Promise<JoinedGroup>;
   /** Rejects with `precondition_failed` if this site is in no group. */
   listSites(input: Nothing, options?: CallOptions): Promise<GroupStatus>;
-  /** Removes a site, which need not be reachable, or withdraws its invitation. */
-  removeSite(input: { readonly name: string }, options?: CallOptions): Promise<GroupStatus>;
-  /** Leaves the group and keeps all buckets and keys. `isHomeInformed` is false if the home did not answer. */
+  /**
+   * Removes a site, which need not be reachable, or withdraws its invitation. Without `force`, it rejects with
+   * `precondition_failed` if the site is the home or the standby of a bucket, or has writes that it cannot pass on.
+   */
+  removeSite(input: { readonly name: string; readonly force?: boolean }, options?: CallOptions): Promise<GroupStatus>;
+  /**
+   * Leaves the group and keeps all buckets and keys. Replicated buckets become read-only. The call needs `force` in the
+   * same cases as `removeSite`. `isHomeInformed` is false if the home did not answer.
+   */
   leaveGroup(
-    input: Nothing,
+    input: { readonly force?: boolean },
     options?: CallOptions,
   ): Promise<{ readonly self: string; readonly home: string; readonly isHomeInformed: boolean }>;
   /**

@@ -128,11 +128,15 @@ export const issueCodes = {
 
   'site.unreachable': problem(
     'Another site does not answer.',
-    'Bring it back. If it is gone for good, run `copyset site remove`.',
+    'Bring it back. If its data is lost, run `copyset site invite --replace`.',
   ),
   'site.home_unreachable': problem(
     'The home of the group does not answer.',
-    'Bring it back, or run `copyset site take-over --force`.',
+    'Bring it back, or run `copyset failover --from`.',
+  ),
+  'site.failed_over': warning(
+    'A site is running, but other sites still have what they took over from it.',
+    'Run `copyset failback` there.',
   ),
   'site.removed': problem('This site was removed from its group.', 'Run `copyset site leave`.'),
   'site.failed': problem(
@@ -143,7 +147,7 @@ export const issueCodes = {
 
   'replication.stopped': problem(
     'A link between two sites has stopped.',
-    'Follow the message. The usual remedy is `copyset bucket rejoin`.',
+    'Follow the message. The usual remedy is `copyset failback` or `copyset bucket rejoin`.',
   ),
   'replication.behind': problem(
     'A site or a target is more than 15 minutes behind.',
@@ -151,19 +155,23 @@ export const issueCodes = {
   ),
   'replication.home_unreachable': problem(
     'The home of a bucket does not answer.',
-    'Bring it back. `copyset failover --dry-run` shows how to do without it.',
+    'Bring it back, or run `copyset failover --from`.',
   ),
   'replication.home_restored': problem(
-    'This site was restored from an old copy, and accepts no writes to a bucket.',
+    'This site was restored from an old copy, and serves no requests for a bucket.',
     'Run `copyset failover --force` in the site whose copy should win.',
   ),
   'replication.standby_unreachable': problem(
     'Writes fail, because the standby does not confirm them.',
-    'Bring it back, or run `copyset bucket replicate --standby none`.',
+    'Bring it back, or run the command in the message, which accepts writes without it.',
   ),
   'replication.standby_not_ready': problem(
     'The standby may lack acknowledged writes.',
     'Let it catch up, or choose another one with `copyset bucket replicate --standby`.',
+  ),
+  'replication.dropped': problem(
+    'A copy is read-only, because the other sites of its bucket go on without it.',
+    'Add the site to the bucket again, or run `copyset bucket replicate --stop` in it.',
   ),
   'replication.differs': problem('A verification has found differences.', 'Run `copyset site verify --repair`.'),
   'replication.unverified': warning('A verification between sites is overdue.', 'Run `copyset site verify`.'),

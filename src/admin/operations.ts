@@ -190,6 +190,19 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   listReplication: { ...read, summary: 'List the replicated buckets with their links', input: {} },
   previewTakeOver: { ...read, summary: 'Say what a failover of a bucket would do and lose', input: { bucket } },
   takeOverBucket: { ...change, summary: 'Make this site the home of a bucket', input: { bucket, force: flag } },
+  failOver: {
+    ...job,
+    summary: "Move a site's buckets, targets and edges and the group's home to other sites",
+    input: { from: text, force: flag, dryRun: flag },
+    // The call acts in other sites, and makes this server write to the places of targets.
+    needsAdministrator: true,
+  },
+  failBack: {
+    ...job,
+    summary: 'Rejoin the buckets of this site, and take back what a failover has moved away',
+    input: { stay: flag, dryRun: flag },
+    needsAdministrator: true,
+  },
   stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },
   rejoinBucket: { ...job, summary: "Make this site's replica equal to the home's bucket", input: { bucket } },
   handleUnreplicated: {
@@ -325,14 +338,14 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   inviteSite: {
     ...change,
     summary: 'Invite a site to the group',
-    input: { name: text, as: maybeText, replace: flag },
+    input: { name: text, as: maybeText, replace: flag, force: flag },
     needsAdministrator: true,
   },
   joinSite: { ...change, summary: 'Join a group of sites', input: { invitation: text }, needsAdministrator: true },
   listSites: { ...read, summary: 'List the sites of the group', input: {} },
-  removeSite: { ...change, summary: 'Remove a site from the group', input: { name: text } },
+  removeSite: { ...change, summary: 'Remove a site from the group', input: { name: text, force: flag } },
   takeOverGroup: { ...change, summary: 'Make this site the home of its group', input: { force: flag, dryRun: flag } },
-  leaveGroup: { ...change, summary: 'Leave the group', input: {} },
+  leaveGroup: { ...change, summary: 'Leave the group', input: { force: flag } },
   limitSite: { ...change, summary: 'Limit the bandwidth to a site', input: { name: text, bytesPerSecond: whole(0) } },
 
   addEdge: { ...change, summary: 'Let an edge read buckets', input: edgeGrant, needsAdministrator: true },

@@ -36,6 +36,8 @@ export type LinkStatus = {
 export type BucketReplicationStatus = {
   readonly bucket: string;
   readonly home: string;
+  /** The home before a failover, until `copyset failback` has run there. */
+  readonly formerHome?: string | undefined;
   /** All sites that have the bucket, with the home first. */
   readonly sites: readonly string[];
   /** The links that end or start in the reporting site. */
@@ -65,7 +67,7 @@ export type TakeOver = {
   readonly to: string;
   /** `none` means that the site already is the home. */
   readonly kind: 'none' | 'planned' | 'forced';
-  /** Whether every acknowledged write is kept, because the move is planned or the standby is ready. */
+  /** Whether the move is planned, or the standby is ready and no site or arbiter knows of a write that it lacks. */
   readonly isLossless: boolean;
   /** A site that has received more. It takes over first, and then hands over. */
   readonly via?: string | undefined;
@@ -94,6 +96,9 @@ export type UnreplicatedWrites = {
   /** False if the bucket has more versions than were counted. */
   readonly isAll: boolean;
 };
+
+/** A read-only copy that the bucket's other sites have left behind. `home` is the last home that it knows of. */
+export type DroppedCopy = { readonly bucket: string; readonly home: string };
 
 /** The changes that a rejoin has made to a replica. */
 export type RejoinReport = {

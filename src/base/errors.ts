@@ -154,3 +154,9 @@ export function fromWire({ code, message, details }: WireError): CopysetError {
   const known: ErrorCode = Object.hasOwn(errorCodes, code) ? (code as ErrorCode) : 'unsupported';
   return new CopysetError(known, message, { details });
 }
+
+/** The refusal of a command that would weaken a guarantee. Each loss is a full sentence. */
+export function needsForce(losses: readonly string[]): CopysetError {
+  const message = `${losses.join(' ')} Nothing has changed. To accept this, add --force`;
+  return new CopysetError('precondition_failed', message, { details: { losses } });
+}

@@ -68,7 +68,11 @@ function otherWriters({ writers = [], self }: BucketSites): string[] {
 export function requireHome(bucket: BucketRecord): void {
   const { name, sites } = bucket;
   if (sites === undefined) return;
-  const { home, self, hold } = sites;
+  const { home, self, hold, dropped } = sites;
+  if (dropped !== undefined) {
+    const problem = `Bucket ${name} is read-only in site ${self}, because its other sites go on without this copy`;
+    throw new CopysetError('site.not_home', `${problem}. Use site ${dropped.home}, or see \`copyset status\``);
+  }
   if (home === self && hold === undefined) return;
   const problem = hold === undefined ? `is a replica here; change it in its home site ${home}` : holds[hold];
   throw new CopysetError('site.not_home', `Bucket ${name} ${problem}`, { details: { home } });
@@ -77,7 +81,7 @@ export function requireHome(bucket: BucketRecord): void {
 const holds = {
   moving: 'is moving to another site; try again',
   'taking-over': 'is failing over to this site; try again',
-  restored: 'was restored from an old copy in this site, and accepts no writes; `copyset status` says what to do',
+  restored: 'was restored from an old copy in this site, and serves no requests; `copyset status` says what to do',
 };
 
 /** Works like `requireHome`, for an ordinary write. Every writer of a multi-primary bucket may make those. */
@@ -129,5 +133,5 @@ export async function readLinkReports(
 
 /** Whether this site's copy of the bucket may lack versions, because it is being scanned or must rejoin. */
 export function mayLackVersions({ sites }: BucketRecord): boolean {
-  return sites?.isIncomplete === true || sites?.hold === 'restored' || sites?.droppedAt !== undefined;
+  return sites?.isIncomplete === true || sites?.hold === 'restored';
 }

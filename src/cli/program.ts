@@ -23,7 +23,7 @@ import { doctor } from './commands/doctor.ts';
 import { edgeCommands } from './commands/edges.ts';
 import { encryptionCommands } from './commands/encryption.ts';
 import { exportCommand } from './commands/export.ts';
-import { failover } from './commands/failover.ts';
+import { failoverCommands } from './commands/failover.ts';
 import { hubCommands } from './commands/hub.ts';
 import { importCommand } from './commands/import.ts';
 import { keyCommands } from './commands/keys.ts';
@@ -76,7 +76,7 @@ export const commands: readonly Command[] = [
   ...edgeCommands,
   conflicts,
   undo,
-  failover,
+  ...failoverCommands,
   unreplicated,
   ...objectCommands,
   scrub,

@@ -1,51 +1,84 @@
 /**
- * The texts of a failover, for the command line and the console. They are read at night, so they say what is lost and
- * what to type next. A text begins with its conclusion, and the details follow in indented lines.
+ * The texts of a failover and a failback, for the command line and the console. They are read at night, so they say
+ * what is lost and what to type next. A text begins with its conclusion, and the details follow in indented lines.
  */
-import type { GroupTakeOver } from '../admin/group-service.ts';
-import type { TakeOver } from '../admin/replication-status.ts';
+import type { FailoverStep } from '../admin/failover-service.ts';
+import type { RejoinReport, TakeOver } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 import { printTime } from './describe-links.ts';
 import { printBytes, printDuration } from './print.ts';
 
-/** `refused` means that the change needs `--force`. Like `previewed`, it has changed nothing. */
-type Result = { readonly result: 'done' | 'previewed' | 'refused' };
-type Failure = { readonly result: 'failed'; readonly error: { readonly code: string; readonly message: string } };
+/** Describes a step of the plan with what it may lose, or a step that has ended with its result. */
+export function describeStep(step: FailoverStep, nowMs: number): string {
+  const [conclusion, ...details] = linesOf(step, nowMs);
+  return `${subjectOf(step)}: ${conclusion}\n${details.map((line) => `  ${line}\n`).join('')}`;
+}
 
-export type BucketOutcome = (Result & TakeOver) | (Failure & { readonly bucket: string });
-export type GroupOutcome = (Result & GroupTakeOver) | Failure;
+function subjectOf({ what, name }: FailoverStep): string {
+  if (what === 'group') return "The group's home, which manages sites and access keys";
+  return what === 'target' ? `Target ${name}` : what === 'edge' ? `Edge ${name}` : `s3://${name}`;
+}
 
-export function describeBucket(outcome: BucketOutcome, nowMs: number): string {
-  const name = `s3://${outcome.bucket}`;
-  if (outcome.result === 'failed') return `${name}: FAILED: ${outcome.error.message}\n`;
-  const { result, kind, from, to } = outcome;
-  if (kind === 'none') return `${name}: site ${to} is the home already.\n`;
-  if (kind === 'planned') {
-    return result === 'done'
-      ? `${name}: the home has moved from site ${from} to ${to}. No write was lost.\n`
-      : `${name}: site ${from} answers, so the home would move to site ${to} without losing a write.\n`;
+function linesOf(step: FailoverStep, nowMs: number): string[] {
+  const { what, from, to, kind, result, takeOver } = step;
+  const isDone = result === 'done';
+  if (result === 'failed') return [`FAILED: ${step.error?.message}`];
+  if (result === 'skipped') return ['stays as it is.', step.reason ?? ''];
+  if (what === 'rejoin') return step.rejoin === undefined ? plannedRejoin(step) : describeRejoin(step.rejoin, from);
+  if (what === 'standby')
+    return isDone
+      ? [`writes no longer wait for site ${from}.`]
+      : [
+          `writes stop waiting for the standby, site ${from}, until it is back.`,
+          `Until then, acknowledged writes can be lost with site ${to}.`,
+        ];
+  if (kind === 'none') return [`stays in site ${to}.`];
+  if (isDone) {
+    const how = kind === 'forced' ? ', by force.' : what === 'bucket' ? '. No write was lost.' : '.';
+    return [`has moved from site ${from} to ${to}${how}`];
   }
+  if (kind === 'planned') return [`moves from site ${from} to ${to}. Nothing is lost.`];
   const cause = from === to ? 'this site was restored from an old copy' : `site ${from} cannot hand it over`;
-  const head = result === 'done' ? `site ${to} is the home now, by force` : `${cause}, so a failover must be forced`;
-  const lines = [...describeLoss(outcome, nowMs), ...describeOthers(outcome)];
-  return `${name}: ${head}.\n${lines.map((line) => `  ${line}\n`).join('')}`;
+  const details = takeOver === undefined ? [] : [...describeLoss(takeOver, nowMs), ...describeOthers(takeOver)];
+  return [`${cause}, so site ${to} takes it by force.`, ...details];
+}
+
+function plannedRejoin({ from }: FailoverStep): string[] {
+  return [
+    `this site's copy becomes equal to that in site ${from}.`,
+    'Writes and deletes that only this site has are set aside. Its changes of tags and settings are undone.',
+  ];
+}
+
+function describeRejoin({ setAside, undoneDeletes, changedSettings }: RejoinReport, home: string): string[] {
+  const lines = [
+    `this site's copy is equal to that in site ${home}.`,
+    setAside > 0 && `Set aside: ${counted(setAside, 'write')}.`,
+    undoneDeletes > 0 &&
+      `Brought back: ${counted(undoneDeletes, 'version')} that only this site had deleted or replaced.`,
+    changedSettings.length > 0 && `Replaced settings: ${changedSettings.join(', ')}.`,
+  ];
+  return lines.filter((line) => line !== false);
 }
 
 function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   const { from, to, via, isLossless, watermarkMs, lastContactMs, pendingChanges, pendingBytes } = takeOver;
-  if (isLossless)
+  const at = (ms: number) => `${printTime(ms, nowMs)} (${printDuration(nowMs - ms)} ago)`;
+  if (isLossless) {
+    const contact = lastContactMs === undefined ? '' : ` at ${at(lastContactMs)}`;
     return [
-      `No acknowledged write is lost, because site ${via ?? to} is the standby and was ready.`,
-      `Writes may still be lost if an operator in site ${from} removed the standby while it was unreachable.`,
+      `Site ${via ?? to} was the ready standby at its last contact with site ${from}${contact}.`,
+      `So it has every acknowledged write, unless it was restored from an old copy, or site ${from} has gone on ` +
+        'without it.',
     ];
+  }
   if (from === to)
     return ['The writes that this copy lacks are lost. The other sites set them aside when they rejoin.'];
-  const at = (ms: number) => `${printTime(ms, nowMs)} (${printDuration(nowMs - ms)} ago)`;
   const pending =
     pendingChanges === 0 ? 'nothing' : `${counted(pendingChanges, 'change')} (${printBytes(pendingBytes)})`;
   return [
     watermarkMs === undefined
-      ? `Safe: nothing for sure, because site ${via ?? to} has never had a complete copy.`
+      ? `Safe: nothing for sure, because site ${via ?? to} has no watermark from site ${from}.`
       : `Safe: everything that site ${from} acknowledged before ${at(watermarkMs)}.`,
     ...(lastContactMs === undefined
       ? []
@@ -61,57 +94,42 @@ function describeOthers({ via, to, silentSites }: TakeOver): string[] {
   ];
 }
 
-export function describeGroup(outcome: GroupOutcome): string {
-  const name = "The group's home, which manages sites and access keys";
-  if (outcome.result === 'failed') return `${name}: FAILED: ${outcome.error.message}\n`;
-  const { result, kind, from, to } = outcome;
-  if (kind === 'none') return `${name}, is site ${to} already.\n`;
-  const move = `${name}, ${result === 'done' ? 'has moved' : 'would move'} from site ${from} to ${to}`;
-  if (kind === 'planned') return `${move}.\n`;
-  return `${move} by force.\n  Check \`copyset key ls\` afterwards: the last changes of access keys may be missing.\n`;
+/** Returns the risks of a plan that no single step shows. The list is empty unless a step is forced. */
+export function describeRisks(plan: readonly FailoverStep[]): string[] {
+  const from = plan.find(({ kind, result }) => kind === 'forced' && result !== 'skipped' && result !== 'failed')?.from;
+  if (from === undefined) return [];
+  return [
+    `If site ${from} is only cut off, it goes on acknowledging writes that will not be in the buckets. Keep clients ` +
+      'away from it.',
+    'An access key or an edge that was revoked just before the outage may still be active. Check `copyset key ls` ' +
+      'and `copyset edge ls`.',
+    'A lock may be granted again early, while its previous holder still runs. Writes with the old token are refused.',
+  ];
 }
 
-type Context = {
-  readonly group: GroupOutcome | undefined;
-  /** The command line without `--dry-run` and `--force`. */
-  readonly command: string;
-  readonly fromSite: string | undefined;
-};
+/** The words of the command without `--dry-run` and `--force`, and the flags that name the store. */
+export type CommandLine = { readonly words: readonly string[]; readonly storeFlags: readonly string[] };
 
-/** Returns the paragraphs that follow the reports of all buckets. */
-export function nextSteps(buckets: readonly BucketOutcome[], { group, command, fromSite }: Context): string {
-  const all = group === undefined ? buckets : [...buckets, group];
-  const changes = all.flatMap((each) => (each.result === 'failed' || each.kind === 'none' ? [] : [each]));
-  const open = changes.filter(({ result }) => result !== 'done');
-  const needsForce = open.some(({ kind }) => kind === 'forced');
-  const forced = buckets.flatMap((each) => (each.result === 'done' && each.kind === 'forced' ? [each] : []));
-  const failures = all.filter(({ result }) => result === 'failed').length;
-  const unchanged = open.length === changes.length ? 'Nothing has changed.' : 'Only the planned moves were made.';
+/** Returns the paragraphs that follow the steps. */
+export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }: CommandLine): string[] {
+  const command = ['copyset', ...words, ...storeFlags].join(' ');
+  const open = steps.filter(({ result, kind }) => (result === 'previewed' || result === 'refused') && kind !== 'none');
+  const forced = steps.find(({ what, kind, result }) => what === 'bucket' && kind === 'forced' && result === 'done');
+  const failures = steps.filter(({ result }) => result === 'failed').length;
   const paragraphs = [
-    fromSite !== undefined && describeScope(fromSite, buckets.length),
-    needsForce && 'If the home is only overloaded, try again first.',
-    needsForce && `${unchanged} To accept this, keep clients away from the old home, and run:\n\n  ${command} --force`,
-    open.length > 0 && !needsForce && `${unchanged} To move the home, run:\n\n  ${command}`,
-    forced.length > 0 && describeReturn(forced),
+    open.length > 0 &&
+      (open.some(({ kind }) => kind === 'forced')
+        ? `Nothing has changed. To accept this, run:\n\n  ${command} --force`
+        : `Nothing has changed. To carry this out, run:\n\n  ${command}`),
+    forced !== undefined && describeReturn(forced),
+    steps.some(({ rejoin }) => rejoin !== undefined && rejoin.setAside + rejoin.undoneDeletes > 0) &&
+      `To see what was set aside, run:\n\n  ${['copyset unreplicated', ...storeFlags].join(' ')}`,
     failures > 0 && `${counted(failures, 'step has', 'steps have')} failed. It is safe to run the command again.`,
   ];
-  return paragraphs.map((paragraph) => (paragraph === false ? '' : `\n${paragraph}\n`)).join('');
+  return paragraphs.filter((paragraph) => paragraph !== false);
 }
 
-/** A site knows nothing about the buckets of which it has no copy. */
-function describeScope(site: string, count: number): string {
-  const found = count === 0 ? `This site has no bucket whose home is site ${site}. ` : '';
-  return `${found}If site ${site} has buckets without a copy here, run the command in the sites that have them.`;
-}
-
-function describeReturn(forced: readonly TakeOver[]): string {
-  const [{ bucket, from, to }] = forced as [TakeOver];
-  const name = forced.length === 1 ? bucket : 'BUCKET';
-  const rejoin = `  copyset bucket rejoin ${name}    # moves what only that site has to s3://${name}.unreplicated`;
-  if (from === to) return `Run \`copyset status\` in each other site. If it says that a link has stopped:\n\n${rejoin}`;
-  return (
-    `Send the clients to site ${to} now. When site ${from} is back, it overwrites nothing.\n` +
-    `Run \`copyset status\` there. If it says that a link has stopped, run there:\n\n${rejoin}\n\n` +
-    `To make site ${from} the home again, run \`copyset failover ${name}\` there.`
-  );
+function describeReturn({ from, to }: FailoverStep): string {
+  if (from === to) return 'Run `copyset status` in each other site. It says whether that site must rejoin.';
+  return `Send the clients of site ${from} to site ${to} now. When it is back, run \`copyset failback\` there.`;
 }

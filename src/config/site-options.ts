@@ -31,15 +31,16 @@ export const siteOptions = {
   fromSite: {
     ...optional(
       { ...nodeName, form: 'SITE' },
-      "take over all buckets of this site, and the group's home if it has that",
+      "take over from this site: its buckets, its targets and edges, and the group's home",
     ),
     flag: 'from',
   },
   forceFailover: {
-    ...option(switchValue, false, 'fail over although the home cannot hand over; --dry-run says what is lost'),
+    ...option(switchValue, false, 'accept the losses that the plan shows'),
     flag: 'force',
   },
-  stop: option(switchValue, false, 'end the replication; every site keeps its copy as an independent bucket'),
+  stay: option(switchValue, false, 'only rejoin; the other sites keep what they have taken over'),
+  stop: option(switchValue, false, "end the replication, and make this site's copy an independent bucket"),
   verifiedBucket: { ...optional(anyText('BUCKET'), 'verify only this bucket'), flag: 'bucket' },
   repair: option(switchValue, false, 'fix the differences; what only a replica has moves to BUCKET.unreplicated'),
   siteVerifyPeriodMs: option(

@@ -4,7 +4,7 @@ import type { EdgeService, StatusAtEdge } from '../admin/edge-service.ts';
 import { type Issue, issue, messagesOf } from '../admin/issues.ts';
 import { present } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { settlesWithin } from '../base/clock.ts';
+import { deadline, settlesWithin } from '../base/clock.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import type { Disk } from '../disk/disk.ts';
@@ -83,9 +83,15 @@ export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions
   };
 }
 
+const catchUpMs = 10_000;
+
 function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOptions): Forward {
-  const catchUp = (bucket: string, call: CallOptions = {}) => view.catchUp({ ...call, bucket });
-  const forward = forwardToHomes({ ...options, peers: upstream.peers, catchUp, flush: async () => undefined });
+  const awaitForwarded = async ({ bucket }: { readonly bucket: string }, call: CallOptions = {}) => {
+    using limit = deadline(options.clock, catchUpMs, 'catching up with the upstream', call);
+    // The write is durable at the upstream, so the client must learn that it has succeeded even if the view stays old.
+    await view.catchUp({ signal: limit.signal, bucket }).catch(throwIfBug);
+  };
+  const forward = forwardToHomes({ peers: upstream.peers, awaitForwarded, flush: async () => undefined });
   return async (...request) => {
     upstream.throwIfDown();
     return await forward(...request);

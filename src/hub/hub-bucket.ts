@@ -35,6 +35,8 @@ type Parts = {
   readonly documents: DocumentCache;
   /** The sender's share of the memory for documents that are being parsed. */
   readonly memory?: BodyMemory;
+  /** Collects the keys of the repositories' documents that the request reads or writes. */
+  readonly repositoryKeys?: Set<string> | undefined;
 };
 
 /** A repository's document is rarely larger. Up to this size, it is read before any permission is checked. */
@@ -63,6 +65,7 @@ export class HubBucket {
   /** Calls `beforeLarge` before it reads more than a few KiB. That function rejects to prevent the read. */
   async readRepository(place: RepositoryPlace, beforeLarge?: () => Promise<void>): Promise<Repository | undefined> {
     const key = repositoryKey(place);
+    this.#parts.repositoryKeys?.add(key);
     const reader = await orMissing(this.store.get(this.name, key, this.options));
     if (reader === undefined) return undefined;
     const { type, id, isPrivate } = place;
@@ -84,6 +87,7 @@ export class HubBucket {
    */
   async writeRepository(place: RepositoryPlace & { readonly etag?: string }, document: RepositoryDocument) {
     const condition = place.etag === undefined ? ({ ifNoneMatch: '*' } as const) : { ifMatch: [place.etag] };
+    this.#parts.repositoryKeys?.add(repositoryKey(place));
     try {
       await this.#writeJson(repositoryKey(place), document, maxRepositoryBytes, condition);
       return true;

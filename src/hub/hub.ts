@@ -54,8 +54,14 @@ export class Hub implements HubApi {
   }
 
   async serve(request: SideCall): Promise<Reply> {
+    const repositoryKeys = new Set<string>();
+    const reply = await this.#serveOrFail(request, repositoryKeys);
+    return request.head.forwarded === undefined ? reply : { ...reply, changedKeys: [...repositoryKeys] };
+  }
+
+  async #serveOrFail(request: SideCall, repositoryKeys: Set<string>): Promise<Reply> {
     try {
-      return await this.#serve(request);
+      return await this.#serve(request, repositoryKeys);
     } catch (thrown) {
       const error = toCopysetError(thrown);
       if (this.#options.edge !== undefined && isForUpstream(error)) throw needsUpstream();
@@ -64,7 +70,7 @@ export class Hub implements HubApi {
     }
   }
 
-  async #serve(request: SideCall): Promise<Reply> {
+  async #serve(request: SideCall, repositoryKeys: Set<string>): Promise<Reply> {
     const { head, client, signal, outcome, stopCountingAsLoad } = request;
     const source = Object.assign(joinTinyPieces(request.source), { grant: request.source.grant?.bind(request.source) });
     const { method, headers } = head;
@@ -83,6 +89,8 @@ export class Hub implements HubApi {
     const origin = { ...sender, operation: route.name, requestId: request.requestId };
     const facts = { bucket: name, holder, encryption: sites.encryption, nowMs: clock.wallMs(), accountId: accountId() };
     const permissions = new Permissions(request, { ...facts, authorizer: this.#api.authorizer });
+    const parsing = this.#memory.parsing.forRequester(requester);
+    const changed = route.isWrite ? repositoryKeys : undefined;
     using held = new DisposableStack();
     try {
       const call: HubCall = {
@@ -101,7 +109,7 @@ export class Hub implements HubApi {
         memory: this.#memory.fileLists.forRequester(requester),
         endpoint: endpointOf(request, name),
         bucket: new HubBucket(
-          { store, name, documents: this.#documents, memory: this.#memory.parsing.forRequester(requester) },
+          { store, name, documents: this.#documents, memory: parsing, repositoryKeys: changed },
           { signal, requester, origin },
         ),
       };
@@ -111,7 +119,9 @@ export class Hub implements HubApi {
     } catch (error) {
       // The client is told that the repository does not exist, but the audit log must show the refusal.
       if (permissions.lastRefusal && isHubError(error, 'RepoNotFound')) outcome.error = permissions.lastRefusal();
-      throw error;
+      // This replica's copy of the repository is outdated. A request without a body can still be forwarded.
+      const isOutdated = isCopysetError(error, 'site.not_home') && error.details.home !== undefined;
+      return await ((isOutdated && method !== 'POST' ? forwardToHome() : undefined) ?? Promise.reject(error));
     }
   }
 

@@ -112,7 +112,7 @@ export class LifecyclePasses {
   }
 
   #isReady(bucket: BucketRecord): boolean {
-    if (bucket.restore !== undefined || bucket.sites?.hold !== undefined) return false;
+    if (bucket.restore !== undefined || (bucket.sites?.hold ?? bucket.sites?.dropped) !== undefined) return false;
     return !isReplicated(bucket) || this.#options.context.clock.monotonicMs() - this.#startedMs >= settleMs;
   }
 

@@ -33,6 +33,8 @@ export type ForwardOptions = CallOptions & {
   readonly key?: string | undefined;
   /** If the home may have changed this bucket, the reply waits until this site has the change. */
   readonly changes?: string | undefined;
+  /** The object in that bucket that the request names in its path or form. */
+  readonly changedKey?: string | undefined;
   /** With `on request`, the body is read only when the home asks for it. The default is `none`. */
   readonly body?: 'none' | 'at once' | 'on request' | undefined;
 };
@@ -40,6 +42,8 @@ export type ForwardOptions = CallOptions & {
 export type ForwardedReply = {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
+  /** The objects that the request has changed or judged, if only its body names them. */
+  readonly changedKeys?: readonly string[] | undefined;
   /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
   readonly body: AsyncIterable<Piece>;
 };

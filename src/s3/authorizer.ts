@@ -255,8 +255,8 @@ export class Authorizer {
   }
 }
 
-function bucketsOf({ bucket = '' }: Resource, permissions: readonly Permission[]) {
-  return { bucket, sources: permissions.flatMap(({ resource }) => resource?.bucket ?? []) };
+function bucketsOf({ bucket = '', key }: Resource, permissions: readonly Permission[]) {
+  return { bucket, key, sources: permissions.flatMap(({ resource }) => resource?.bucket ?? []) };
 }
 
 function withoutSignature(request: SignedRequest): SignedRequest {

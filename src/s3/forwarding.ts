@@ -34,6 +34,8 @@ export type Destination = {
   readonly isUpstream?: boolean | undefined;
   /** The bucket that the request may change visibly. */
   readonly changes: string | undefined;
+  /** The object that the request may change, unless only its body names it. */
+  readonly changedKey?: string | undefined;
 };
 
 type Request = {
@@ -41,6 +43,7 @@ type Request = {
   readonly head: RequestHead;
   readonly query: ReadonlyMap<string, string>;
   readonly bucket: string;
+  readonly key: string | undefined;
   /** The other buckets that the request reads, which is the source of a copy. */
   readonly sources: readonly string[];
   readonly policies: Policies;
@@ -91,7 +94,14 @@ export function chooseDestination(request: Request): Destination | undefined {
   // A grant counts as a change, so that the new holder of a lock reads here what the one before has written.
   const isInvisible =
     isRead(operation) || uploadOperations.has(operation.name) || operation.name === 'RenewCopysetLock';
-  return { site, isHome, changes: isInvisible ? undefined : bucket };
+  if (isInvisible) return { site, isHome, changes: undefined };
+  // The name of a lock is no object.
+  return {
+    site,
+    isHome,
+    changes: bucket,
+    changedKey: operation.name.endsWith('CopysetLock') ? undefined : request.key,
+  };
 }
 
 /** A request from an edge counts as that of a client, so it may be forwarded to the home. */
@@ -176,7 +186,7 @@ const smallBodyBytes = 256 * KiB;
 
 /** Resolves with the other site's reply. Rejects with a message that names the site if there is no reply. */
 export async function forward(store: ObjectStore, head: RequestHead, sending: Sending): Promise<Reply> {
-  const { isHome, isUpstream, changes, key, signal, source, ...origin } = sending;
+  const { isHome, isUpstream, changes, changedKey, key, signal, source, ...origin } = sending;
   const request = { ...origin, method: head.method, target: head.target, headers: head.headers.raw() };
   try {
     if (store.forward === undefined) throw new CopysetError('site.unreachable', 'This site is in no group');
@@ -184,7 +194,8 @@ export async function forward(store: ObjectStore, head: RequestHead, sending: Se
     // A stranger's request must not occupy the link while the other site waits for what its decision needs.
     const readsAhead = !key && (when === 'at once' || (when === 'on request' && hasFormBody(head)));
     const sent = readsAhead ? await readAhead(source, maxFieldBytes) : source;
-    const { status, headers, body } = await store.forward(request, sent, { changes, key, signal, body: when });
+    const options = { changes, changedKey, key, signal, body: when };
+    const { status, headers, body } = await store.forward(request, sent, options);
     // A site that runs version 0.2.0 or older may send metadata whose name is not valid.
     const valid = Object.entries(headers).filter(([name, value]) => isHeaderName(name) && isHeaderValue(value));
     return { status, headers: Object.fromEntries(valid), body: { kind: 'stream', buffers: body } };

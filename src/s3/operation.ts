@@ -146,6 +146,8 @@ export type Reply = {
   readonly body: ReplyBody;
   /** The result for each object, if the request names its objects in the body. The audit log records these results. */
   readonly objects?: readonly ObjectResult[];
+  /** See `ForwardedReply.changedKeys`. */
+  readonly changedKeys?: readonly string[] | undefined;
   /** If the request has failed after it changed some objects, the client gets this error instead of the reply. */
   readonly failure?: CopysetError | undefined;
 };

@@ -55,8 +55,8 @@ import { hubBucketsOf } from './hub-buckets.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 import { meteredKv, volumeMeter } from './monitoring/metered.ts';
 import { type Monitoring, startMonitoring, watchVolumes } from './monitoring/monitoring.ts';
-import { writeProblem } from './monitoring/serve-observability.ts';
 import { storeMetrics } from './monitoring/status-metrics.ts';
+import { reportReadiness } from './report-readiness.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from './running-server.ts';
 import { serveAdmin } from './serve-admin.ts';
 import { serveS3, storeOf } from './serve-s3.ts';
@@ -158,7 +158,7 @@ async function startInto(
   });
   const admin = await serveAdmin(stack, service, host);
   monitoring.show(service);
-  reportReadiness(opened, s3, () => writeProblem(started.storage, writeQuorum));
+  reportReadiness({ ...parts, sites, s3, writeQuorum });
   return {
     endpoint,
     node: site?.name,
@@ -179,20 +179,6 @@ async function startInto(
       await stack.disposeAsync();
     },
   };
-}
-
-type Problem = () => string | undefined;
-
-function reportReadiness(
-  { monitoring, site, catalog }: Opened,
-  s3: { readonly problem: Problem },
-  ofWrites: Problem,
-): void {
-  const canWrite = () => ofWrites() === undefined;
-  monitoring.readiness.serve(
-    () => [s3.problem(), site?.problem?.message, site?.clockProblem?.message, site?.isolation(canWrite)],
-    () => [catalog.readOnlyReason(), ofWrites()],
-  );
 }
 
 function reachableVolumes({ registry }: Storage, site: Site | undefined): RunningServer['volumes'] {

@@ -5,19 +5,18 @@
  * 1. The replica sends the head of the request. The body follows at once, or when the home asks for it.
  * 2. While the home works, it sends a byte every few seconds, so that a long upload does not look like a stall.
  * 3. The home sends the head of its reply, and then the body.
- * 4. If the request may have changed the bucket, the replica catches up before it completes its own reply. The client
- *    then reads its write at the replica.
+ * 4. If the request may have changed the bucket, the replica makes sure that its clients will see the result
+ *    (unseen-writes.ts). Only then does it complete its own reply.
  */
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import { shareOf } from '../base/async/fair-shares.ts';
 import { concatBytes } from '../base/bytes.ts';
-import { type Clock, deadline, settlesWithin } from '../base/clock.ts';
+import { type Clock, settlesWithin } from '../base/clock.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { flagField, listField, textField, textMapField, uintField } from '../catalog/codec/fields.ts';
-import { defineRecord, required } from '../catalog/codec/record.ts';
+import { defineRecord, optional, required } from '../catalog/codec/record.ts';
 import type { Forward, ForwardedReply, ForwardOptions } from '../object/forwarded-request.ts';
 import type { PooledBuffer } from '../object/store.ts';
-import type { Log } from '../observe/log.ts';
 import { decodeMessage, maxMessageBytes, type PeerMethod, type Peers } from './peers.ts';
 import type { Replication } from './replication.ts';
 
@@ -36,6 +35,7 @@ const requestCodec = defineRecord('forwarded request', 1, {
 const replyCodec = defineRecord('forwarded reply', 1, {
   status: required(1, uintField),
   headers: required(2, textMapField),
+  changedKeys: optional(3, listField(textField)),
 });
 
 /** The bytes that precede the reply. `reply` is followed by the length of the head in four bytes, and the head. */
@@ -45,16 +45,13 @@ const headOffset = 5;
 const workingEveryMs = 5000;
 /** The home confirms a call at once. Without that confirmation, the client soon learns that the home is unreachable. */
 const reachMs = 5000;
-const catchUpMs = 10_000;
 /** The number of requests that one process forwards at a time. One key or address can use only half of them. */
 const maxRequests = 1024;
 
 export type ForwarderOptions = {
   readonly peers: Peers;
-  readonly catchUp: Replication['catchUp'];
+  readonly awaitForwarded: Replication['awaitForwarded'];
   readonly flush: Replication['flush'];
-  readonly clock: Clock;
-  readonly log: Log;
 };
 
 /** Creates the replica's end. It rejects with `busy` if too many requests are being forwarded. */
@@ -78,14 +75,15 @@ export function forwardToHomes(parts: ForwarderOptions): Forward {
     });
     const answer = stream[Symbol.asyncIterator]();
     held.defer(() => void answer.return?.());
-    const { status, headers, rest } = await readHead(answer, site, wanted.resolve);
+    const { rest, ...head } = await readHead(answer, site, wanted.resolve);
+    const { status, headers } = head;
     // A slow operation begins its reply before it has ended. Such a reply has no length.
     const isLate = status === 200 && headers['content-length'] === undefined;
-    if (!isLate) await catchUp(parts, { site, status }, options);
+    if (!isLate) await awaitResult(parts, { ...head, site }, options);
     const pieces = async function* () {
       yield rest;
       yield* { [Symbol.asyncIterator]: () => answer };
-      if (isLate) await catchUp(parts, { site, status }, options);
+      if (isLate) await awaitResult(parts, { ...head, site }, options);
     };
     return { status, headers, body: replyBody(pieces(), held.move()) };
   };
@@ -124,21 +122,15 @@ async function readHead(answer: AsyncIterator<Uint8Array>, site: string, onWante
   throw new CopysetError('site.refused', `Site ${site} sent no valid reply to a forwarded request`);
 }
 
-/** A client that has lost a race (409 or 412) will read the winner's write next, so those replies wait as well. */
-async function catchUp(
-  parts: ForwarderOptions,
-  { site, status }: { readonly site: string; readonly status: number },
-  { changes, signal }: ForwardOptions,
-): Promise<void> {
-  if (changes === undefined || (status >= 400 && status !== 409 && status !== 412)) return;
-  using limit = deadline(parts.clock, catchUpMs, 'catching up with the home', { signal });
-  try {
-    await parts.catchUp(changes, { site, signal: limit.signal });
-  } catch (error) {
-    throwIfBug(error);
-    // The write is durable at the home, so the client must learn that it has succeeded.
-    parts.log.debug('A forwarded write is acknowledged before it is visible here', { bucket: changes, error });
-  }
+type Answer = Pick<ForwardedReply, 'status' | 'changedKeys'> & { readonly site: string };
+
+/** A failed condition also tells the client the state of the object, and the client usually reads that next. */
+async function awaitResult(parts: ForwarderOptions, answer: Answer, options: ForwardOptions): Promise<void> {
+  const { site, status, changedKeys = [] } = answer;
+  const { changes: bucket, changedKey, signal } = options;
+  const isDecided = status < 400 || status === 409 || status === 412 || (status === 404 && changedKey !== undefined);
+  if (bucket === undefined || !isDecided) return;
+  await parts.awaitForwarded({ bucket, site, keys: changedKey === undefined ? changedKeys : [changedKey] }, { signal });
 }
 
 /** Releases `held` when the iteration ends. A generator could not do that if it is ended before its first piece. */
@@ -217,8 +209,8 @@ async function* marksUntil(work: Promise<unknown>, clock: Clock, { signal }: Cal
   while (!(await settlesWithin(work, workingEveryMs, { clock, signal }))) yield Uint8Array.of(marks.working);
 }
 
-async function* encodeReply({ status, headers, body }: ForwardedReply): AsyncGenerator<Uint8Array> {
-  const head = concatBytes(new Uint8Array(headOffset).fill(marks.reply), replyCodec.encode({ status, headers }));
+async function* encodeReply({ body, ...fields }: ForwardedReply): AsyncGenerator<Uint8Array> {
+  const head = concatBytes(new Uint8Array(headOffset).fill(marks.reply), replyCodec.encode(fields));
   new DataView(head.buffer, head.byteOffset).setUint32(1, head.byteLength - headOffset);
   yield head;
   yield* bytesOf(body);

@@ -1,7 +1,10 @@
 /**
  * Wraps the object store, so that requests to a replicated bucket wait for other sites where its roles demand that.
  *
- * - Before a write, a site that has just started hears from the other sites, and a move of the home ends.
+ * - A site that has just started first hears from the other sites, because it may have been replaced or restored.
+ * - A write waits while the home moves.
+ * - No request is served from a copy that is known to be wrong: one that was restored, is being scanned, or lacks a
+ *   write that this site has forwarded (unseen-writes.ts).
  * - After a write, the standby confirms it. That includes a write that has changed nothing or has failed its condition,
  *   because its answer reveals a state that the standby may lack.
  * - With `readsLatest`, a replica catches up before a read, and a home has the standby confirm after it.
@@ -12,10 +15,18 @@ import { deadline } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import type { BucketChangeOptions } from '../base/notifications.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../catalog/records/bucket.ts';
-import { isReplicated, isWriter, type ReplicatedBucket, requireWriter, sourcesOf } from '../catalog/replicated.ts';
+import {
+  isReplica,
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  requireHome,
+  sourcesOf,
+} from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
+import { findUnseenWrite, type Keys } from '../catalog/unseen-writes.ts';
 import { bucketInfo } from '../object/info.ts';
-import type { BucketChange, BucketInfo, ObjectStore, WriteOptions } from '../object/store.ts';
+import type { BucketChange, BucketInfo, ObjectPath, ObjectStore, WriteOptions } from '../object/store.ts';
 import type { CatchUp } from './catch-up.ts';
 import { hasKeptHistory } from './core/roles.ts';
 import { enableObjectLock } from './enable-object-lock.ts';
@@ -33,29 +44,35 @@ export type GuardParts = SiteParts & {
 
 const maxHoldMs = 5_000;
 const holdPollMs = 20;
+const unseenPollMs = 100;
 const maxWriteDelayMs = 2_000;
 
 export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
   // The buckets of a site that is in no group are not read an additional time before each request.
-  const read = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
-    parts.exchange.isAlone ? work() : guardRead(parts, bucket, work, { signal });
-  const write = <T>(bucket: string, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
-    guardWrite(parts, { bucket, decides: condition !== undefined }, work, { signal });
+  const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
+    parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
+  const write = <T>(target: ObjectPath, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
+    guardWrite(parts, { ...target, decides: condition !== undefined }, work, { signal });
   const decide = <T>(bucket: string, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     guardWrite(parts, { bucket, decides: true }, work, { signal });
+  const below = (bucket: string, prefix: string) => ({ bucket, key: prefix, isPrefix: true });
+  const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
   return {
     ...store,
-    get: (bucket, key, options) => read(bucket, options, () => store.get(bucket, key, options)),
-    head: (bucket, key, options) => read(bucket, options, () => store.head(bucket, key, options)),
-    list: (bucket, query, options) => read(bucket, options, () => store.list(bucket, query, options)),
-    listVersions: (bucket, query, options) => read(bucket, options, () => store.listVersions(bucket, query, options)),
-    copyPart: (from, to, options) => read(from.bucket, options, () => store.copyPart(from, to, options)),
+    get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
+    head: (bucket, key, options) => read({ bucket, key }, options, () => store.head(bucket, key, options)),
+    list: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.list(bucket, query, options)),
+    listVersions: (bucket, query, options) =>
+      read(below(bucket, query.prefix), options, () => store.listVersions(bucket, query, options)),
+    copyPart: (from, to, options) => read(source(from), options, () => store.copyPart(from, to, options)),
     copy: (from, to, options) =>
-      read(from.bucket, options, () => write(to.bucket, options, () => store.copy(from, to, options))),
-    put: (bucket, key, object, options) => write(bucket, options, () => store.put(bucket, key, object, options)),
-    delete: (bucket, key, options) => write(bucket, options, () => store.delete(bucket, key, options)),
+      read(source(from), options, () => write(to, options, () => store.copy(from, to, options))),
+    put: (bucket, key, object, options) =>
+      write({ bucket, key }, options, () => store.put(bucket, key, object, options)),
+    delete: (bucket, key, options) => write({ bucket, key }, options, () => store.delete(bucket, key, options)),
     completeUpload: (upload, completion, options) =>
-      write(upload.bucket, options, () => store.completeUpload(upload, completion, options)),
+      write(upload, options, () => store.completeUpload(upload, completion, options)),
     createUpload: async (bucket, key, options) => {
       await admit(parts, { bucket, decides: options.fence !== undefined }, { signal: options.signal });
       return await store.createUpload(bucket, key, options);
@@ -92,13 +109,17 @@ async function findReplicated({ context }: SiteParts, name: string, options: Cal
   return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
 }
 
-async function guardRead<T>(parts: GuardParts, name: string, work: () => Promise<T>, options: CallOptions) {
-  const found = await findReplicated(parts, name, options);
+/** The source of a copy cannot be read at the home instead, because the copy may go to another bucket. */
+type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
+
+async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
+  const { bucket: name } = read;
+  const found = await admitRead(parts, read, options);
   if (found?.sites.readsLatest !== true) return await work();
   await parts.exchange.waitForSites(found, { needsAnswers: false }, options);
   const catchUp = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return undefined;
-    if (bucket.sites.isIncomplete === true || bucket.sites.hold === 'restored') requireWriter(bucket);
+    requireTrustedCopy(bucket);
     await parts.catchUp.withSources(bucket, options);
     return bucket;
   };
@@ -106,7 +127,42 @@ async function guardRead<T>(parts: GuardParts, name: string, work: () => Promise
   return await settled(parts, { name, before }, work, options);
 }
 
-type Write = { readonly bucket: string; readonly decides: boolean };
+/** Resolves with the bucket if it is replicated. Rejects unless this site's copy may answer the read. */
+async function admitRead(parts: GuardParts, read: Read, options: CallOptions) {
+  let bucket = await findReplicated(parts, read.bucket, options);
+  if (bucket === undefined) return undefined;
+  const onlyFollows = isReplica(bucket) && !isWriter(bucket.sites);
+  if (!onlyFollows && (await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options)))
+    bucket = await findReplicated(parts, read.bucket, options);
+  // The home has every write of a replica that only follows, so the error makes the S3 API forward the read.
+  if (onlyFollows && read.isForCopy !== true && bucket && findUnseenWrite(bucket, read)) requireHome(bucket);
+  bucket = await waitUntilSeen(parts, bucket, read, options);
+  if (bucket !== undefined) requireTrustedCopy(bucket);
+  return bucket;
+}
+
+/** A copy that was restored or is being scanned may have deleted objects, and may lack acknowledged ones. */
+function requireTrustedCopy(bucket: ReplicatedBucket): void {
+  if (bucket.sites.isIncomplete === true || bucket.sites.hold === 'restored') requireHome(bucket);
+}
+
+/** Resolves with the bucket's record once no unseen write concerns the keys. Rejects if that takes too long. */
+async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefined, keys: Keys, options: CallOptions) {
+  const { clock } = parts.context;
+  const endMs = clock.monotonicMs() + maxHoldMs;
+  for (let bucket = found; bucket !== undefined; bucket = await findReplicated(parts, bucket.name, options)) {
+    const unseen = findUnseenWrite(bucket, keys);
+    if (unseen === undefined) return bucket;
+    if (clock.monotonicMs() >= endMs) {
+      const problem = `This request depends on a write that site ${unseen.site} has made for this site`;
+      throw new CopysetError('site.unreachable', `${problem}, and that write has not arrived here yet; try again`);
+    }
+    await clock.sleep(unseenPollMs, options);
+  }
+  return undefined;
+}
+
+type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean };
 
 export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
   const before = await admit(parts, write, options);
@@ -115,7 +171,7 @@ export async function guardWrite<T>(parts: GuardParts, write: Write, work: () =>
 }
 
 /** Resolves with the bucket if it is replicated. The store itself refuses a write that this site may not make. */
-async function admit(parts: GuardParts, { bucket: name, decides }: Write, options: CallOptions) {
+async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
   const { clock } = parts.context;
   let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
   if (bucket === undefined) return undefined;
@@ -126,7 +182,10 @@ async function admit(parts: GuardParts, { bucket: name, decides }: Write, option
     await clock.sleep(holdPollMs, options);
     bucket = await findReplicated(parts, name, options);
   }
-  return bucket;
+  if (bucket === undefined || key === undefined) return bucket;
+  const { sites } = bucket;
+  const isMadeHere = sites.home === sites.self || (isWriter(sites) && !decides);
+  return isMadeHere ? await waitUntilSeen(parts, bucket, { key }, options) : bucket;
 }
 
 /**

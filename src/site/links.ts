@@ -8,17 +8,19 @@ import type { BucketId } from '../base/ids.ts';
 import { getOrCreate } from '../base/memoize.ts';
 import { rolesCodec } from '../catalog/records/bucket-sites.ts';
 import { type ReplicatedBucket, sourcesOf } from '../catalog/replicated.ts';
+import type { BackgroundJob } from '../jobs/background-job.ts';
 import { Link } from './link/link.ts';
 import { Inbound, type LinkParts } from './link/link-run.ts';
 import type { SiteParts } from './parts.ts';
 import type { GroupView } from './peers.ts';
 import { RoleKeeper } from './roles/role-keeper.ts';
+import { watchUnseenWrites } from './unseen-writes.ts';
 
 /** An idle link reports every second. With many links they report less often, to bound the commits that this takes. */
 const minReportPeriodMs = 1_000;
 const reportPeriodMsPerLink = 50;
 
-type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper };
+type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper | BackgroundJob };
 
 export class Links {
   readonly #parts: SiteParts;
@@ -63,13 +65,15 @@ export class Links {
       const { id, sites } = bucket;
       const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
       wanted.set(`roles ${part} ${sites.hold}`, () => ({ bucket: id, job: new RoleKeeper(parts, bucket) }));
+      for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
+        wanted.set(`unseen ${id} ${site}`, () => ({ bucket: id, job: watchUnseenWrites(parts, bucket.name, site) }));
       for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
         const inbound = this.inboundFrom(source);
         const link = { ...parts, self, periodMs, inbound, storing: this.#storing, source, bucket };
         wanted.set(`link ${part} ${source}`, () => ({ bucket: id, job: new Link(link) }));
       }
     }
-    this.#linkCount = wanted.size - buckets.length;
+    this.#linkCount = wanted.keys().reduce((count, name) => count + Number(name.startsWith('link ')), 0);
     return wanted;
   }
 }

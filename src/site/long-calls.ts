@@ -11,7 +11,7 @@ import { type Clock, settlesWithin } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { reachMs } from './catch-up.ts';
 import type { BucketRequest } from './link/messages.ts';
-import { decodeMessage, maxMessageBytes, type Peer, type PeerMethod, type Question } from './peers.ts';
+import { decodeMessage, maxMessageBytes, type Peer, type PeerMethod, type Peers, type Question } from './peers.ts';
 import { explainFailure, type Partner } from './roles/agree.ts';
 
 export type ProgressOptions = CallOptions & { readonly onProgress?: ((done: number) => void) | undefined };
@@ -20,27 +20,37 @@ const progressMs = 1_000;
 const progressFrameBytes = 9;
 const resultMark = 1;
 
+/** Works like `ask`. */
+export async function askSiteLong<Q, A>(
+  { peers, site }: { readonly peers: Peers; readonly site: string },
+  question: Question<Q, A>,
+  request: Q,
+  { signal, onProgress }: ProgressOptions,
+): Promise<A> {
+  let rest = Buffer.alloc(0);
+  for await (const piece of peers.call(site, question.name, question.request.encode(request), { signal, reachMs })) {
+    rest = Buffer.concat([rest, piece]);
+    for (; rest[0] === 0 && rest.byteLength >= progressFrameBytes; rest = rest.subarray(progressFrameBytes))
+      onProgress?.(rest.readDoubleBE(1));
+    if (rest.byteLength > maxMessageBytes) throw new CopysetError('site.refused', `Site ${site} sent too much`);
+  }
+  return decodeMessage(question.answer, rest.subarray(1), { site, method: question.name });
+}
+
 /** Works like `askAbout`. */
 export async function askLong<Q, A>(
   partner: Partner,
   question: Question<Q, A>,
   request: Omit<Q, keyof BucketRequest>,
-  { signal, onProgress }: ProgressOptions,
+  options: ProgressOptions,
 ): Promise<A> {
   const { parts, bucket, site } = partner;
-  const message = question.request.encode({ ...request, name: bucket.name, id: bucket.id, roles: bucket.sites } as Q);
-  let rest = Buffer.alloc(0);
+  const whole = { ...request, name: bucket.name, id: bucket.id, roles: bucket.sites } as Q;
   try {
-    for await (const piece of parts.peers.call(site, question.name, message, { signal, reachMs })) {
-      rest = Buffer.concat([rest, piece]);
-      for (; rest[0] === 0 && rest.byteLength >= progressFrameBytes; rest = rest.subarray(progressFrameBytes))
-        onProgress?.(rest.readDoubleBE(1));
-      if (rest.byteLength > maxMessageBytes) throw new CopysetError('site.refused', `Site ${site} sent too much`);
-    }
+    return await askSiteLong({ peers: parts.peers, site }, question, whole, options);
   } catch (error) {
-    throw await explainFailure(partner, error, { signal });
+    throw await explainFailure(partner, error, { signal: options.signal });
   }
-  return decodeMessage(question.answer, rest.subarray(1), { site, method: question.name });
 }
 
 /** Whether the other site runs a release that lacks the call. It says so only in the text of its error. */

@@ -20,8 +20,14 @@ import type { RecordCodec } from '../catalog/codec/record.ts';
 /** A site of the group. Its number is 1 to 255. A site that is rebuilt keeps its name and gets a new number. */
 export type Peer = { readonly name: string; readonly number: number };
 
-/** The group as this site knows it. `sites` includes this site. */
-export type GroupView = { readonly self: Peer; readonly sites: readonly Peer[] };
+/** The group as this site knows it. */
+export type GroupView = {
+  readonly self: Peer;
+  /** The members, including this site. */
+  readonly sites: readonly Peer[];
+  /** The names of the sites that were removed with `--force`. Only such a removal takes the standby from a bucket. */
+  readonly forcedOut?: readonly string[];
+};
 
 export function isMember({ sites }: GroupView, site: string): boolean {
   return sites.some(({ name }) => name === site);

@@ -18,11 +18,13 @@ import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../admin/r
 import type { KeptVersions, UndoService } from '../admin/undo-service.ts';
 import type { Verification } from '../admin/verification.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import type { Roles } from '../catalog/records/bucket-sites.ts';
 import type { Kv } from '../kv/kv.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { ObjectStore } from '../object/store.ts';
 import type { Log } from '../observe/log.ts';
 import type { BlockLocation } from '../replica/block-store.ts';
+import type { Copy } from './link/messages.ts';
 import type { GroupView, PeerMethod, Peers } from './peers.ts';
 
 export type ReplicationLimits = {
@@ -41,7 +43,9 @@ export type ReplicationLimits = {
 export type ReplicationOptions = {
   readonly context: ObjectContext;
   readonly peers: Peers;
-  /** Resolves with undefined if this site belongs to no group. It is called about once a second. */
+  /**
+   * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
+   */
   readonly readGroup: (options: CallOptions) => Promise<GroupView | undefined>;
   /** Whether this process runs the jobs that a site needs only once. Every process answers the calls of peers. */
   readonly isCoordinator: () => boolean;
@@ -68,6 +72,9 @@ export type VerifyRequest = {
 
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
+/** After a move that `isTemporary`, as after a forced one, `copyset failback` returns the bucket. */
+export type TakeOverOptions = ForcedOptions & { readonly isTemporary?: boolean | undefined };
+
 /** A field that is missing stays as it is. */
 export type RoleChange = {
   /** The sites that have the bucket. The name of the home may be in the list. */
@@ -77,21 +84,45 @@ export type RoleChange = {
   readonly standby?: string | null | undefined;
   readonly readsLatest?: boolean | undefined;
   readonly failsOverAutomatically?: boolean | undefined;
+  /** Writes stop waiting for the standby until it has caught up again. */
+  readonly suspendsStandby?: boolean | undefined;
+  /** The bucket stays in this site, instead of waiting for `copyset failback`. */
+  readonly forgetsFormer?: boolean | undefined;
 };
 
 /** If this site and `site` are both writers of the bucket, `site` takes the place of the home. */
 export type PartnerOptions = CallOptions & { readonly site?: string | undefined };
+
+/** A write to these keys that this site has forwarded to `site`. A change of settings has no keys. */
+export type ForwardedWrite = { readonly bucket: string; readonly site: string; readonly keys: readonly string[] };
+
+export type SurveyedBucket = {
+  readonly name: string;
+  /** The newest roles that any site has reported. */
+  readonly roles: Roles;
+  /** The state of each copy that those roles list and whose site has answered. */
+  readonly copies: ReadonlyMap<string, Copy['state']>;
+};
+
+export type GroupSurvey = {
+  /** The names of the sites that have answered, including this one. */
+  readonly answering: ReadonlySet<string>;
+  /** The buckets, sorted by name. */
+  readonly buckets: readonly SurveyedBucket[];
+};
 
 export type Replication = {
   /** The methods that the listener for peers must serve. */
   readonly methods: readonly PeerMethod[];
   /**
    * Changes the roles of a bucket whose home this site is or becomes. The call resolves when they are stored; replicas
-   * become writers and the standby gets ready afterwards. It rejects with `request.invalid` if the roles cannot work. A
-   * replica that is left out keeps an independent copy; it need not be reachable. New replicas must be reachable.
-   * Rejects with `not_found` for an unknown bucket or site, with `already_exists` if a site has another bucket of that
-   * name, and with `precondition_failed` if this site is not the bucket's home. A site that has an independent copy
-   * with objects becomes a replica only with `force`.
+   * become writers and the standby gets ready afterwards. New replicas must be reachable. A replica that is left out
+   * keeps a read-only copy.
+   *
+   * Without `force`, it rejects with `precondition_failed` if the change would weaken a guarantee, or replace an
+   * independent copy that has objects. It also rejects with `precondition_failed` if this site is not the home, with
+   * `request.invalid` if the roles cannot work, with `not_found` for an unknown bucket or site, and with
+   * `already_exists` if a site has another bucket of that name.
    */
   replicate(bucket: string, change: RoleChange, options?: ForcedOptions): Promise<void>;
   /** Says what `takeOver` would do. It moves no home, but may learn of newer roles. */
@@ -100,13 +131,22 @@ export type Replication = {
    * Makes this site the home, and resolves when it accepts writes. If the home answers, nothing is lost. Otherwise the
    * call rejects with `precondition_failed` unless it has `force`, and also if no site has a complete copy.
    */
-  takeOver(bucket: string, options?: ForcedOptions): Promise<TakeOver>;
+  takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;
   /**
-   * At the home, ends the replication to all replicas. At a replica, makes only this copy an independent bucket, even
-   * if the home is unreachable. No object is deleted. The call needs `force` in a replica that is scanning, and in a
-   * home that was restored from an old copy.
+   * Makes this site's copy an independent bucket that accepts writes. No object is deleted. If this site is the home,
+   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and has no home any
+   * more.
    */
   stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
+  /**
+   * Asks the sites that answer for their replicated buckets, and returns these together with this site's own. Both
+   * sides of each call learn of newer roles.
+   */
+  survey(options?: CallOptions): Promise<GroupSurvey>;
+  /** Returns a sentence for each guarantee that is lost if the site leaves the group. The site may be this one. */
+  lossesWithout(site: string, options?: CallOptions): Promise<string[]>;
+  /** Makes the buckets fit the list of sites now. Call this when this site has left its group or was removed. */
+  followGroup(options?: CallOptions): Promise<void>;
   /**
    * Makes this site's replica equal to the home's bucket, and resolves when that is done. If the call is aborted, the
    * work continues. Rejects with `precondition_failed` if the bucket is no replica or if the link stops.
@@ -118,10 +158,13 @@ export type Replication = {
    * the result `failed`. Rejects with `precondition_failed` if the request selects nothing.
    */
   verify(request: VerifyRequest, options?: CallOptions): AsyncIterable<Verification>;
-  /** Resolves when this site has every change that the bucket's home committed before the call. */
-  catchUp(bucket: string, options?: PartnerOptions): Promise<void>;
+  /**
+   * Call this when another site has answered a forwarded write. Afterwards, a request for one of its keys through
+   * `guard` sees the result or fails. The call waits up to ten seconds for the write itself.
+   */
+  readonly awaitForwarded: (write: ForwardedWrite, options?: CallOptions) => Promise<void>;
   /** In a writer, resolves when the home has every change that this site committed before the call. */
-  flush(bucket: string, options?: PartnerOptions): Promise<void>;
+  readonly flush: (bucket: string, options?: PartnerOptions) => Promise<void>;
   /**
    * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
    * `site.unreachable`; a write may then have taken effect.

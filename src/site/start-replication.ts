@@ -3,25 +3,18 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import { dayMs, KiB } from '../base/units.ts';
-import { findBucket, listBuckets } from '../catalog/buckets.ts';
+import { listBuckets } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
 import type { LinkReport } from '../catalog/records/link.ts';
-import {
-  isHome,
-  isReplica,
-  isReplicated,
-  isWriter,
-  type ReplicatedBucket,
-  readLinkReports,
-  sourcesOf,
-} from '../catalog/replicated.ts';
+import { isReplicated, isWriter, readLinkReports } from '../catalog/replicated.ts';
 import { readRecord, type Stored, unchanged } from '../catalog/stored.ts';
 import { BackgroundJob } from '../jobs/background-job.ts';
-import { acceptOffer, detach, outliveHome, refuseUnfinishedScan, removeSites, setRoles } from './bucket-sites.ts';
+import { acceptOffer, setRoles } from './bucket-sites.ts';
 import { CatchUp, serveConfirmations } from './catch-up.ts';
 import { dropTombstones } from './drop-tombstones.ts';
 import { serveLevels } from './enable-object-lock.ts';
+import { followGroup, lossesWithout } from './follow-group.ts';
 import { type GuardParts, guardStore } from './guard.ts';
 import { deleteLeftovers, hasLog } from './housekeeping.ts';
 import { LinkSignals } from './link/link-signals.ts';
@@ -33,23 +26,26 @@ import { Links } from './links.ts';
 import { LogWriter } from './log/log-writer.ts';
 import { trimLog } from './log/trim-log.ts';
 import type { SiteParts } from './parts.ts';
-import { answering, type GroupView, isMember, type PeerMethod } from './peers.ts';
+import { answering, type GroupView, type PeerMethod } from './peers.ts';
 import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
 import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
 import { serveEnlisting } from './roles/become-writer.ts';
 import { serveCopies } from './roles/copies.ts';
 import { serveMoves } from './roles/move-home.ts';
 import { RoleExchange } from './roles/role-exchange.ts';
+import { surveyGroup } from './roles/survey-group.ts';
 import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
 import { rejoin } from './run-rejoin.ts';
 import { sendDataFirst } from './standby/data-first.ts';
 import { serveData } from './standby/data-receiver.ts';
 import { DataSender } from './standby/data-sender.ts';
 import { PartSender } from './standby/part-sender.ts';
+import { stopReplicating } from './stop-replicating.ts';
 import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
 import { Restorer } from './undo/restore-versions.ts';
 import { undoService } from './undo/undo-deletes.ts';
 import { unreplicatedService } from './unreplicated/service.ts';
+import { sourceFor, UnseenWrites } from './unseen-writes.ts';
 import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
 
 const defaultLimits: ReplicationLimits = {
@@ -87,41 +83,25 @@ export function startReplication(options: ReplicationOptions): Replication {
   const parts = withComponents(site);
   const jobs = startJobs(parts);
   const restorer = new Restorer(parts);
-  const withPartner = (
-    work: (bucket: ReplicatedBucket, site: string, call: CallOptions) => Promise<void> | undefined,
-  ) => {
-    return (name: string, { site, ...call }: PartnerOptions = {}) => {
-      const ifLinked = async (bucket: BucketRecord) => {
-        if (!isReplicated(bucket)) return;
-        if (site !== undefined && sourcesOf(bucket.sites).includes(site)) await work(bucket, site, call);
-        else if (isReplica(bucket)) await work(bucket, bucket.sites.home, call);
-      };
-      return withCurrentRoles(parts, name, ifLinked, call);
-    };
-  };
+  const unseenWrites = new UnseenWrites(parts);
   return {
     methods: [...methodsOf(parts), ...restorer.methods],
     undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService({ ...parts, restorer }) },
     kept: (call = {}) => readKept(parts, call),
     replicate: async (name, change, call = {}) =>
       setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
-    stopReplicating: async (name, call = {}) => {
-      const { record } = await findBucket(kv, name, call);
-      if (call.force !== true) await refuseUnfinishedScan(kv, record, call);
-      await detach(parts, record, call);
-    },
+    stopReplicating: (name, call = {}) => stopReplicating(parts, name, call),
+    survey: async (call = {}) => surveyGroup(parts, await requireGroup(parts, call), call),
+    lossesWithout: async (name, call = {}) => lossesWithout(parts, await requireGroup(parts, call), name, call),
+    followGroup: async (call = {}) => followGroup(parts, (await listBuckets(kv, call)).filter(isReplicated), call),
     previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
     takeOver: (name, call = {}) => takeOver(parts, name, call),
     rejoin: (name, call = {}) => rejoin(parts, name, call),
     verify: async function* (request, call = {}) {
       yield* (await loadVerification()).verifySites(parts, request, call);
     },
-    catchUp: withPartner((bucket, site, call) =>
-      bucket.sites.isIncomplete === true ? undefined : parts.catchUp.withSite(bucket, site, call),
-    ),
-    flush: withPartner((bucket, site, call) =>
-      isWriter(bucket.sites) ? parts.catchUp.waitFor(bucket, site, call) : undefined,
-    ),
+    awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
+    flush: (name, call = {}) => flush(parts, name, call),
     guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
       // The pending changes should include the latest writes. If the catalog refuses commits, older numbers must do.
@@ -142,6 +122,15 @@ function withComponents(site: SiteParts): Parts {
   const sender = new DataSender(site);
   const senders = { sender, partSender: new PartSender(site, sender) };
   return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+}
+
+function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {
+  const confirm = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket) || !isWriter(bucket.sites)) return;
+    const partner = sourceFor(bucket, site);
+    if (partner !== undefined) await parts.catchUp.waitFor(bucket, partner, call);
+  };
+  return withCurrentRoles(parts, name, confirm, call);
 }
 
 function methodsOf(parts: Parts): PeerMethod[] {
@@ -198,11 +187,6 @@ function startJobs(parts: Parts) {
       if (group === undefined) await deleteLeftovers(kv, call);
       state.mayHaveRecords = group !== undefined;
     }),
-    orphans: start(
-      'buckets without a home',
-      trimPauseMs,
-      whenInUse((call) => findOrphans(parts, call)),
-    ),
     trimmer: start(
       'trimmer of the bucket logs',
       trimPauseMs,
@@ -229,28 +213,6 @@ function startJobs(parts: Parts) {
       }),
     ),
   };
-}
-
-/** The group is read after the buckets, so that a site which has just joined does not look like a removed one. */
-async function followGroup(parts: Parts, buckets: readonly ReplicatedBucket[], call: CallOptions): Promise<void> {
-  const group = await parts.readGroup(call);
-  for (const bucket of buckets) {
-    if (group?.self.name !== bucket.sites.self) {
-      await detach(parts, bucket, { ...call, force: true });
-      parts.log.warn('A bucket is no longer replicated, because this site has left its group.', {
-        bucket: bucket.name,
-      });
-    } else if (isHome(bucket) && !bucket.sites.replicas.every((site) => isMember(group, site)))
-      await removeSites(parts, bucket, group, call);
-  }
-}
-
-/** This has a job of its own, because it waits for other sites. */
-async function findOrphans(parts: Parts, call: CallOptions): Promise<void> {
-  const buckets = (await listBuckets(parts.context.kv, call)).filter(isReplica);
-  const group = await parts.readGroup(call);
-  for (const bucket of buckets)
-    if (group !== undefined && !isMember(group, bucket.sites.home)) await outliveHome(parts, bucket, group, call);
 }
 
 async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {

@@ -1,10 +1,13 @@
 /** Starts everything that connects this site to others. It stays idle until the site is in a group. */
+import type { FailoverService } from '../admin/failover-service.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, throwIfBug } from '../base/errors.ts';
 import type { ObjectContext } from '../object/context.ts';
 import type { Forward } from '../object/forwarded-request.ts';
 import { Attachments } from './attachments/attachments.ts';
 import { Edges } from './edges/edges.ts';
+import { failoverService } from './failover/service.ts';
+import { serveSteps } from './failover/steps.ts';
 import { answerForwarded, forwardToHomes } from './forward.ts';
 import { Group } from './group/group.ts';
 import type { GroupParts } from './group/parts.ts';
@@ -26,6 +29,7 @@ export type Sites = {
   readonly edges: Edges;
   /** The targets and edges of all sites of the group. */
   readonly attachments: Attachments;
+  readonly failover: FailoverService;
   /** Sends an S3 request to the home of a bucket. */
   readonly forward: Forward;
   /** Passes the requests that replicas and edges forward to these S3 APIs. Until then they are refused. */
@@ -45,12 +49,15 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     whenCurrent: (each) => attachments.whenCurrent(each),
     s3: (...request) => s3.forEdges(...request),
   });
-  const group = new Group({ ...options, kv: context.kv, random: context.random }, edges);
+  const group: Group = new Group({ ...options, kv: context.kv, random: context.random }, edges, {
+    lossesWithout: (site, each) => replication.lossesWithout(site, each),
+    followGroup: (each) => replication.followGroup(each),
+  });
   starting.defer(() => group.stop());
   const { peers } = group;
   const attachments: Attachments = new Attachments({ ...options, kv: context.kv, random: context.random, peers });
   starting.defer(() => attachments.stop());
-  const replication = startReplication({
+  const replication: Replication = startReplication({
     ...options,
     peers,
     readGroup: (each) => group.view(each),
@@ -61,14 +68,24 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     s3 = apis;
   };
   const forwarded = answerForwarded((...request) => s3.forSites(...request), clock);
-  await group.start([...replication.methods, ...edges.methods, ...attachments.methods, forwarded], call);
+  const failoverParts = { clock, peers, group, replication, attachments };
+  const methods = [...replication.methods, ...edges.methods, ...attachments.methods];
+  await group.start([...methods, serveSteps(failoverParts), forwarded], call);
   attachments.start();
-  const forward = forwardToHomes({
-    ...options,
-    peers,
-    catchUp: (bucket, each) => replication.catchUp(bucket, each),
-    flush: (bucket, each) => replication.flush(bucket, each),
-  });
+  // A site that has crashed just after its removal must not serve its buckets before a job notices that.
+  await replication.followGroup(call).catch(throwIfBug);
+  const forward = forwardToHomes({ peers, awaitForwarded: replication.awaitForwarded, flush: replication.flush });
   const running = starting.move();
-  return { group, peers, replication, edges, attachments, forward, serveForwarded, stop: () => running.disposeAsync() };
+  const failover = failoverService(failoverParts);
+  return {
+    group,
+    peers,
+    replication,
+    edges,
+    attachments,
+    failover,
+    forward,
+    serveForwarded,
+    stop: () => running.disposeAsync(),
+  };
 }

@@ -52,6 +52,7 @@ const siteMetrics = [
   'copyset_link_pending_bytes',
   'copyset_link_pending_changes',
   'copyset_bucket_epoch',
+  'copyset_bucket_dropped',
   'copyset_bucket_held',
   'copyset_standby_ready',
   'copyset_arbiter_up',

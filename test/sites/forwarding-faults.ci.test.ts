@@ -68,9 +68,9 @@ async function start() {
   });
   const progress = { forwarded: 0, catchUps: 0, caughtUp: Promise.resolve() };
   const forward = forwardToHomes({
-    ...{ peers, clock, log },
+    peers,
     flush: async () => undefined,
-    catchUp: (_, options) => {
+    awaitForwarded: (_, options) => {
       progress.catchUps += 1;
       return raceAbort(progress.caughtUp, options?.signal);
     },

@@ -103,6 +103,7 @@ export class MemorySite implements AsyncDisposable {
         ...alone,
       },
       { refresh: async () => false, findCaller: () => undefined },
+      { lossesWithout: async () => [], followGroup: async () => undefined },
     );
     this.#running = { group, box: new SecretBox({ dataKey, rootSecret: key.secretAccessKey }) };
     await group.start([], {});

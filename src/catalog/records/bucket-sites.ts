@@ -22,6 +22,8 @@ const standbyFields = {
   state: required(2, enumField(['behind', 'arming', 'ready'])),
 };
 
+const formerFields = { home: required(1, textField), standby: optional(2, textField) };
+
 const roleFields = {
   /** The site that decides whatever cannot be merged. Unless the bucket has `writers`, only it accepts writes. */
   home: required(3, textField),
@@ -54,11 +56,19 @@ const roleFields = {
   losslessAt: optional(15, uintField),
   /** The bucket is about to stop being multi-primary. The other writers forward writes, but still send their logs. */
   isDraining: optional(16, flagField),
+  /** The home and the standby before a failover. `copyset failback` returns to them. */
+  former: optional(17, recordField(defineRecord('former roles', 1, formerFields))),
 };
 
-/** The fields by which roles are compared. */
-const rankFields = { epoch: roleFields.epoch, changeCount: roleFields.changeCount, epochSite: roleFields.epochSite };
+const droppedFields = {
+  home: required(3, textField),
+  epoch: roleFields.epoch,
+  changeCount: roleFields.changeCount,
+  lineage: roleFields.lineage,
+  epochSite: roleFields.epochSite,
+};
 
+/** Earlier versions have used tag 25. */
 const ownFields = {
   /** The name and the number of this site. */
   self: required(1, textField),
@@ -70,10 +80,10 @@ const ownFields = {
   /** A ticket that this site has given up, because it was restored from an old copy. */
   spentTicket: optional(23, idField<string>()),
   /**
-   * This site was the home, and its successor has left it out in the roles of this rank. It serves nothing until an
-   * operator decides.
+   * The bucket's other sites go on without this copy, so it accepts no writes. The field has the last roles that this
+   * site has heard of. Only roles of the same lineage that are at least as new can take the copy back.
    */
-  droppedAt: optional(25, recordField(defineRecord('rank of roles', 1, rankFields))),
+  dropped: optional(26, recordField(defineRecord('last roles of a dropped copy', 1, droppedFields))),
   /** Why this site, although it is the home, accepts no writes. See `requireHome`. */
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
   /** The time at which a move that has not ended is cancelled. */

@@ -51,6 +51,17 @@ const notificationFields = {
   suffix: optional(6, textField),
 };
 
+const unseenWriteFields = {
+  /** A random id, which is replaced whenever another write is added to the entry. */
+  id: required(1, idField<string>()),
+  /** The site that has answered the write. */
+  site: required(2, textField),
+  key: required(3, textField),
+  isPrefix: optional(4, flagField),
+};
+
+export type UnseenWrite = RecordOf<typeof unseenWriteFields>;
+
 const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
@@ -104,6 +115,8 @@ const fields = {
   encryption: optional(31, bucketEncryptionField),
   /** The rules that select which events are sent to which webhook. */
   notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
+  /** The forwarded writes that this site's copy may still lack. See catalog/unseen-writes.ts. */
+  unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

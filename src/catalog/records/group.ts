@@ -21,6 +21,8 @@ const siteFields = {
   publicKey: required(7, bytesField),
   /** The id of the home that let the site join. The founder has none. */
   admittedBy: optional(8, id),
+  /** The site was removed with `--force`, which also takes it out of the buckets whose standby it was. */
+  isForcedOut: optional(9, flagField),
   /** The highest format level that all nodes of the site support, as the site has last reported it. */
   formatLevel: optional(20, uintField),
 };
@@ -55,6 +57,8 @@ const groupFields = {
   limits: required(7, listField(recordField(defineRecord('bandwidth limit', 1, limitFields)))),
   /** The number of times that the home has moved. */
   epoch: required(8, uintField),
+  /** Only at the home: the name of the site from which a failover has moved the home. */
+  formerHome: optional(9, textField),
 };
 
 export type GroupRecord = RecordOf<typeof groupFields>;

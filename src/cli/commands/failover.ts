@@ -1,108 +1,130 @@
-/** The command that makes this site the home of buckets: a planned move if their home answers, or else a failover. */
+/** The commands for the outage of a site and for its return. Each prints its plan, and then the result of each step. */
 
 import type { AdminService } from '../../admin/contract.ts';
+import type { FailoverReport, FailoverStep } from '../../admin/failover-service.ts';
+import type { TakeOver } from '../../admin/replication-status.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import {
-  type BucketOutcome,
-  describeBucket,
-  describeGroup,
-  type GroupOutcome,
-  nextSteps,
-} from '../../command/describe-failover.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { type CommandLine, describeRisks, describeStep, nextSteps } from '../../command/describe-failover.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
 
-/** A planned move pauses the writes of its bucket, and all moves share one link. */
 const maxParallel = 16;
 
-type Mode = { readonly dryRun: boolean; readonly force: boolean };
-
-export const failover = defineCommand({
+const failover = defineCommand({
   name: 'failover',
-  text: 'make this site the home of buckets; without --force, it refuses if a write could be lost',
+  text: 'take over from another site, or take single buckets; without --force, it refuses if anything could be lost',
   arguments: [{ name: 'buckets...', text: 'names of the buckets, unless --from is given', optional: true }],
   options: ['fromSite', 'dryRun', 'forceFailover', 'dir', 'config', 'json'],
-  run: async ({ args, options, origins }, { connect, output, terminal }) => {
-    const { fromSite, dryRun, forceFailover: force, dir } = options;
-    const mode = { dryRun, force };
-    const service = connect(dir);
-    const { buckets, movesGroup } = await choose(service, args.map(parseBucket), fromSite);
-    let doneCount = 0;
-    const outcomes = await mapBounded(buckets, maxParallel, async (bucket) => {
-      output.progress(`${doneCount} of ${counted(buckets.length, 'bucket')} done`);
-      const outcome = await handleBucket(service, bucket, mode);
-      doneCount += 1;
-      output.progress('');
-      if (!output.lines) terminal.out(describeBucket(outcome, systemClock.wallMs()));
-      return outcome;
-    });
-    const group = movesGroup ? await handleGroup(service, mode) : undefined;
-    const command = [
-      'copyset failover',
-      ...(fromSite === undefined ? args : ['--from', fromSite]),
-      ...storeFlags({ options, origins }),
-    ].join(' ');
-    const steps = nextSteps(outcomes, { group, command, fromSite });
-    output.value({ buckets: outcomes, group }, () => (group === undefined ? '' : describeGroup(group)) + steps);
-    const isMet = [...outcomes, group].every((each) => each?.result !== 'failed' && each?.result !== 'refused');
-    if (!isMet && output.lines) {
-      const missed = outcomes.filter(({ result }) => result !== 'done');
-      const texts = missed.map((each) => describeBucket(each, systemClock.wallMs()));
-      terminal.err([...texts, group === undefined ? '' : describeGroup(group), steps].join(''));
+  run: async ({ args, options, origins }, context) => {
+    const { fromSite: from, dryRun, forceFailover: force, dir } = options;
+    if (args.length > 0 === (from !== undefined)) {
+      const advice = '`copyset status` shows the home of each bucket';
+      throw new CopysetError(
+        'request.invalid',
+        `give either buckets, or --from with the site that has them; ${advice}`,
+      );
     }
-    return isMet ? exitCodes.ok : exitCodes.notMet;
+    const service = context.connect(dir);
+    const reports =
+      from === undefined
+        ? moveBuckets(service, [...new Set(args.map(parseBucket))], { dryRun, force })
+        : service.failOver({ from, dryRun, force });
+    const words = ['failover', ...(from === undefined ? args : ['--from', from])];
+    const ifEmpty = `Nothing in the sites that answer depends on site ${from}.`;
+    return await show(reports, { words, storeFlags: storeFlags({ options, origins }), ifEmpty }, context);
   },
 });
 
-async function choose(service: AdminService, named: readonly string[], fromSite: string | undefined) {
-  if (named.length > 0 === (fromSite !== undefined)) {
-    const advice = '`copyset status` shows the home of each bucket';
-    throw new CopysetError('request.invalid', `give either buckets, or --from with the site that has them; ${advice}`);
-  }
-  const group = await service.listSites({});
-  if (fromSite === undefined) return { buckets: [...new Set(named)], movesGroup: false };
-  if (fromSite === group.self)
-    throw new CopysetError('request.invalid', `this is site ${fromSite}. Run the command in the site that takes over`);
-  if (!group.sites.some(({ name }) => name === fromSite))
-    throw new CopysetError('request.invalid', `the group has no site ${fromSite}; \`copyset site ls\` lists the sites`);
-  const replication = await service.listReplication({});
-  // A bucket whose failover was interrupted has its new home already, but accepts no writes yet.
-  const chosen = replication.filter(({ home, hold }) => home === fromSite || hold === 'taking-over');
-  return { buckets: chosen.map(({ bucket }) => bucket), movesGroup: group.home === fromSite };
-}
+const failback = defineCommand({
+  name: 'failback',
+  text: 'bring this site back after a failover: rejoin its buckets, and take back what other sites have taken over',
+  arguments: [],
+  options: ['stay', 'dryRun', 'dir', 'config', 'json'],
+  run: async ({ options, origins }, context) => {
+    const { stay, dryRun, dir } = options;
+    const words = stay ? ['failback', '--stay'] : ['failback'];
+    const ifEmpty = 'The sites that answer have nothing to give back to this one. Run this in the site that was down.';
+    const line = { words, storeFlags: storeFlags({ options, origins }), ifEmpty };
+    return await show(context.connect(dir).failBack({ stay, dryRun }), line, context);
+  },
+});
 
-async function handleBucket(service: AdminService, bucket: string, { dryRun, force }: Mode): Promise<BucketOutcome> {
-  try {
-    if (dryRun || !force) {
-      const preview = await service.previewTakeOver({ bucket });
-      if (dryRun) return { result: 'previewed', ...preview };
-      if (preview.kind === 'forced') return { result: 'refused', ...preview };
+type Mode = { readonly dryRun: boolean; readonly force: boolean };
+
+/** Moves buckets with the operations for single buckets, which a key for only these buckets may call. */
+async function* moveBuckets(service: AdminService, buckets: readonly string[], { dryRun, force }: Mode) {
+  const attempt = async (
+    name: string,
+    result: FailoverStep['result'],
+    work: Promise<TakeOver>,
+  ): Promise<FailoverStep> => {
+    try {
+      const takeOver = await work;
+      return { what: 'bucket', name, from: takeOver.from, to: takeOver.to, kind: takeOver.kind, result, takeOver };
+    } catch (error) {
+      throwIfBug(error);
+      const { code, message } = toCopysetError(error);
+      return { what: 'bucket', name, from: '', to: '', kind: 'none', result: 'failed', error: { code, message } };
     }
-    return { result: 'done', ...(await service.takeOverBucket({ bucket, force })) };
-  } catch (error) {
-    return { result: 'failed', bucket, error: describeFailure(error) };
-  }
+  };
+  const previews = await mapBounded(buckets, maxParallel, (bucket) =>
+    attempt(bucket, 'previewed', service.previewTakeOver({ bucket })),
+  );
+  const steps = previews.map((step) =>
+    step.kind === 'forced' && !force && !dryRun ? { ...step, result: 'refused' as const } : step,
+  );
+  yield { isPlan: true, steps };
+  const open = dryRun ? [] : steps.filter(({ result }) => result === 'previewed');
+  const moved = await mapBounded(open, maxParallel, ({ name: bucket, kind }) =>
+    attempt(bucket, 'done', service.takeOverBucket({ bucket, force: kind === 'forced' })),
+  );
+  for (const step of moved) yield { isPlan: false, steps: [step] };
 }
 
-async function handleGroup(service: AdminService, { dryRun, force }: Mode): Promise<GroupOutcome> {
-  try {
-    if (dryRun || !force) {
-      const preview = await service.takeOverGroup({ dryRun: true });
-      if (dryRun) return { result: 'previewed', ...preview };
-      if (preview.kind === 'forced') return { result: 'refused', ...preview };
-    }
-    return { result: 'done', ...(await service.takeOverGroup({ force })) };
-  } catch (error) {
-    return { result: 'failed', error: describeFailure(error) };
+type Wording = CommandLine & { readonly ifEmpty: string };
+
+/** Scripts get one value with the last state of all steps. They get the texts on stderr if something is left undone. */
+async function show(reports: AsyncIterable<FailoverReport>, wording: Wording, { output, terminal }: CommandContext) {
+  const latest = new Map<string, FailoverStep>();
+  let printed = '';
+  const print = (text: string) => {
+    output.progress('');
+    printed += text;
+    if (!output.lines) terminal.out(text);
+  };
+  for await (const { isPlan, steps } of reports) {
+    for (const step of steps) latest.set(`${step.what} ${step.name} ${step.what === 'bucket' ? '' : step.from}`, step);
+    const lines = steps.map((step) => describeStep(step, systemClock.wallMs())).join('');
+    const risks = describeRisks(steps).map((risk) => `  ${risk}\n`);
+    if (!isPlan) print(lines);
+    else if (steps.length === 0) print(`${wording.ifEmpty}\n`);
+    else print(`Plan:\n${lines}${risks.length === 0 ? '' : `\nRisks:\n${risks.join('')}`}\n`);
+    const left = [...latest.values()].filter(({ result }) => result === 'previewed').length;
+    output.progress(`${counted(left, 'step')} left`);
   }
+  const steps = [...latest.values()];
+  const afterResults = steps.some(({ result }) => result === 'done') ? '\n' : '';
+  for (const [at, paragraph] of nextSteps(steps, wording).entries())
+    print(`${at > 0 ? '\n' : afterResults}${paragraph}\n`);
+  output.progress('');
+  output.value(summarize(steps), () => '');
+  const isMet = steps.every(({ result }) => result !== 'failed' && result !== 'refused');
+  if (!isMet && output.lines) terminal.err(printed);
+  return isMet ? exitCodes.ok : exitCodes.notMet;
 }
 
-function describeFailure(error: unknown) {
-  throwIfBug(error);
-  const { code, message } = toCopysetError(error);
-  return { code, message };
+/** `buckets` and `group` repeat some of the steps in the form that version 0.2 has printed. */
+function summarize(steps: readonly FailoverStep[]) {
+  const buckets = steps
+    .filter(({ what }) => what === 'bucket')
+    .map(({ name, from, to, kind, result, error, takeOver }) =>
+      result === 'failed' ? { bucket: name, result, error } : { bucket: name, from, to, kind, ...takeOver, result },
+    );
+  return { buckets, group: steps.find(({ what }) => what === 'group'), steps };
 }
+
+export const failoverCommands: readonly Command[] = [failover, failback];

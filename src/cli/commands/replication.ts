@@ -35,7 +35,7 @@ const bucketReplicate = defineCommand({
     const before = (await service.listBuckets({ withoutCounting: true })).find((each) => each.name === bucket);
     const stored = await service.replicateBucket({ bucket, ...change, force });
     for (const site of before?.sites?.filter((each) => !stored.sites.includes(each)) ?? [])
-      output.note(`Site ${site} is no longer in the list. It keeps an independent copy of s3://${bucket}.`);
+      output.note(`Site ${site} is no longer in the list. It keeps a read-only copy of s3://${bucket}.`);
     const isAddingRole =
       change.isMultiPrimary || change.standby || change.failsOverAutomatically || (change.sites && stored.writers);
     const status = isAddingRole && !noWait ? await waitForRoles(service, stored, context) : stored;
@@ -69,9 +69,9 @@ function describeStopped({ bucket, home, links }: BucketReplicationStatus): stri
     .map(({ from, to, state }) => {
       const behind = state === 'in-sync' ? '' : ' It was not in sync, so it may lack objects.';
       const gap = state === 'scanning' ? ' It was scanning, so it may lack any file of a checkpoint.' : behind;
-      return `s3://${bucket} no longer replicates from site ${from} to ${to}, which keeps an independent copy.${gap}\n`;
+      return `s3://${bucket} no longer replicates from site ${from} to ${to}, which keeps its copy.${gap}\n`;
     });
-  return lines.join('');
+  return `${lines.join('')}s3://${bucket} is an independent bucket in this site, and accepts writes.\n`;
 }
 
 const bucketRejoin = defineCommand({

@@ -15,10 +15,10 @@ const invite = defineCommand({
   name: 'site invite',
   text: 'print a one-time invitation with which another site joins the group of this one',
   arguments: [{ name: 'name', text: 'name that the other site gets' }],
-  options: ['as', 'replace', 'dir', 'json'],
-  run: async ({ args: [name = ''], options: { as, replace, dir } }, { connect, output }) => {
+  options: ['as', 'replace', 'force', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { as, replace, force, dir } }, { connect, output }) => {
     const admin = connect(dir);
-    const invited = await admin.inviteSite({ name, replace, ...(as !== undefined && { as }) });
+    const invited = await admin.inviteSite({ name, replace, ...(force && { force }), ...(as !== undefined && { as }) });
     const own = (await admin.listSites({})).sites.find(({ state }) => state === 'this-site')?.addresses ?? [];
     const isLocal = own.length > 0 && own.every((address) => /^(127\.|\[::1\]|localhost:)/.test(address));
     output.value(
@@ -71,14 +71,16 @@ const remove = defineCommand({
   name: 'site remove',
   text: 'remove a site from the group, even if it is unreachable, or withdraw its invitation',
   arguments: [siteArgument],
-  options: ['dir', 'json'],
-  run: async ({ args: [name = ''], options: { dir } }, { connect, output }) => {
-    const group = await connect(dir).removeSite({ name });
+  options: ['force', 'dir', 'json'],
+  run: async ({ args: [name = ''], options: { force, dir } }, { connect, output }) => {
+    const group = await connect(dir).removeSite({ name, ...(force && { force }) });
     output.value(
       group,
       () =>
-        `Site ${name} is no longer part of the group. If it had joined, it keeps its data and still knows the root ` +
-        `key and the access keys.\n\n${printGroup(group)}`,
+        `Site ${name} is no longer part of the group. If it had joined, its copies become read-only when it hears of ` +
+        'that. It keeps its targets, its edges and the writes that it has not replicated, and still ' +
+        'knows the root key and the access keys.' +
+        `\n\n${printGroup(group)}`,
     );
     return exitCodes.ok;
   },
@@ -88,13 +90,15 @@ const leave = defineCommand({
   name: 'site leave',
   text: 'take this site out of its group; it keeps its buckets and keys',
   arguments: [],
-  options: ['dir', 'json'],
-  run: async ({ options: { dir } }, { connect, output }) => {
-    const left = await connect(dir).leaveGroup({});
+  options: ['force', 'dir', 'json'],
+  run: async ({ options: { force, dir } }, { connect, output }) => {
+    const left = await connect(dir).leaveGroup(force ? { force } : {});
     const advice = `Site ${left.home} did not answer. Run \`copyset site remove ${left.self}\` there.\n`;
     output.value(
       left,
-      () => `This site has left its group. Its buckets are independent now.\n${left.isHomeInformed ? '' : advice}`,
+      () =>
+        'This site has left its group. Its copies of replicated buckets are read-only; `copyset status` says how to ' +
+        `make them writable.\n${left.isHomeInformed ? '' : advice}`,
     );
     return exitCodes.ok;
   },

@@ -159,8 +159,7 @@ export class Exchange {
     const source = form?.file(sizes) ?? this.#transport.readBody();
     if ('destination' in authorized) return await this.#forward(authorized.destination, source, outcome);
     const incoming = { source, requester, requestId: this.#requestId, signal, link: this.#transport };
-    if (authorized.ownSite === undefined || ['GET', 'HEAD'].includes(this.#head.method))
-      return await this.#serveHere(authorized, incoming);
+    if (authorized.ownSite === undefined) return await this.#serveHere(authorized, incoming);
     return await this.#serveOrForward(authorized, incoming, outcome);
   }
 
@@ -206,8 +205,8 @@ export class Exchange {
   }
 
   /**
-   * Forwards a write after all if this site refuses it because another site is the home. That happens if the home has
-   * just moved, or if the body has conditions. An error that names the home means that nothing was changed.
+   * Forwards a request after all if this site refuses it and names the home. That happens if the home has just moved,
+   * if the body has conditions, or if this site's copy of the object is outdated. Nothing was changed in that case.
    */
   async #serveOrForward(authorized: AuthorizedRequest, incoming: IncomingBody, outcome: Outcome): Promise<Reply> {
     const { s3Api, limits } = this.#context;
@@ -347,7 +346,7 @@ export class Exchange {
   }
 
   #begin(reply: Reply): void {
-    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply) });
+    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys: reply.changedKeys });
     this.#firstByteMs ??= this.#context.clock.monotonicMs() - this.#startedAtMs;
   }
 

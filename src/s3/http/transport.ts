@@ -6,13 +6,14 @@ import type { Awaitable } from '../../base/async/promises.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import type { FileSpan } from '../../base/libc.ts';
+import type { ForwardedReply } from '../../object/forwarded-request.ts';
 import type { BodySource } from '../../object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import type { RequestHead } from '../request.ts';
 import type { Client } from '../trusted-proxies.ts';
 import type { Work } from './load-limiter.ts';
 
-export type ReplyHead = { readonly status: number; readonly headers: Readonly<Record<string, string>> };
+export type ReplyHead = Pick<ForwardedReply, 'status' | 'headers' | 'changedKeys'>;
 
 export type Transport = {
   readonly head: RequestHead;

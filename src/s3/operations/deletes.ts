@@ -84,9 +84,14 @@ const deleteObjects = {
     const results = outcomes.flat();
     const isQuiet = document.textOf('Quiet') === 'true';
     const shown = results.filter(({ result }) => !isQuiet || result.code !== undefined).map(({ element }) => element);
-    return { ...xmlReply('DeleteResult', shown), objects: results.map(({ result }) => result), failure };
+    const all = results.map(({ result }) => result);
+    const changedKeys = all.filter(({ code }) => decidedCodes.includes(code)).map(({ key }) => key);
+    return { ...xmlReply('DeleteResult', shown), objects: all, changedKeys, failure };
   },
 } as const satisfies Operation<BucketTarget>;
+
+/** A result with one of these error codes tells the client the state of the key. */
+const decidedCodes = [undefined, 'PreconditionFailed', 'NoSuchKey'];
 
 function endsRequest(error: unknown): error is CopysetError {
   if (!isCopysetError(error)) return false;

@@ -63,6 +63,11 @@ export function defineRoles(gauge: StatusGauge): void {
       hold === undefined ? [] : [{ value: 1, labels: { bucket, reason: hold } }],
     ),
   );
+  gauge(
+    'copyset_bucket_dropped',
+    'Always 1; the copy is read-only, because it is no longer replicated.',
+    ({ dropped = [] }) => dropped.map(({ bucket }) => ({ value: 1, labels: { bucket } })),
+  );
   gauge('copyset_standby_ready', '1 if the standby has every write that was acknowledged.', ({ replication = [] }) =>
     replication.flatMap(({ bucket, standby }) =>
       standby === undefined

@@ -192,7 +192,7 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
   listParts: { args: 2, options: { limit: true } },
-  forward: { args: 2, options: { key: true, changes: true, body: true } },
+  forward: { args: 2, options: { key: true, changes: true, changedKey: true, body: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: {} },
   acquireLock: { args: 1, options: { owner: true } },

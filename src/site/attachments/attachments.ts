@@ -120,6 +120,12 @@ export class Attachments {
     return raceAbort(this.#started.promise, signal);
   }
 
+  /** Asks these sites for the latest moves. A site that fails is left out. */
+  async learnFrom(sites: Iterable<string>, options: CallOptions): Promise<void> {
+    using limit = deadline(this.#parts.clock, ownerWaitMs, 'The exchange of targets and edges', options);
+    await Promise.all([...sites].map((site) => learnFrom(this.#parts, site, limit).catch(throwIfBug)));
+  }
+
   /** Lists the attachments of all sites, including this one. It calls no other site, and is empty outside a group. */
   async list(options: CallOptions = {}): Promise<Attachment[]> {
     const group = await this.#records.readGroup(options);

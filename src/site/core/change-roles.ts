@@ -1,7 +1,7 @@
 /** Computes the roles that follow an operator's change, a planned move or a forced failover. */
 
 import { CopysetError } from '../../base/errors.ts';
-import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
+import type { BucketSites, Roles } from '../../catalog/records/bucket-sites.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { sitesOf } from '../../catalog/replicated.ts';
 import type { GroupView, Peer } from '../peers.ts';
@@ -26,7 +26,12 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
   const standby = changedStandby(before, change);
   const after: BucketSites = {
     ...before,
-    ...{ replicas, lineage, ticket, standby, isDraining: undefined },
+    replicas,
+    lineage,
+    ticket,
+    standby,
+    isDraining: undefined,
+    former: change.forgetsFormer !== true && replicas.includes(before.former?.home ?? '') ? before.former : undefined,
     writers: writers?.length === before.writers?.length ? before.writers : writers,
     readsLatest: (change.readsLatest ?? before.readsLatest) || undefined,
     failsOverAutomatically: (change.failsOverAutomatically ?? (standby && before.failsOverAutomatically)) || undefined,
@@ -40,10 +45,35 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
 }
 
 /** If one standby replaces another, writes wait for the new one at once, so that they are never asynchronous. */
-function changedStandby({ standby }: BucketSites, { standby: site }: RoleChange): BucketSites['standby'] {
+function changedStandby({ standby }: BucketSites, change: RoleChange): BucketSites['standby'] {
+  const { standby: site, suspendsStandby } = change;
+  if (suspendsStandby === true) return standby && { ...standby, state: 'behind' };
   if (site === undefined || site === standby?.site) return standby;
   if (site === null) return undefined;
   return { site, state: standby === undefined || standby.state === 'behind' ? 'behind' : 'arming' };
+}
+
+/** Returns a sentence for each guarantee that the bucket loses if the home replaces its roles with `after`. */
+export function guaranteesLost(bucket: string, before: Roles | undefined, after: Roles): string[] {
+  if (before === undefined) return [];
+  const { home, standby } = before;
+  const leftOut = before.replicas.filter((site) => !after.replicas.includes(site));
+  const all = [...new Set([...sitesOf(before), ...after.replicas])].join(',');
+  const hint = after.replicas.length === 0 ? '' : ` To keep every site, name them all: --sites ${all}.`;
+  const stopsWaiting = standby !== undefined && standby.state !== 'behind' && after.standby?.state === 'behind';
+  const losses = [
+    leftOut.length > 0 &&
+      `Bucket ${bucket} would no longer be replicated to site ${leftOut.join(' and site ')}, where its copy becomes ` +
+        `read-only.${hint}`,
+    standby !== undefined &&
+      (after.standby === undefined || stopsWaiting) &&
+      `Writes would not wait for the standby, site ${standby.site}, so they can be lost with site ${home}.`,
+    before.failsOverAutomatically === true &&
+      after.failsOverAutomatically !== true &&
+      'The bucket would no longer fail over by itself.',
+    before.readsLatest === true && after.readsLatest !== true && 'Reads could miss writes that were acknowledged.',
+  ];
+  return losses.filter((loss) => loss !== false);
 }
 
 type Setting = { readonly group: GroupView; readonly change: RoleChange; readonly hasArbiter: boolean };
@@ -79,14 +109,19 @@ export const needsArbiter =
   'Automatic failover needs an arbiter in a third place, because two sites cannot tell a failure from a cut link. ' +
   'Start the home and the standby with --arbiter and the URL of an etcd or PostgreSQL';
 
-/** The old home takes the place of the new one among the replicas, and as the standby if the new one was that. */
-function withHome(sites: BucketSites, home: string): BucketSites {
+/**
+ * The old home takes the place of the new one among the replicas, and as the standby if the new one was that. A move
+ * that `isTemporary` remembers the roles before it, unless it returns to the former home.
+ */
+function withHome(sites: BucketSites, home: string, isTemporary: boolean): BucketSites {
   const { standby } = sites;
+  const former = sites.former ?? { home: sites.home, standby: standby?.site };
   return {
     ...sites,
     home,
     replicas: sitesOf(sites).filter((site) => site !== home),
     standby: standby?.site === home ? { ...standby, site: sites.home } : standby,
+    former: isTemporary && former.home !== home ? former : undefined,
     changeCount: sites.changeCount + 1,
     isDraining: undefined,
     hold: undefined,
@@ -94,9 +129,15 @@ function withHome(sites: BucketSites, home: string): BucketSites {
   };
 }
 
+type Move = { readonly home: string; readonly inherited: LogPosition; readonly isTemporary: boolean };
+
 /** Returns the old home's record after a planned move. The new home has confirmed the position `inherited`. */
-export function movedRoles(own: BucketSites, home: string, inherited: LogPosition): BucketSites {
-  return { ...withHome(own, home), inherited };
+export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: Move): BucketSites {
+  const sites = { ...withHome(own, home, isTemporary), inherited };
+  // A home that returns gets its former standby back, unless an operator has chosen another one meanwhile.
+  const returns = own.former?.home === home && own.standby?.site === home;
+  const standby = sites.replicas.find((site) => returns && site === own.former?.standby);
+  return { ...sites, standby: changedStandby(sites, { standby }) };
 }
 
 type Failover = {
@@ -105,15 +146,17 @@ type Failover = {
   /** The other writers that answer. */
   readonly survivors: readonly string[];
   readonly ticket: string;
+  /** Whether this site is the ready standby, and is not known to lack an acknowledged write. */
+  readonly isLossless: boolean;
 };
 
 /** Returns the record of the site that forces a failover to itself. */
-export function forcedRoles(own: BucketSites, { inherited, survivors, ticket }: Failover): BucketSites {
+export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, isLossless }: Failover): BucketSites {
   const epoch = { epoch: own.epoch + 1, epochSite: own.selfNumber, inherited: undefined, losslessAt: undefined };
-  const sites = { ...withHome(own, own.self), ...epoch };
+  const sites = { ...withHome(own, own.self, true), ...epoch };
   if (own.writers === undefined) {
     const standby = sites.standby && { ...sites.standby, state: 'behind' as const };
-    return { ...sites, inherited, standby, losslessAt: isReadyStandby(own) ? own.changeCount : undefined };
+    return { ...sites, inherited, standby, losslessAt: isLossless ? own.changeCount : undefined };
   }
   const others = own.writers.filter(({ site }) => survivors.includes(site));
   const hold = others.length > 0 ? 'taking-over' : undefined;

@@ -63,7 +63,7 @@ export function onlyRoles(sites: Roles): Roles {
  */
 export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | undefined): Transition | undefined {
   const { self, selfNumber, ticket, spentTicket, isIncomplete } = own;
-  const order = compareRoles(heard, own.droppedAt ?? own);
+  const order = compareRoles(heard, own);
   const wasHome = own.home === self;
   // Only the home changes the roles within an epoch, so it has forgotten a change if it does not know them.
   if (order === 0 && wasHome && own.hold !== 'restored' && !haveSameRoles(own, heard)) return whenRestored(own);
@@ -79,19 +79,28 @@ export function adoptRoles(own: BucketSites, heard: Roles, link: LinkRecord | un
 }
 
 /**
- * Returns what a site does when it hears of roles that leave it out. A replica becomes an independent bucket. A home
- * that was replaced must not, because its clients would go on writing to it.
+ * Returns the record of a copy that the bucket's other sites have left behind, whose last known roles are `last`. The
+ * copy gets a new lineage, so that no other site takes its record for new roles. It accepts no writes, because its
+ * clients would otherwise write to a second history without noticing.
  */
+export function dropped(own: BucketSites, last: Roles, lineage: string): BucketSites {
+  const { home, epoch, epochSite, changeCount } = last;
+  const isIncomplete = own.isIncomplete === true || own.hold === 'restored' || undefined;
+  return {
+    ...independent(own, lineage),
+    isIncomplete,
+    dropped: { home, epoch, epochSite, changeCount, lineage: last.lineage },
+  };
+}
+
+/** Returns what a site does when it hears of roles that leave it out, or undefined if they are no news. */
 export function whenLeftOut(own: BucketSites, heard: Roles, lineage: string): Transition | undefined {
-  if (compareRoles(heard, own.droppedAt ?? own) <= 0) return undefined;
-  const wasHome = own.home === own.self || own.droppedAt !== undefined;
-  if (!wasHome || heard.home === own.self) return { sites: independent(own, lineage) };
-  // No home has made these roles. They get the lowest rank, so that no other site takes them over. This site itself
-  // remembers the real rank, because a site that has missed the change may still tell it earlier roles.
-  const { epoch, epochSite, changeCount } = heard;
-  const roles = { lineage: own.lineage, home: heard.home, replicas: [own.self], epoch: 0, changeCount: 0 };
-  const { sites } = startOver(own, roles);
-  return { sites: { ...sites, droppedAt: { epoch, epochSite, changeCount } }, startsOver: true };
+  return compareRoles(heard, own) > 0 ? { sites: dropped(own, heard, lineage) } : undefined;
+}
+
+/** Whether the roles may make a dropped copy a replica again. That takes nothing from clients, who cannot write. */
+export function takesBack(roles: Roles, { dropped: last }: BucketSites): boolean {
+  return last !== undefined && last.lineage === roles.lineage && compareRoles(roles, last) >= 0;
 }
 
 function startOver({ self, selfNumber, ticket, spentTicket }: BucketSites, roles: Roles): Transition {

@@ -18,11 +18,11 @@ import { findPeer, isHome, membersOf, peersOf, requireHome, withoutSite } from '
 const minLimit = KiB;
 
 /** Removes the site with this name, its limit and its invitation. A site that is only invited loses the invitation. */
-export function withoutName(group: GroupRecord, name: string): GroupRecord {
+export function withoutName(group: GroupRecord, name: string, force: boolean | undefined): GroupRecord {
   requireHome(group, 'Removing a site');
   const invitations = group.invitations.filter((each) => each.name !== name);
   const isOnlyInvited = invitations.length < group.invitations.length && !membersOf(group).some((s) => s.name === name);
-  const rest = isOnlyInvited ? group : withoutSite(group, findPeer(group, name).id);
+  const rest = isOnlyInvited ? group : withoutSite(group, findPeer(group, name).id, { force });
   return { ...rest, invitations, limits: group.limits.filter(({ site }) => site !== name) };
 }
 

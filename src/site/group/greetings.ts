@@ -17,6 +17,7 @@ import {
 } from '../../catalog/format-level.ts';
 import type { SiteEntry } from '../../catalog/records/group.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
+import type { ForcedOptions } from '../replication.ts';
 import { answerCopy, copyFromHome, takeFromSite } from './copy-group.ts';
 import type { GroupRecords } from './group-records.ts';
 import { includesChange, isOfTerm } from './history.ts';
@@ -31,6 +32,8 @@ export type Contact = {
   /** How many greetings the site has answered. */
   readonly answers?: number;
   readonly clockSkewMs?: number | undefined;
+  /** If the site is the group's home: the site from which a failover has moved it. */
+  readonly formerHome?: string | undefined;
   /** Why the last greeting failed. */
   readonly failure?: CopysetError | undefined;
   /** Why the site list and the access keys could not be copied from the site, although it answers. */
@@ -52,6 +55,8 @@ export type GreetingParts = {
   readonly readAddresses: (options: CallOptions) => Promise<readonly string[]>;
   /** Makes this node greet all sites now. */
   readonly wake: () => void;
+  /** Called when this site has stored its own removal. */
+  readonly onRemoved: (options: CallOptions) => Promise<void>;
 };
 
 const answerWithinMs = 10_000;
@@ -115,8 +120,8 @@ export class Greetings {
   }
 
   /** Tells the home that this site leaves the group. */
-  async sayGoodbye(home: SiteEntry, options: CallOptions): Promise<void> {
-    const { term } = (await this.#ask(home, { isLeaving: true }, options)).answer;
+  async sayGoodbye(home: SiteEntry, { force, ...options }: ForcedOptions): Promise<void> {
+    const { term } = (await this.#ask(home, { isLeaving: true, isForced: force }, options)).answer;
     if (term.home.id !== home.id) throw new CopysetError('site.not_home', `Site ${home.name} is no longer the home`);
   }
 
@@ -137,7 +142,9 @@ export class Greetings {
       const sites = isKnown ? group.sites : mergeSites(group.sites, [request.site], 'by-time');
       const known = { ...group, sites, invitations: group.invitations.filter(({ usedBy }) => usedBy !== id) };
       const isGone = request.isLeaving === true || sites.some((site) => site.id === id && site.isRemoved === true);
-      return isGone ? withoutSite(known, id) : withSite(withSite(known, id, reported), group.self, own);
+      return isGone
+        ? withoutSite(known, id, { force: request.isForced })
+        : withSite(withSite(known, id, reported), group.self, own);
     }, options);
     const { group, position, stored } = await records.require(options);
     // A site that is behind its home copies at once. A home tells the others at once about a new site or address.
@@ -146,7 +153,14 @@ export class Greetings {
     const isRemoved = group.sites.some((site) => site.id === id && site.isRemoved === true);
     const wallMs = Math.round(records.parts.clock.wallMs());
     const formatLevel = await readFormatLevel(records.parts.kv, options);
-    return { wallMs, position: position.record, isRemoved, term: termOf(group), formatLevel };
+    return {
+      wallMs,
+      position: position.record,
+      isRemoved,
+      term: termOf(group),
+      formatLevel,
+      formerHome: group.formerHome,
+    };
   }
 
   /** A new home first takes the caller's changes, so that a starting site gets its copy at the first attempt. */
@@ -183,6 +197,7 @@ export class Greetings {
         lastContactMs: clock.wallMs(),
         answers,
         clockSkewMs,
+        formerHome: answer.formerHome,
         failure: undefined,
         misses: 0,
         waitingSinceMs: undefined,
@@ -207,7 +222,7 @@ export class Greetings {
     }
   }
 
-  async #ask(site: SiteEntry, { isLeaving }: Pick<Greeting, 'isLeaving'>, options: CallOptions) {
+  async #ask(site: SiteEntry, leaving: Pick<Greeting, 'isLeaving' | 'isForced'>, options: CallOptions) {
     const { records, peers, readAddresses } = this.#parts;
     const { clock } = records.parts;
     const { group, position } = await records.require(options);
@@ -216,7 +231,7 @@ export class Greetings {
       site: { ...selfOf(group), addresses, formatLevel: await readSiteSupport(records.parts.kv, options) },
       addresses,
       nonce: position.record.latest.nonce,
-      isLeaving,
+      ...leaving,
       term: termOf(group),
     };
     const signal = anySignal(options.signal, this.#stopping.signal);
@@ -240,6 +255,7 @@ export class Greetings {
     if (answer.isRemoved === true) {
       if (isLater(termOf(group), answer.term)) throw splitError(site);
       await records.change((state) => withoutSite(state.group, group.self), options);
+      await this.#parts.onRemoved(options);
       log.warn('This site was removed from its group. Run `copyset site leave` to make it independent.');
     } else if (site.id === group.home && latest.nonce !== position.record.copied?.nonce) {
       await copyFromHome(records, source, options);

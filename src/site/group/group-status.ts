@@ -1,10 +1,11 @@
 /** Describes the group and its problems for `status`. */
 
 import type { GroupSiteStatus, GroupStatus } from '../../admin/group-service.ts';
-import { type Issue, issue, messagesOf, type Offer, offerFrom } from '../../admin/issues.ts';
+import { type Issue, issue, messagesOf, offerFrom } from '../../admin/issues.ts';
+import type { CopysetError } from '../../base/errors.ts';
 import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
-import { homeOf, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
+import { homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
 
 /** Beyond this difference, watermarks mislead, and the earlier of two concurrent writes often becomes current. */
 const maxSkewMs = 5_000;
@@ -27,8 +28,12 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
     const reachable = lastContactMs === undefined || failure !== undefined ? 'connecting' : 'connected';
     const state = isRemoved || (failure !== undefined && isFailing(site)) ? 'unreachable' : reachable;
     const limitBytesPerSecond = group.limits.find((limit) => limit.site === name)?.bytesPerSecond;
-    return { name, number, addresses, state, lastContactMs, clockSkewMs, limitBytesPerSecond };
+    const cause = state === 'unreachable' && failure !== undefined ? describeCause(name, failure) : undefined;
+    const isRefusing = (cause !== undefined && failure?.code === 'site.refused') || undefined;
+    const contact = { state, lastContactMs, clockSkewMs, failure: cause, isRefusing } as const;
+    return { name, number, addresses, ...contact, limitBytesPerSecond };
   };
+  const { formerHome } = isHome(group) ? group : contactWith(homeOf(group));
   const issues = [
     ...(isRemoved ? [describeRemoval(group)] : []),
     ...(ownFailure === undefined ? [] : [issue('site.failed', {}, sentence(ownFailure))]),
@@ -40,6 +45,7 @@ export function describeGroup(group: GroupRecord, facts: GroupFacts): GroupStatu
   return {
     self: selfOf(group).name,
     home: homeOf(group).name,
+    formerHome: membersOf(group).find(({ name }) => name === formerHome)?.name,
     isRemoved,
     sites: membersOf(group).map(describe),
     invitations: group.invitations
@@ -69,35 +75,17 @@ function describeFailure(group: GroupRecord, site: SiteEntry, { failure, copyFai
       ),
     ];
   }
-  const subject = failure.message.includes(`site ${name}`) ? '' : `No contact with site ${name}: `;
-  const otherKey =
-    ' If you are replacing the root key, run `copyset key replace-root` with the same secret at every site, and ' +
-    'restart them.';
-  const cause = subject + sentence(failure.message) + (failure.code === 'site.refused' ? otherKey : '');
-  if (site.id === group.home)
-    return [
-      issue(
-        'site.home_unreachable',
-        about,
-        (offer) =>
-          `${cause} It is the group's home, so this site does not learn about changes of access keys. ` +
-          '`copyset key disable` still works here. If the home stays down, run ' +
-          `${offer('copyset site take-over --force')} at one site.`,
-      ),
-    ];
-  const home = homeOf(group).name;
-  const atHome = (offer: Offer, line: string) =>
-    group.self === group.home ? offer(line) : `${offer(line, { site: home })} at site ${home}`;
-  return [
-    issue(
-      'site.unreachable',
-      about,
-      (offer) =>
-        `${cause} Replication continues by itself when the site is back. If it was rebuilt, run ` +
-        `${atHome(offer, `copyset site invite ${name} --replace`)}. If it is gone for good, run ` +
-        `${atHome(offer, `copyset site remove ${name}`)}.`,
-    ),
-  ];
+  const advice =
+    failure.code === 'site.refused'
+      ? 'If you are replacing the root key, run `copyset key replace-root` with the same secret at every site, and ' +
+        'restart them.'
+      : '`copyset status` says what to do.';
+  const code = site.id === group.home ? 'site.home_unreachable' : 'site.unreachable';
+  return [issue(code, about, `${describeCause(name, failure)} ${advice}`)];
+}
+
+function describeCause(site: string, { message }: CopysetError): string {
+  return sentence(message.includes(`site ${site}`) ? message : `No contact with site ${site}: ${message}`);
 }
 
 function describeSkew({ name }: SiteEntry, { clockSkewMs = 0 }: Contact): Issue[] {

@@ -15,6 +15,7 @@ import { connectToPeers, type PeerClient } from '../wire/connect.ts';
 import { listenForPeers } from '../wire/listen.ts';
 import { followAccount } from './account.ts';
 import { forgetGroup, refuseToAbandon, withLimit, withoutName } from './changes.ts';
+import { type Departures, refuseLeaving, refuseRemoval, refuseReplacement } from './departures.ts';
 import { finishReplacement } from './finish-replacement.ts';
 import { Greetings } from './greetings.ts';
 import { GroupRecords, noGroup } from './group-records.ts';
@@ -25,10 +26,10 @@ import { answerJoin, invite } from './invite.ts';
 import { join } from './join.ts';
 import { SiteListener } from './listener.ts';
 import { copying, greeting, handingOver, joining } from './messages.ts';
-import { answerHandOver, type TakeOverInput, takeOver } from './move-home.ts';
+import { answerHandOver, noteFormerHome, type TakeOverInput, takeOver } from './move-home.ts';
 import { findCaller, findRoute } from './pair-keys.ts';
-import type { GroupParts, OtherCallers } from './parts.ts';
-import { homeOf, isHome, membersOf, peersOf, selfOf } from './site-list.ts';
+import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
+import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
 
 const pauseMs = 1_000;
 /** Other nodes than the coordinator greet only to have something to say in `status`. */
@@ -46,6 +47,7 @@ export class Group {
   readonly #listener: SiteListener;
   readonly #greetings: Greetings;
   readonly #others: OtherCallers;
+  readonly #dependents: Dependents;
   /** The job must not close the listener while a command is about to store the group. */
   readonly #lock = new Semaphore('changes of the group', 1, 100);
   #methods: readonly PeerMethod[] = [];
@@ -53,8 +55,9 @@ export class Group {
   #rounds = 0;
   #failure: string | undefined;
 
-  constructor(parts: GroupParts, others: OtherCallers) {
+  constructor(parts: GroupParts, others: OtherCallers, dependents: Dependents) {
     this.#others = others;
+    this.#dependents = dependents;
     const { clock, log } = parts;
     const records = new GroupRecords(parts);
     const limitOf = (name: string) => records.latest?.group.limits.find(({ site }) => site === name)?.bytesPerSecond;
@@ -77,7 +80,13 @@ export class Group {
       }),
     );
     const readAddresses = (options: CallOptions) => listener.readAddresses(options);
-    this.#greetings = new Greetings({ records, peers, readAddresses, wake: () => this.wake() });
+    this.#greetings = new Greetings({
+      records,
+      peers,
+      readAddresses,
+      wake: () => this.wake(),
+      onRemoved: dependents.followGroup,
+    });
     const catalog = keyCatalog(parts);
     const commit: Kv['commit'] = (change, options) => catalog.commit(change, options).finally(() => this.wake());
     [this.#records, this.#listener, this.peers, this.keyCatalog] = [records, listener, peers, { ...catalog, commit }];
@@ -129,11 +138,25 @@ export class Group {
     return this.#listener.readAddresses(options);
   }
 
-  /** Reads the group from the catalog. Resolves with undefined if this site is in none. */
+  /** Reads the group from the catalog. Resolves with undefined if this site is in none, or was removed. */
   async view(options: CallOptions = {}): Promise<GroupView | undefined> {
     const group = (await this.#records.read(options))?.record;
     const peerOf = ({ name, number }: GroupRecord['sites'][number]) => ({ name, number });
-    return group && { self: peerOf(selfOf(group)), sites: membersOf(group).map(peerOf) };
+    if (group === undefined || selfOf(group).isRemoved === true) return undefined;
+    return { self: peerOf(selfOf(group)), sites: membersOf(group).map(peerOf), forcedOut: forcedOutOf(group) };
+  }
+
+  /** Says that this site was removed, if it knew that when this node last read the group. */
+  get removal(): string | undefined {
+    const group = this.#records.latest?.group;
+    return group && selfOf(group).isRemoved === true ? 'this site was removed from its group' : undefined;
+  }
+
+  /** Rejects with `precondition_failed` if this site is in no group, or was removed. */
+  async requireMember(options: CallOptions = {}): Promise<void> {
+    const group = (await this.#records.read(options))?.record;
+    if (group === undefined) throw noGroup();
+    if (selfOf(group).isRemoved === true) throw removedError(group);
   }
 
   /** Resolves with undefined if this site is in no group. It calls no other site. */
@@ -156,17 +179,35 @@ export class Group {
     return takeOver({ records: this.#records, greetings: this.#greetings, peers: this.peers }, input, options);
   }
 
+  /** Makes the group's home stay in this site, instead of waiting for `copyset failback`. */
+  async forgetFormerHome(options: CallOptions): Promise<void> {
+    await noteFormerHome(this.#records, undefined, options);
+  }
+
   readonly service: GroupService = {
     takeOverGroup: (input, options) => this.takeOver(input, options),
-    inviteSite: (input, options = {}) =>
-      this.#locked(() => invite({ records: this.#records, listener: this.#listener }, input, options), options),
+    inviteSite: async (input, options = {}) => {
+      if (input.replace === true && input.force !== true)
+        await refuseReplacement(this.#departures, input.name, options);
+      return this.#locked(() => invite({ records: this.#records, listener: this.#listener }, input, options), options);
+    },
     joinSite: ({ invitation }, options = {}) => this.#join(invitation, options),
     listSites: (_, options = {}) => this.#requireStatus(options),
-    removeSite: ({ name }, options = {}) => this.#change((group) => withoutName(group, name), options),
+    removeSite: async ({ name, force }, options = {}) => {
+      if (force !== true) await refuseRemoval(this.#departures, name, options);
+      return this.#change((group) => withoutName(group, name, force), options);
+    },
     limitSite: ({ name, bytesPerSecond }, options = {}) =>
       this.#change((group) => withLimit(group, name, bytesPerSecond), options),
-    leaveGroup: (_, options = {}) => this.#locked(() => this.#leave(options), options),
+    leaveGroup: async ({ force }, options = {}) => {
+      if (force !== true) await refuseLeaving(this.#departures, options);
+      return this.#locked(() => this.#leave(force, options), options);
+    },
   };
+
+  get #departures(): Departures {
+    return { records: this.#records, greetings: this.#greetings, dependents: this.#dependents };
+  }
 
   async #join(text: string, options: CallOptions): Promise<JoinedGroup> {
     const [records, listener] = [this.#records, this.#listener];
@@ -202,7 +243,7 @@ export class Group {
     }
   }
 
-  async #leave(options: CallOptions) {
+  async #leave(force: boolean | undefined, options: CallOptions) {
     const { kv, clock } = this.#records.parts;
     let isHomeInformed: boolean | undefined;
     for (;;) {
@@ -214,11 +255,12 @@ export class Group {
       isHomeInformed ??=
         isHome(group) ||
         selfOf(group).isRemoved === true ||
-        (await this.#greetings.sayGoodbye(homeOf(group), limit).then(
+        (await this.#greetings.sayGoodbye(homeOf(group), { signal: limit.signal, force }).then(
           () => true,
           () => false, // Leaving must work when the home is gone. The caller learns that it was not informed.
         ));
       if (!(await forgetGroup(kv, stored, options))) continue;
+      await this.#dependents.followGroup(options);
       await this.#followRecord(options);
       return { self: selfOf(group).name, home: homeOf(group).name, isHomeInformed };
     }

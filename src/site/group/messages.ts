@@ -51,6 +51,8 @@ const greetingFields = {
   nonce: required(3, idField<string>()),
   isLeaving: optional(4, flagField),
   term: required(5, recordField(termCodec)),
+  /** The caller is leaving with `--force`. */
+  isForced: optional(6, flagField),
 };
 
 const greetingAnswerFields = {
@@ -59,6 +61,8 @@ const greetingAnswerFields = {
   /** This flag is set if the caller is no longer a member. */
   isRemoved: optional(3, flagField),
   term: required(4, recordField(termCodec)),
+  /** Only from the home: the site from which a failover has moved it. */
+  formerHome: optional(5, textField),
   /** The format level of the site's store. The caller raises its own to it. */
   formatLevel: optional(20, uintField),
 };

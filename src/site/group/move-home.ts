@@ -22,7 +22,12 @@ import { homeOf, isHome, peersOf, removedError, selfOf } from './site-list.ts';
 import { adoptTerm, termOf } from './term.ts';
 
 export type MoveParts = { readonly records: GroupRecords; readonly greetings: Greetings; readonly peers: Peers };
-export type TakeOverInput = { readonly force?: boolean | undefined; readonly dryRun?: boolean | undefined };
+export type TakeOverInput = {
+  readonly force?: boolean | undefined;
+  readonly dryRun?: boolean | undefined;
+  /** The new home remembers the old one for `copyset failback`, unless this move is that return. */
+  readonly isTemporary?: boolean | undefined;
+};
 
 /** A site that has not answered after this time counts as down. */
 const patienceMs = 5_000;
@@ -45,9 +50,11 @@ export async function takeOver(parts: MoveParts, input: TakeOverInput, options: 
     if (input.dryRun === true) return move;
     if (move.kind === 'forced' && input.force !== true) throw needsForce(home);
     const term = { epoch: group.epoch + 1, home: self };
+    const isReturn = parts.greetings.contactWith(home).formerHome === self.name;
     const request = { epoch: term.epoch, nonce: position.record.copied?.nonce };
     if (move.kind === 'planned' && !(await askToHandOver(parts, home, request, options))) continue;
     await adoptTerm(records, term, options);
+    if (input.isTemporary === true && !isReturn) await noteFormerHome(records, home.name, options);
     const answering = peersOf(group).filter(({ id }) => !silent.has(id));
     await greetSites(parts, answering, options);
     const winner = homeOf((await records.require(options)).group);
@@ -58,6 +65,11 @@ export async function takeOver(parts: MoveParts, input: TakeOverInput, options: 
     'conflict',
     "This site could not catch up with the changes of the group's home. `copyset site ls` shows why if it lasts",
   );
+}
+
+/** Does nothing unless this site is the home. */
+export function noteFormerHome(records: GroupRecords, formerHome: string | undefined, options: CallOptions) {
+  return records.change(({ group }) => (isHome(group) ? { ...group, formerHome } : group), options);
 }
 
 /** At the home, makes the caller the new home. It rejects with `conflict` if the caller lacks a change. */

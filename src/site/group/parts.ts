@@ -6,6 +6,7 @@ import type { Random } from '../../base/random.ts';
 import type { Address } from '../../config/value.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
+import type { Replication } from '../replication.ts';
 import type { Caller } from '../wire/answer.ts';
 
 /** The root key and account id with which this process runs. */
@@ -26,6 +27,9 @@ export type OtherCallers = {
   refresh(options: CallOptions): Promise<boolean>;
   findCaller(identity: string): Caller | undefined;
 };
+
+/** The replicated buckets of this site, which depend on the list of sites. */
+export type Dependents = Pick<Replication, 'lossesWithout' | 'followGroup'>;
 
 export type GroupParts = {
   readonly kv: Kv;

@@ -34,6 +34,12 @@ export function peersOf(group: GroupRecord): SiteEntry[] {
   return selfOf(group).isRemoved === true ? [] : membersOf(group).filter(({ id }) => id !== group.self);
 }
 
+/** Returns the names whose latest site was removed with `--force`. */
+export function forcedOutOf({ sites }: GroupRecord): string[] {
+  const latest = new Map(sites.map((site) => [site.name, site]));
+  return [...latest.values()].filter(({ isForcedOut }) => isForcedOut === true).map(({ name }) => name);
+}
+
 /** Throws `not_found` unless another site of the group has this name. */
 export function findPeer(group: GroupRecord, name: string): SiteEntry {
   const found = membersOf(group).find((site) => site.name === name);
@@ -55,8 +61,9 @@ export function requireHome(group: GroupRecord, action: string): void {
 export function removedError(group: GroupRecord): CopysetError {
   return new CopysetError(
     'precondition_failed',
-    `This site (${selfOf(group).name}) was removed from its group, or replaced by another site. It receives no more ` +
-      'objects, and does not learn when access keys are revoked. Run `copyset site leave` to make it independent',
+    `This site (${selfOf(group).name}) was removed from its group, or replaced by another site. Its copies of ` +
+      'replicated buckets are read-only, and it does not learn when access keys are revoked. Send its clients to ' +
+      'another site, or run `copyset site leave` to make it independent',
   );
 }
 
@@ -78,8 +85,12 @@ export function withSite(group: GroupRecord, id: string, change: Partial<SiteEnt
   return { ...group, sites: group.sites.map((site) => (site.id === id ? { ...site, ...change } : site)) };
 }
 
-export function withoutSite(group: GroupRecord, id: string): GroupRecord {
-  return withSite(group, id, { isRemoved: true, addresses: [] });
+export function withoutSite(
+  group: GroupRecord,
+  id: string,
+  { force }: { readonly force?: boolean | undefined } = {},
+): GroupRecord {
+  return withSite(group, id, { isRemoved: true, addresses: [], ...(force === true && { isForcedOut: true }) });
 }
 
 /**

@@ -45,7 +45,7 @@ export async function adoptTerm(
 function commitOf({ parts }: GroupRecords, { group: before, stored, position }: GroupState, term: Term): Commit {
   const isKnown = before.sites.some(({ id }) => id === term.home.id);
   const sites = isKnown ? before.sites : mergeSites([term.home], before.sites, 'own');
-  const group = { ...before, sites, home: term.home.id, epoch: term.epoch, invitations: [] };
+  const group = { ...before, sites, home: term.home.id, epoch: term.epoch, invitations: [], formerHome: undefined };
   const [expect, put] = [[unchanged(stored)], [{ key: groupKey, value: groupCodec.encode(group) }]];
   const { latest, copied, seen } = position.record;
   if (isHome(group))

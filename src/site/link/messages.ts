@@ -58,7 +58,8 @@ export type Copy = RecordOf<typeof copyFields>;
 
 /**
  * Tells the site the caller's roles of some buckets, and describes its copies of them. With `listsAll`, it also
- * describes all others whose roles list the caller. The default of `source` is the caller.
+ * describes all others whose roles list the caller, and with `listsUnshared` the rest as well. The default of `source`
+ * is the caller.
  */
 export const readCopies = question(
   'copies',
@@ -66,6 +67,7 @@ export const readCopies = question(
     buckets: required(1, listField(recordField(defineRecord('roles of a bucket', 1, bucketFields)))),
     listsAll: required(2, flagField),
     source: optional(3, textField),
+    listsUnshared: optional(4, flagField),
   },
   { copies: required(1, listField(recordField(defineRecord('copy of a bucket', 1, copyFields)))) },
 );
@@ -86,8 +88,12 @@ export const enlistWriter = question('enlist', bucketFields, { roles: required(1
 /** Asks a site that has received more than the caller to force a failover. */
 export const requestFailover = question('failover', bucketFields, { roles: required(1, rolesField) });
 
-/** Asks the home to make the caller the home. */
-export const requestHome = question('hand-over', bucketFields, { roles: required(1, rolesField) });
+/** Asks the home to make the caller the home. With `isTemporary`, the new roles remember the former home. */
+export const requestHome = question(
+  'hand-over',
+  { ...bucketFields, isTemporary: optional(3, flagField) },
+  { roles: required(1, rolesField) },
+);
 
 /**
  * The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. With `force`, it

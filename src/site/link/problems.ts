@@ -9,8 +9,9 @@ export type LinkEnds = { readonly bucket: string; readonly home: string; readonl
 export function notShared(bucket: string, site: string): CopysetError {
   return stop(
     `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
-    `rebuilt. To make another site the home, run \`copyset failover ${bucket} --force\` there. To keep a copy as an`,
-    `independent bucket, run \`copyset bucket replicate ${bucket} --stop\` in its site`,
+    `rebuilt. To make another site the home, and give up the writes that only site ${site} had, run`,
+    `\`copyset failover ${bucket} --force\` there. To keep a copy as an independent bucket, run`,
+    `\`copyset bucket replicate ${bucket} --stop\` in its site`,
   );
 }
 
@@ -24,7 +25,7 @@ export function haveRolesChanged(error: unknown): boolean {
 
 export function homeWasRestored(bucket: string, home: string): CopysetError {
   return stop(
-    `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it accepts no writes. It`,
+    `Site ${home} has lost changes of bucket ${bucket} that other sites have received, so it refuses requests. It`,
     `was probably restored from an old copy. Run \`copyset failover ${bucket} --force\` in the site whose copy should`,
     `win: in a replica to keep those changes, or in site ${home} to go back to the old copy`,
   );
@@ -51,8 +52,9 @@ export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
 export function independentCopy(bucket: string, site: string): CopysetError {
   const { message } = stop(
     `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,
-    `${bucket}\` in the home with a list of sites that leaves ${site} out. If it is a former replica that should`,
-    'become one again, add --force instead: its own writes then stop being visible, and a rejoin sets them aside',
+    `${bucket}\` in the home with --force and a list of sites. If the list leaves ${site} out, its bucket stays as it`,
+    'is. Otherwise that bucket becomes a replica again: its own writes stop being visible, and a rejoin sets',
+    'them aside',
   );
   return new CopysetError('precondition_failed', message);
 }
@@ -62,18 +64,9 @@ export function replicatedElsewhere({ name, sites: { self, home } }: ReplicatedB
   const { message } = stop(
     `Site ${self} has a copy of bucket ${name} from an earlier replication with the home ${home}, and that copy may be`,
     `newer than this one. \`copyset status\` in site ${self} says how to keep it. To give it up instead, first run`,
-    `\`copyset bucket replicate ${name} --stop\` there`,
+    `\`copyset bucket replicate ${name} --stop --force\` there`,
   );
   return new CopysetError('already_exists', message);
-}
-
-export function stopsRestoredHome(bucket: string): CopysetError {
-  const { message } = stop(
-    `This site was restored from an old copy, so the other sites have newer changes of bucket ${bucket}. First run`,
-    `\`copyset failover ${bucket} --force\` in the site whose copy should win. To make the old copy an independent`,
-    'bucket that accepts writes, add --force instead',
-  );
-  return new CopysetError('precondition_failed', message);
 }
 
 export function unreadableInSource(bucket: string, source: string, key: string): CopysetError {
@@ -95,6 +88,11 @@ export function remediesIn(reason: string, { bucket, replica }: LinkEnds): Remed
     { line: `copyset bucket replicate ${bucket} --stop`, site: replica },
   ];
   return known.filter(({ line }) => reason.includes(`\`${line}\``));
+}
+
+/** Whether a link of the bucket has stopped for a reason that only a rejoin ends. */
+export function needsRejoin(bucket: string, reason: string | undefined): boolean {
+  return reason?.includes(`Run \`copyset bucket rejoin ${bucket}\``) === true;
 }
 
 function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {

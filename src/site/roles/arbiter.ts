@@ -14,12 +14,14 @@ import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes, utf8 } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
-import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, needsForce, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { newId } from '../../base/ids.ts';
 import { idField, textField, uintField } from '../../catalog/codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../../catalog/codec/record.ts';
+import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
-import { type ReplicatedBucket, readLinkReports } from '../../catalog/replicated.ts';
+import type { LogPosition } from '../../catalog/records/log-position.ts';
+import { isReplicated, type ReplicatedBucket, readLinkReports } from '../../catalog/replicated.ts';
 import { isReadyStandby, needsArbiter } from '../core/change-roles.ts';
 import { compareRoles, haveSameEpoch } from '../core/roles.ts';
 import type { SiteParts } from '../parts.ts';
@@ -71,31 +73,58 @@ async function readEntry({ arbiter, context }: SiteParts, { id, sites }: Replica
   return { claim: value && claimCodec.decode(value), value, replace } satisfies Entry;
 }
 
+/**
+ * What may overrule the arbiter. With `force`, the home goes on if the arbiter does not answer. If the standby `isGone`
+ * from the group, the home goes on even if the standby has taken over.
+ */
+type Overruling = ForcedOptions & { readonly isGone?: boolean };
+
 /** Call this before the home stores `next`. It makes sure that a standby which loses its role cannot take over. */
 export async function releaseStandby(
   parts: SiteParts,
   bucket: ReplicatedBucket,
   next: BucketSites,
-  { force, ...options }: ForcedOptions,
+  { force, isGone, ...options }: Overruling,
 ): Promise<void> {
-  const { failsOverAutomatically, standby } = bucket.sites;
-  if (failsOverAutomatically !== true || standby?.state !== 'ready') return;
-  if (next.failsOverAutomatically === true && next.standby?.site === standby.site) return;
-  try {
+  if (!releasesStandby(bucket.sites, next)) return;
+  const erase = async () => {
     for (;;) {
       const { claim, replace } = await readEntry(parts, bucket, options);
-      if (claim !== undefined && claim.epoch > bucket.sites.epoch && force !== true)
-        throw new CopysetError('conflict', `site ${claim.home} has taken over`);
+      if (claim !== undefined && claim.epoch > bucket.sites.epoch && isGone !== true) return claim.home;
       const changeCount = bucket.sites.changeCount + 1;
-      if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return;
+      if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return undefined;
     }
+  };
+  const successor = await erase().catch((error: unknown) => {
+    throwIfBug(error);
+    if (force !== true) throw needsForce([mayTakeOver(bucket, toCopysetError(error).message)]);
+  });
+  if (successor !== undefined)
+    throw new CopysetError('precondition_failed', claimedByOther(bucket.name, successor).message.slice(0, -1));
+}
+
+function releasesStandby({ failsOverAutomatically, standby }: BucketSites, next: BucketSites): boolean {
+  if (failsOverAutomatically !== true || standby?.state !== 'ready') return false;
+  return next.failsOverAutomatically !== true || next.standby?.site !== standby.site || next.standby.state !== 'ready';
+}
+
+/** Returns a sentence if `releaseStandby` would need `force`. */
+export async function standbyRisks(parts: SiteParts, bucket: BucketRecord, next: BucketSites, options: CallOptions) {
+  if (!isReplicated(bucket) || !releasesStandby(bucket.sites, next)) return [];
+  try {
+    await readEntry(parts, bucket, options);
+    return [];
   } catch (error) {
     throwIfBug(error);
-    if (force === true) return;
-    const problem = `The arbiter cannot confirm that site ${standby.site} will not take over bucket ${bucket.name}`;
-    const advice = `Try again, or add --force if you know that site ${standby.site} is down`;
-    throw new CopysetError('precondition_failed', `${problem}: ${toCopysetError(error).message}. ${advice}`);
+    return [mayTakeOver(bucket, toCopysetError(error).message)];
   }
+}
+
+function mayTakeOver({ name, sites: { standby } }: ReplicatedBucket, reason: string): string {
+  return (
+    `The arbiter cannot confirm that site ${standby?.site} will not take over bucket ${name}: ${reason}. Unless that ` +
+    'site is down, both sites would accept writes.'
+  );
 }
 
 /** Step 3, which take-over.ts implements. */
@@ -198,13 +227,33 @@ export class ArbiterWatch {
   }
 }
 
-/** Whether the arbiter knows that the home has dismissed the standby, which a site that is cut off has not heard. */
-export async function isStandbyReleased(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+/**
+ * Whether the arbiter shows that a standby which calls itself ready lacks acknowledged writes. The home may have
+ * dismissed the standby while it was cut off, and the standby may have been restored from an old copy. `applied` is
+ * the standby's position in the home's log.
+ */
+export async function isStandbyOutdated(
+  parts: SiteParts,
+  { bucket, applied }: { readonly bucket: ReplicatedBucket; readonly applied: LogPosition | undefined },
+  options: CallOptions,
+): Promise<boolean> {
   const { sites } = bucket;
-  if (sites.failsOverAutomatically !== true) return false;
+  if (parts.arbiter === undefined) return false;
   const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
-  if (claim === undefined || !haveSameEpoch(claim, sites)) return false;
-  return claim.changeCount > sites.changeCount && claim.standby !== sites.standby?.site;
+  if (claim === undefined || compareRoles(claim, sites) < 0) return false;
+  if ((applied?.sequence ?? -1) < claim.sequence) return true;
+  // The standby itself claims the next epoch just before it takes over.
+  const isOwnClaim = claim.epoch === sites.epoch + 1 && claim.home === sites.standby?.site;
+  if (!haveSameEpoch(claim, sites)) return !isOwnClaim;
+  return claim.changeCount > sites.changeCount && (claim.home !== sites.home || claim.standby !== sites.standby?.site);
+}
+
+/** At the home, resolves with the site that has taken over according to the arbiter, and with its epoch. */
+export async function findSuccessor(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { home, self, epoch, failsOverAutomatically } = bucket.sites;
+  if (home !== self || failsOverAutomatically !== true) return undefined;
+  const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
+  return claim !== undefined && claim.epoch > epoch ? { site: claim.home, epoch: claim.epoch } : undefined;
 }
 
 function claimedByOther(bucket: string, site: string): Issue {
@@ -213,7 +262,8 @@ function claimedByOther(bucket: string, site: string): Issue {
     { site, buckets: [bucket] },
     (offer) =>
       `The arbiter says that site ${site} has taken over bucket ${bucket}. Send clients there. If that site is down ` +
-      `for good, run ${offer(`copyset bucket replicate ${bucket} --standby none --force`)} here.`,
+      `too, ${offer(`copyset failover ${bucket} --force`)} here takes the bucket back, without the writes that site ` +
+      `${site} has accepted.`,
   );
 }
 

@@ -18,24 +18,27 @@ type CopyQuery = {
   readonly site: string;
   readonly buckets: readonly ReplicatedBucket[];
   readonly listsAll?: boolean;
+  readonly listsUnshared?: boolean;
   readonly source?: string;
 };
 
 /** Tells the site this site's roles, and resolves with its copies. Resolves with undefined if it does not answer. */
 export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
-  const { site, listsAll = false, source } = query;
+  const { site, listsAll = false, listsUnshared, source } = query;
   const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
   using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
-  const answer = ask({ peers, site }, readCopies, { buckets, listsAll, source }, { signal: limit.signal, reachMs });
+  const request = { buckets, listsAll, listsUnshared, source };
+  const answer = ask({ peers, site }, readCopies, request, { signal: limit.signal, reachMs });
   return (await answer.catch(ignorePassing))?.copies;
 }
 
 export function serveCopies(parts: SiteParts): PeerMethod {
   const { kv } = parts.context;
-  return answering(readCopies, async ({ buckets, listsAll, source }, peer, options) => {
+  return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source }, peer, options) => {
     const found = new Map<string, BucketRecord>();
     for (const bucket of listsAll ? await listBuckets(kv, options) : [])
-      if (isReplicated(bucket) && sitesOf(bucket.sites).includes(peer.name)) found.set(bucket.name, bucket);
+      if (isReplicated(bucket) && (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)))
+        found.set(bucket.name, bucket);
     for (const request of buckets) {
       const stored = await findSame(kv, request, options);
       if (stored !== undefined) found.set(request.name, await hearRoles(parts, stored.record, request.roles, options));

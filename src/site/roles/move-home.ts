@@ -29,12 +29,18 @@ export const maxMoveMs = 4_000;
 /** Another replica gets this long to catch up, which saves it a scan. */
 const courtesyMs = 500;
 
+export type MoveOptions = CallOptions & { readonly isTemporary: boolean };
+
 /** The new home's side. In a multi-primary bucket, a site that is no writer only makes a step towards being one. */
-export async function moveHere(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+export async function moveHere(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  { isTemporary, ...options }: MoveOptions,
+): Promise<void> {
   const home = { parts, bucket, site: bucket.sites.home };
   await catchUpWith(home, options);
   if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
-  await hearRoles(parts, bucket, (await askAbout(home, requestHome, {}, options)).roles, options);
+  await hearRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
 }
 
 /** Creates the old home's side. */
@@ -49,7 +55,12 @@ export function serveMoves(parts: SiteParts): PeerMethod {
     const bucket = await changeSites(parts, found, hold, options);
     try {
       using limit = deadline(parts.context.clock, maxMoveMs, `catching up in site ${peer.name}`, options);
-      return { roles: await handOver(parts, bucket, peer.name, { signal: limit.signal }) };
+      return {
+        roles: await handOver(parts, bucket, peer.name, {
+          signal: limit.signal,
+          isTemporary: request.isTemporary === true,
+        }),
+      };
     } catch (error) {
       await cancelMove(parts, bucket, { signal: parts.stopping }).catch(throwIfBug);
       throw error;
@@ -57,14 +68,19 @@ export function serveMoves(parts: SiteParts): PeerMethod {
   });
 }
 
-async function handOver(parts: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+async function handOver(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  target: string,
+  { isTemporary, ...options }: MoveOptions,
+) {
   const { kv, random } = parts.context;
   for (;;) {
     const end = await confirmAll(parts, bucket, target, options);
     const plan = async (own: BucketSites) => {
       if (!isSameMove(own, bucket.sites))
         throw new CopysetError('timeout', 'The move took too long, and was cancelled');
-      const sites = movedRoles(own, target, end);
+      const sites = movedRoles(own, { home: target, inherited: end, isTemporary });
       if (own.writers !== undefined) return { sites };
       // The log can grow without writes, as when objects move to other volumes. No replica may be beyond the new home.
       const head = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options);

@@ -10,7 +10,7 @@ import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../c
 import { readRecord } from '../../catalog/stored.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import { acceptOffer } from '../bucket-sites.ts';
-import { haveSameRoles } from '../core/roles.ts';
+import { haveSameRoles, takesBack } from '../core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../link/messages.ts';
 import { independentCopy } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
@@ -94,10 +94,9 @@ export class RoleExchange {
 async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
   const bucket = stored?.id === copy.id ? await hearRoles(parts, stored, copy.roles, options) : stored;
+  const isNameTaken = bucket !== undefined && !(bucket.sites && takesBack(copy.roles, bucket.sites));
   if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
-    return copy.roles.home === site
-      ? createReplica(parts, { copy, isNameTaken: bucket !== undefined }, options)
-      : undefined;
+    return copy.roles.home === site ? createReplica(parts, { copy, isNameTaken }, options) : undefined;
   if (!haveSameRoles(bucket.sites, copy.roles) || !readersOf(bucket.sites).includes(site)) return;
   await checkFloor(parts, { bucket, site, floor: copy.floor }, options);
   if (copy.applied === undefined) return;

@@ -43,7 +43,7 @@ export class RoleKeeper {
     }
     if (failsOverAutomatically !== true || hold === 'restored' || (home !== self && standby?.site !== self)) return;
     const watch = new ArbiterWatch(parts, bucket, (minSequence, options) =>
-      raiseEpoch(parts, bucket, { survivors: [], minSequence }, options),
+      raiseEpoch(parts, bucket, { survivors: [], isLossless: true, minSequence }, options),
     );
     this.#watch = watch;
     start('arbiter', heartbeatMs, (options) => watch.round(options));

@@ -21,6 +21,7 @@ import {
 } from '../../catalog/replicated.ts';
 import { asRead, readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Kv, Put } from '../../kv/kv.ts';
+import { assertTransition } from '../core/invariants.ts';
 import {
   adoptRoles,
   compareRoles,
@@ -128,6 +129,7 @@ async function planTransition(
 ): Promise<Commit> {
   const { record } = stored;
   const { sites: after, rejoins } = transition;
+  assertTransition(record.sites, transition);
   const put: Put[] = [{ key: stored.key, value: bucketCodec.encode({ ...record, sites: after }) }, ...(also.put ?? [])];
   const expect = [unchanged(stored), ...(also.expect ?? [])];
   const fromHome = linkKey(record.id, after.home);
@@ -196,6 +198,8 @@ function logTransition({ log }: SiteParts, { name: bucket, sites: before }: Buck
   const { home, epoch, hold, replicas } = after;
   if (hold === 'restored' && before?.hold !== hold)
     log.error('This site has forgotten changes of a bucket, and accepts no writes to it.', { bucket });
+  else if (after.dropped !== undefined)
+    log.warn('A bucket is read-only, because it is no longer replicated to this site.', { bucket });
   else if (before !== undefined && before.home !== home && replicas.length > 0)
     log.warn('A bucket has a new home.', { bucket, home, epoch, formerHome: before.home });
   else if (before?.ticket !== undefined && after.isIncomplete === true)

@@ -27,11 +27,11 @@ import { rolesChanged } from '../link/problems.ts';
 import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
-import type { ForcedOptions } from '../replication.ts';
+import type { TakeOverOptions } from '../replication.ts';
 import { askAbout, findAgreed, isSiteFailure, type Partner, withCurrentRoles } from './agree.ts';
-import { isStandbyReleased } from './arbiter.ts';
+import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
 import { askForCopies, describeCopy } from './copies.ts';
-import { moveHere } from './move-home.ts';
+import { type MoveOptions, moveHere } from './move-home.ts';
 import { changeSites, findUnchanged, hearRoles } from './store-roles.ts';
 
 /** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
@@ -47,14 +47,15 @@ export function previewTakeOver(parts: SiteParts, name: string, options: CallOpt
 }
 
 /** See `Replication.takeOver`. It looks at the sites again after each step, until this site is the home. */
-export async function takeOver(parts: SiteParts, name: string, { force, ...options }: ForcedOptions) {
+export async function takeOver(parts: SiteParts, name: string, { force, isTemporary, ...options }: TakeOverOptions) {
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
     const found = await survey(parts, record, options);
     const plan = await describe(parts, found, options);
-    if (plan.kind === 'forced' && force !== true) throw needsForce(found.bucket);
+    if (plan.kind === 'forced' && force !== true) throw homeCannotHandOver(found.bucket);
     plans.push(plan);
-    await carryOut(parts, found, plan, options);
+    const wasForced = plans.some(({ kind }) => kind === 'forced');
+    await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced });
     return (await findBucket(parts.context.kv, name, options)).record.sites;
   };
   for (let steps = 0; steps < maxSteps; steps++) {
@@ -68,10 +69,16 @@ export async function takeOver(parts: SiteParts, name: string, { force, ...optio
   throw new CopysetError('conflict', `The sites of bucket ${name} changed during the failover. ${advice}`);
 }
 
-async function carryOut(parts: SiteParts, found: Survey, { kind, via }: TakeOver, options: CallOptions) {
+async function carryOut(
+  parts: SiteParts,
+  found: Survey,
+  { kind, via }: TakeOver,
+  { isTemporary, ...options }: MoveOptions,
+) {
   const { bucket } = found;
   if (kind === 'none') return await finishTakeOver(parts, bucket, options);
-  if (kind === 'planned') return await moveHere(parts, bucket, options).catch(explainFailedMove(bucket));
+  if (kind === 'planned')
+    return await moveHere(parts, bucket, { ...options, isTemporary }).catch(explainFailedMove(bucket));
   if (via === undefined) return void (await forceHere(parts, found, options));
   const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
   await hearRoles(parts, bucket, roles, options);
@@ -86,8 +93,8 @@ function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
   };
 }
 
-function needsForce({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
-  const state = home === self ? 'was restored from an old copy' : 'does not answer or accepts no writes';
+function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
+  const state = home === self ? 'was restored or replaced' : 'does not answer or accepts no writes';
   const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, add --force`;
   return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
 }
@@ -117,7 +124,7 @@ async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptio
 
 async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
   const { bucket, copies } = found;
-  const { home, self, replicas, standby } = bucket.sites;
+  const { home, self, replicas } = bucket.sites;
   const silentSites = replicas.filter((site) => !copies.has(site));
   const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
   // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
@@ -126,13 +133,17 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   // A move would fail, because this site cannot catch up. The problem says what to do first.
   if (isWriting(home) && report?.problem !== undefined)
     throw new CopysetError('precondition_failed', report.problem.replace(/\.$/, ''));
+  const rival = await findSuccessor(parts, bucket, options);
+  if (rival !== undefined && !copies.has(rival.site)) {
+    const others = silentSites.filter((site) => site !== rival.site);
+    return { ...ends, from: rival.site, silentSites: others, kind: 'forced', isLossless: false };
+  }
   if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
   const successor = home === self ? self : chooseSuccessor(found);
   return {
     ...ends,
     kind: 'forced',
-    isLossless:
-      standby?.site === successor && standby.state === 'ready' && !(await isStandbyReleased(parts, bucket, options)),
+    isLossless: await hasEveryWrite(parts, found, successor, options),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
     lastContactMs: report?.contactMs,
@@ -143,6 +154,16 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   function isWriting(site: string): boolean {
     return copies.get(site)?.state === 'writing';
   }
+}
+
+/** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
+async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
+  const { standby } = bucket.sites;
+  if (standby?.site !== site || standby.state !== 'ready') return false;
+  const applied = copies.get(site)?.applied;
+  // Other replicas get a change only after the standby, even those that are in the middle of a scan.
+  if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
+  return !(await isStandbyOutdated(parts, { bucket, applied }, options));
 }
 
 /** A writer is better than a replica that only follows. Of those, the one that has received the most is the best. */
@@ -176,18 +197,24 @@ function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestore
 }
 
 /** Runs steps 2 and 3, and resolves with the new roles. */
-async function forceHere(parts: SiteParts, { bucket, copies }: Survey, options: CallOptions): Promise<BucketSites> {
+async function forceHere(parts: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
+  const { bucket, copies } = found;
   const { self, home, hold } = bucket.sites;
   const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
   // The other writers have what a restored home has forgotten, and the operator has decided against that.
   const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
-  const forced = await raiseEpoch(parts, bucket, { survivors }, options);
+  const isLossless = await hasEveryWrite(parts, found, self, options);
+  const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
+  const forced = await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
   await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
   return forced.sites;
 }
 
 type Conditions = {
   readonly survivors: readonly string[];
+  readonly isLossless: boolean;
+  /** The epoch that the new one must outrank, if another site may have begun one that this site does not know. */
+  readonly lastEpoch?: number | undefined;
   /** The failover is refused unless this site is the ready standby and has reached this position. */
   readonly minSequence?: number;
 };
@@ -195,7 +222,7 @@ type Conditions = {
 /** Step 2. */
 export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
   const { kv, random } = parts.context;
-  const { survivors, minSequence } = conditions;
+  const { survivors, isLossless, lastEpoch = 0, minSequence } = conditions;
   const plan = async (own: BucketSites) => {
     if (own.isIncomplete === true) throw incomplete(bucket, own.hold === 'restored');
     const key = linkKey(bucket.id, own.home);
@@ -204,7 +231,11 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
     if (minSequence !== undefined && (!isReadyStandby(own) || (applied?.sequence ?? -1) < minSequence))
       throw new CopysetError('precondition_failed', `This site lacks acknowledged writes of bucket ${bucket.name}`);
     const ticket = (isWriter(own) && own.ticket) || newId<string>(random);
-    const sites = forcedRoles(own, { inherited: appliedOfNext === 0 ? applied : undefined, survivors, ticket });
+    const inherited = appliedOfNext === 0 ? applied : undefined;
+    const sites = forcedRoles(
+      { ...own, epoch: Math.max(own.epoch, lastEpoch) },
+      { inherited, survivors, ticket, isLossless },
+    );
     return { sites, startsOver: own.hold === 'restored', also: { expect: [asRead(key, link)] } };
   };
   return changeSites(parts, bucket, plan, options);

@@ -47,6 +47,11 @@ export class Faults {
       await this.#pause();
       site.maxCatalogDelayMs = this.#settings.maxCatalogDelayMs;
     },
+    'slow link': async () => {
+      this.#network.bytesPerSecond = 100;
+      await this.#pause(20_000);
+      this.#network.bytesPerSecond = Number.POSITIVE_INFINITY;
+    },
     crash: () => this.#whileDown(this.#anySite(), () => this.#pause()),
   };
 
@@ -67,6 +72,8 @@ export class Faults {
       return this.#disturbed(() => this.#operator.replicate());
     },
     'planned move': () => this.#disturbed(() => this.#operator.takeOver(this.#anyReplica(), { force: false })),
+    'careless operator': () => this.#disturbed(() => this.#blunder()),
+    'careless operator without the home': () => this.#withoutHome(() => this.#blunder()),
     'two planned moves': () =>
       Promise.all(this.#anyPair().map((site) => this.#later(() => this.#operator.takeOver(site, { force: false })))),
   };
@@ -75,6 +82,7 @@ export class Faults {
     'lost home': () => this.#withoutHome(() => this.#group.world.clock.sleep(5_000 + this.#random.integer(6_000))),
     'lost arbiter': () =>
       this.#disturbed(() => this.#during(this.#group.withoutArbiter, siteNames, () => this.#pause())),
+    'suspended standby': () => this.#disturbed(() => this.#operator.suspendStandby()),
     'new standby': () => this.#disturbed(() => this.#operator.replicate(this.#anyReplica())),
   };
 
@@ -89,9 +97,17 @@ export class Faults {
     },
     'restored site': () => this.#restore(this.#anySite(), { isCutOff: false }),
     'restored site that is cut off': () => this.#restore(this.#anySite(), { isCutOff: true }),
-    'removed site': async () => {
+    'site removed by force': async () => {
+      const [site, at] = this.#anyPair();
+      await this.#disturbed(() => this.#operator.remove(site, { at, force: true }));
+      await this.#pause();
+    },
+    'home that is failed over and removed': () => {
+      const [{ home }, at] = [this.#group, this.#anyReplica()];
+      return this.#withoutHome(() => this.#force(at).then(() => this.#operator.remove(home, { at, force: true })));
+    },
+    'dropped site': async () => {
       const removed = this.#anyReplica();
-      this.#group.ledger.risks.hadRemovedSite = true;
       this.#operator.sites = siteNames.filter((site) => site !== removed);
       await this.#disturbed(() => this.#operator.replicate());
       await this.#pause();
@@ -113,7 +129,15 @@ export class Faults {
 
   async addSites(): Promise<void> {
     this.#operator.sites = siteNames;
+    await this.#operator.repairGroup();
     await this.#operator.replicate();
+  }
+
+  async #blunder(): Promise<void> {
+    for (let left = 1 + this.#random.integer(5); left > 0; left--) {
+      await this.#operator.blunder(this.#anySite());
+      await this.#pause(2_000);
+    }
   }
 
   /** Takes a snapshot of a site, which a later fault may restore. */

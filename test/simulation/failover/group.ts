@@ -2,7 +2,7 @@
  * Three simulated sites with an arbiter, in which any site may write or become the home. ledger.ts checks each commit.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { assert } from '../../../src/base/assert.ts';
+import { assert, present } from '../../../src/base/assert.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { deadline } from '../../../src/base/clock.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
@@ -17,6 +17,7 @@ import type { Running, SimSite } from '../sites/site.ts';
 import { bucket, World, type WorldOptions } from '../sites/world.ts';
 import { Tally } from '../tally.ts';
 import { Ledger } from './ledger.ts';
+import { Membership } from './membership.ts';
 import type { Request } from './risks.ts';
 
 export const siteNames: readonly string[] = ['a', 'b', 'c'];
@@ -27,6 +28,7 @@ const restoreMs = 45 * 60_000;
 export class Group {
   readonly world: World;
   readonly ledger: Ledger;
+  readonly membership: Membership;
   readonly tally = new Tally();
   /** The names of the sites that cannot reach the arbiter. */
   readonly withoutArbiter = new Set<string>();
@@ -48,6 +50,9 @@ export class Group {
         if (before !== this.rolesIn(name) && !isDeepStrictEqual(before, this.rolesIn(name))) this.announceMoment();
       },
     });
+    this.membership = new Membership(this.world);
+    this.ledger.isInGroupOf = (site, other) =>
+      this.membership.viewOf(this.world.site(site))?.sites.some(({ name }) => name === other) === true;
     this.#arbiter = new MemoryKv({ random: this.world.random });
     for (const site of this.world.sites.values()) {
       site.reservesStamps = true;
@@ -61,7 +66,7 @@ export class Group {
     return world.run(async () => {
       for (const site of world.sites.values()) await site.start();
       await world.inSite(world.site('a'), ({ store }) => store.createBucket(bucket));
-      await story();
+      await Promise.race([story(), this.membership.spread()]);
     });
   }
 
@@ -128,10 +133,14 @@ export class Group {
   async backUp(name: string): Promise<() => Promise<void>> {
     const site = this.world.site(name);
     const holdings = this.ledger.copyOf(name);
+    const { number } = site;
+    const list = present(this.membership.lists.get(name), 'a list of sites');
     const disks = await site.copyDisks({ file: site.disks.file.clone(), volumes: site.disks.volumes });
     return async () => {
       assert(site.running === undefined, 'a site is down while it is restored');
       site.disks = await site.copyDisks(disks);
+      site.number = number;
+      this.membership.lists.set(name, list);
       this.hasClockJumped = true;
       this.ledger.restore(name, holdings);
       for (const each of this.world.sites.values()) each.clockErrorMs += restoreMs;

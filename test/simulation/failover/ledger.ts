@@ -6,16 +6,18 @@
  * - A version leaves a site only if a request has removed it in some site, or if it is set aside.
  * - A version is set aside, and a removed version returns to a site, only if risks.ts has a reason.
  * - A site concludes that it was restored only if it was.
+ * - A copy stops being replicated and stays writable only through `--stop`, which needs force while it has a home.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrCreate } from '../../../src/base/memoize.ts';
 import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
 import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../src/catalog/records/bucket-sites.ts';
 import { bucketOfVersion, type VersionRecord, versionCodec, versionKey } from '../../../src/catalog/records/version.ts';
 import { mapKey } from '../../../src/kv/draft.ts';
 import type { Commit, Put } from '../../../src/kv/kv.ts';
 import { bucket as bucketName } from '../sites/world.ts';
-import { type Request, Risks } from './risks.ts';
+import { type History, historyOf, type Request, Risks } from './risks.ts';
 
 export type Version = {
   readonly name: string;
@@ -49,6 +51,13 @@ export class Ledger {
   risks = new Risks();
   /** Whether an operator has ever used force. Without that, every failover must be lossless. */
   wasForced = false;
+  /** The sites in which an operator has run `--stop --force`. */
+  readonly forcedStops = new Set<string>();
+  /** The sites in which an operator has run `--stop` with or without force. */
+  readonly stops = new Set<string>();
+  /** Whether an operator has ever forced a change of the roles. */
+  wasChangeForced = false;
+  isInGroupOf: (site: string, other: string) => boolean = () => true;
   readonly requests = new WeakMap<Commit, Request>();
   readonly written = new WeakMap<Request, Version>();
   readonly #versions = new Map<string, Version>();
@@ -69,9 +78,8 @@ export class Ledger {
     return getOrCreate(this.#sites, site, () => ({ bucket: undefined, present: new Map(), removed: new Set() }));
   }
 
-  epochOf(site: string): string {
-    const { epoch = 0, epochSite = 0 } = this.holdingsOf(site).bucket?.sites ?? {};
-    return `${epoch}.${epochSite}`;
+  historyOf(site: string): History {
+    return historyOf(this.holdingsOf(site).bucket?.sites);
   }
 
   /** Returns the acknowledged versions that one site has written and that another lacks without a reason. */
@@ -116,7 +124,7 @@ export class Ledger {
       if (setAside.has(key)) this.#onSetAside(site, version);
       else removed.add(version);
       if (request?.key === version.record.key) {
-        request.epoch = this.epochOf(site);
+        this.#place(request);
         version.removers.push(request);
         this.#note('', `${site} removes ${version.name}`);
       }
@@ -136,10 +144,10 @@ export class Ledger {
       if (writer.acknowledgedMs !== undefined && !isAccountedFor)
         this.#fail(`the acknowledged version ${name} is lost`);
       if (!version.wasEverywhere) continue;
-      if (removers.some((remover) => !this.risks.excuses(remover, this.epochOf(site))))
+      if (removers.some((remover) => !this.risks.excuses(remover, this.historyOf(site))))
         this.#fail(`the removed version ${name} is still there`);
       const { tags } = stored.get(name) ?? {};
-      if (this.risks.isEmpty && !isDeepStrictEqual(tags, version.tags)) this.#fail(`${name} has outdated tags`);
+      if (!this.risks.mayLoseWrites && !isDeepStrictEqual(tags, version.tags)) this.#fail(`${name} has outdated tags`);
       version.tags = tags;
       removers.length = 0;
     }
@@ -148,7 +156,7 @@ export class Ledger {
     if (twice !== undefined && this.risks.restored.size === 0)
       this.#fail(`two conditional creates of ${twice} survive`);
     this.#twice = new Set(commits.filter((key, at) => commits[at - 1] === key));
-    if (this.risks.isEmpty && bucket?.policy !== this.#policy) this.#fail('the bucket has an outdated policy');
+    if (!this.risks.mayLoseWrites && bucket?.policy !== this.#policy) this.#fail('the bucket has an outdated policy');
     this.#policy = bucket?.policy;
     this.risks = new Risks();
   }
@@ -169,10 +177,27 @@ export class Ledger {
       this.#note('undone delete', `${site} gets back ${known.name}`);
       // A site that was restored from a copy from before its rejoin must undo the same delete again.
       const wasUndone = known.wasEverywhere && known.removers.length === 0 && this.risks.restored.has(site);
-      const isExcused = wasUndone || known.removers.some((each) => this.risks.excuses(each, this.epochOf(site)));
+      const isExcused = wasUndone || known.removers.some((each) => this.risks.excuses(each, this.historyOf(site)));
       if (!isExcused || bucket?.sites?.isIncomplete !== true)
         this.#fail(`site ${site} has the removed version ${known.name} again`);
     }
+  }
+
+  /** Notes under which roles the request has had its effect. */
+  #place(request: Request): void {
+    const { sites } = this.holdingsOf(request.site).bucket ?? {};
+    if (sites?.dropped !== undefined) this.#fail(`site ${request.site} accepts a write to a dropped copy`);
+    request.history = historyOf(sites);
+    request.standby = sites?.standby?.state === 'ready' ? sites.standby.site : undefined;
+  }
+
+  /** Returns the requests whose effects the site has. */
+  #keptBy(site: string): Set<Request> {
+    const { present, removed } = this.holdingsOf(site);
+    const writers = [...present.values(), ...removed].map(({ writer }) => writer);
+    // If several requests have removed a version, the site may know of only one of them.
+    const removers = [...removed].flatMap((version) => (version.removers.length === 1 ? version.removers : []));
+    return new Set([...writers, ...removers.filter((request) => !this.written.has(request))]);
   }
 
   #onWrite(key: string, record: VersionRecord, writer: Request): void {
@@ -182,7 +207,7 @@ export class Ledger {
       if (other.record.key === record.key && otherKey < key) this.#fail(`${name} loses to ${other.name}`);
     const marks = { wasEverywhere: false, isSetAside: false, isDestroyed: false };
     const version = { name, record, writer, removers: [], tags: record.tags, ...marks };
-    writer.epoch = this.epochOf(writer.site);
+    this.#place(writer);
     this.written.set(writer, version);
     this.#versions.set(key, version);
     present.set(key, version);
@@ -195,7 +220,7 @@ export class Ledger {
     version.isSetAside = true;
     this.#note('version set aside', `${site} sets aside ${version.name}`);
     if (version.removers.length > 0) return;
-    const isExcused = risks.excuses(version.writer, this.epochOf(site)) || risks.restored.has(site);
+    const isExcused = risks.excuses(version.writer, this.historyOf(site)) || risks.restored.has(site);
     if (!isExcused || (version.wasEverywhere && risks.restored.size === 0))
       this.#fail(`site ${site} sets aside ${version.name} without a cause`);
   }
@@ -208,7 +233,8 @@ export class Ledger {
     if (after === undefined || isDeepStrictEqual(before, after)) return;
     this.#note('', `${site} stores ${JSON.stringify(after, shorten)}`);
     if (before === undefined) return;
-    if (before.replicas.length > 0 && after.replicas.length === 0) this.#onIndependent(site);
+    if (after.replicas.length === 0) this.#onUnreplicated(site, before, after);
+    if (before.home === site && after.home === site && after.dropped === undefined) this.#onHomeChange(before, after);
     const isRestored = this.risks.restored.has(site);
     const isListed = after.writers?.some(({ ticket }) => ticket === before.ticket);
     const givesUpTicket = isListed === true && after.ticket === undefined && before.home !== site;
@@ -216,27 +242,57 @@ export class Ledger {
       this.#note('noticed restore', '');
       if (!isRestored) this.#fail(`site ${site} believes that it was restored`);
     }
-    if (after.home !== site || before.replicas.length === 0 || after.hold === 'restored') return;
+    if (after.home !== site || before.replicas.length === 0 || after.replicas.length === 0 || after.hold === 'restored')
+      return;
     if (before.writers !== undefined && after.writers === undefined) this.#note('end of multi-primary', '');
-    else if (after.epoch > before.epoch) this.#onFailover(site, after.losslessAt !== undefined);
+    else if (after.epoch > before.epoch) this.#onFailover(before, after);
     else if (before.home !== site) this.#note('completed move', '');
   }
 
-  /** If a home adds a site although it was restored or replaced, the roles that win leave that site out. */
-  #onIndependent(site: string): void {
-    const leavesOut = ({ bucket }: Holdings) => {
-      const { home, replicas = [] } = bucket?.sites ?? {};
-      return replicas.length > 0 && home !== site && !replicas.includes(site);
-    };
-    if (!this.risks.isEmpty && [...this.#sites.values()].some(leavesOut)) this.risks.hadRemovedSite = true;
+  #onUnreplicated(site: string, before: BucketSites, after: BucketSites): void {
+    if (after.dropped !== undefined) {
+      this.#note('dropped copy', '');
+      this.risks.hadDroppedCopy = true;
+      // If a home adds a writer although it was restored or replaced, the roles that win leave that writer out.
+      const wasWriter = before.writers?.some((writer) => writer.site === site) === true;
+      if (wasWriter && this.risks.restored.size > 0) this.risks.droppedWriters.push({ site, kept: new Set() });
+      return;
+    }
+    // A home that keeps its lineage goes on alone, and its replicas are dropped.
+    if (after.lineage === before.lineage) return;
+    const homesRoles = this.holdingsOf(before.home).bucket?.sites;
+    const hasHome = homesRoles?.lineage === before.lineage && this.isInGroupOf(site, before.home);
+    const isAllowed = before.dropped === undefined && hasHome ? this.forcedStops : this.stops;
+    if (!isAllowed.has(site)) this.#fail(`site ${site} becomes a second writable bucket`);
+    this.#note('independent bucket', '');
+    this.risks.separations.set(after.lineage, { site, kept: this.#keptBy(site) });
+  }
+
+  #onHomeChange(before: BucketSites, after: BucketSites): void {
+    const { home, standby } = before;
+    const { risks } = this;
+    for (const { site } of before.writers ?? []) {
+      const isWriter = after.writers?.some((writer) => writer.site === site) === true;
+      const isGivenUp = !this.isInGroupOf(home, site) || this.wasChangeForced || this.forcedStops.has(home);
+      if (site !== home && !isWriter && isGivenUp && after.epoch === before.epoch)
+        risks.droppedWriters.push({ site, kept: this.#keptBy(home) });
+    }
+    const failover = risks.failovers.findLast(({ site }) => site === home);
+    if (before.hold === 'taking-over' && after.hold === undefined && failover) failover.kept = this.#keptBy(home);
+    if (standby?.state !== 'ready' || (after.standby?.site === standby.site && after.standby.state === 'ready')) return;
+    const isForced = this.wasForced || this.wasChangeForced || this.forcedStops.has(home);
+    if (after.standby === undefined && !isForced) this.#fail(`site ${home} gives up its standby without force`);
+    risks.wasStandbyDismissed ||= isForced;
   }
 
   /** A standby that was restored cannot know what it has forgotten. */
-  #onFailover(site: string, isLossless: boolean): void {
-    this.#note(isLossless ? 'lossless failover' : 'lossy failover', '');
-    if (!isLossless && !this.wasForced) this.#fail(`site ${site} takes over without force`);
-    if (isLossless && !this.risks.restored.has(site)) this.risks.hadLosslessFailover = true;
-    else this.risks.hadLossyFailover = true;
+  #onFailover(before: BucketSites, roles: BucketSites): void {
+    const { self: site, losslessAt } = roles;
+    this.#note(losslessAt === undefined ? 'lossy failover' : 'lossless failover', '');
+    if (losslessAt === undefined && !this.wasForced) this.#fail(`site ${site} takes over without force`);
+    const isLossless = losslessAt !== undefined && !this.risks.restored.has(site);
+    const losslessFor = isLossless ? historyOf(before).rank : undefined;
+    this.risks.failovers.push({ site, rank: historyOf(roles).rank, losslessFor, kept: this.#keptBy(site) });
   }
 }
 

@@ -37,7 +37,8 @@ export async function runSeed({ seed, trace }: Parameters<Simulation['runSeed']>
   }
   network.duplicateRate = settings.strayRate;
   network.lateRate = settings.strayRate;
-  await group.run(() => new Story(group, settings).tell());
+  const story = new Story(group, settings);
+  await group.run(() => story.tell());
   group.tally.happened('late or duplicated request', '', network.strayRequests);
   return group.tally;
 }
@@ -108,7 +109,9 @@ class Story {
     let triedMs = Number.NEGATIVE_INFINITY;
     await untilNone(group, async () => {
       const { nowMs } = group.world.time;
-      const isMissing = siteNames.some((site) => group.rolesIn(site)?.replicas.length !== 2);
+      const isMissing = siteNames.some(
+        (site) => group.rolesIn(site)?.replicas.length !== 2 || !group.membership.has(site),
+      );
       const isInterrupted = group.rolesIn(group.home)?.isDraining === true;
       if ((isMissing || isInterrupted) && nowMs > triedMs + 2_000) {
         triedMs = nowMs;

@@ -19,7 +19,7 @@ const rolesIn = (sites: RolesStory, site: string) => sites.history.stateOf(sites
 test('a dismissed standby does not call its failover lossless', () =>
   tellRoles({ replicas: ['b'], roles: automatic }, async (sites) => {
     sites.cutOff('b');
-    await sites.replication('a').replicate(bucket, { standby: null });
+    await sites.replication('a').replicate(bucket, { standby: null }, force);
     await sites.write('a', 'acknowledged');
     sites.home.crash();
     sites.heal();
@@ -166,8 +166,10 @@ async function crashAfterClaim(sites: RolesStory) {
 test('a standby that crashed after its claim does not depose a healthy home later', () =>
   tellRoles({ roles: automatic }, async (sites) => {
     await crashAfterClaim(sites);
-    await expect(sites.replication('a').replicate(bucket, { standby: null })).rejects.toThrow('--force if you know');
-    await sites.replication('a').replicate(bucket, { standby: null }, force);
+    const dismiss = sites.replication('a').replicate(bucket, { standby: null }, force);
+    await expect(dismiss).rejects.toThrow('`copyset failover runs --force` here takes the bucket back');
+    await expect(sites.replication('a').takeOver(bucket)).rejects.toThrow('add --force');
+    await sites.replication('a').takeOver(bucket, force);
     await sites.write('a', 'commit', 'a', create);
     await sites.clock.sleep(60_000);
     sites.network.isolated.add('b');
@@ -180,7 +182,8 @@ test('a standby that crashed after its claim does not depose a healthy home late
 test('automatic failover works again with another standby', () =>
   tellRoles({ roles: automatic }, async (sites) => {
     await crashAfterClaim(sites);
-    await sites.replication('a').replicate(bucket, { standby: 'c' }, force);
+    await sites.replication('a').takeOver(bucket, force);
+    await sites.replication('a').replicate(bucket, { standby: 'c' });
     await sites.settled('a', 'c');
     await sites.clock.sleep(20_000);
     sites.home.crash();
@@ -193,12 +196,12 @@ test('an old home that was left out after a failover acknowledges no synchronous
     await sites.clock.sleep(2_000);
     sites.cutOff('a');
     await sites.until('failover', async () => (await sites.status('b')).home === 'b');
-    await sites.replication('b').replicate(bucket, { sites: ['b', 'c'], standby: 'c' });
+    await sites.replication('b').replicate(bucket, { sites: ['b', 'c'], standby: 'c' }, force);
     await sites.write('b', 'commit', 'b', create);
     sites.heal();
     expect(rolesIn(sites, 'a')?.standby?.state).toBe('ready');
     expect(await outcome(sites.write('a', 'commit', 'a', create))).not.toBe('ok');
-    expect(await sites.stoppedIn('a')).toContain('copyset bucket replicate runs --stop');
+    await sites.dropped('a');
     await sites.write('b', 'the new home is not disturbed');
   }));
 
@@ -212,13 +215,13 @@ test.each([
     await sites.replication('b').takeOver(bucket, force);
     if (hasHeardOfFailover) await sites.settled('b', 'c');
     sites.cutOff('c');
-    await sites.replication('b').replicate(bucket, { sites: ['b', 'c'] });
+    await sites.replication('b').replicate(bucket, { sites: ['b', 'c'] }, force);
     await sites.home.start();
-    await sites.stoppedIn('a');
+    await sites.dropped('a');
     sites.network.blockedCalls.add('b>c').add('c>b').add('a>b').add('b>a');
     sites.heal();
     await sites.clock.sleep(10_000);
-    expect((await sites.status('a')).hold).toBeUndefined();
+    expect(rolesIn(sites, 'a')?.dropped).toMatchObject({ home: 'b' });
     sites.network.blockedCalls.clear();
     await sites.settled('b', 'c');
     await sites.clock.sleep(10_000);
@@ -234,6 +237,7 @@ test('a standby that is removed from the group is released in the arbiter', () =
     await sites.clock.sleep(2_000);
     sites.network.isolated.add('b');
     sites.members.delete('b');
+    sites.forcedOut.push('b');
     sites.members.has = () => true; // Site b has not heard of its removal.
     await sites.clock.sleep(20_000);
     await sites.write('a', 'commit', 'a', create);

@@ -28,10 +28,10 @@ describe('a planned move', () => {
       await sites.write('a', 'deleted');
       await sites.settled('a', 'b', 'c');
       sites.site('c').crash();
-      if (way === 'scan') await sites.replication('a').replicate(bucket, { sites: ['c'] });
+      if (way === 'scan') await sites.replication('a').replicate(bucket, { sites: ['c'] }, { force: true });
       await sites.client('a').delete(bucket, 'deleted');
       if (way === 'scan') {
-        await sites.until('b is independent', async () => (await sites.replication('b').status()).length === 0);
+        await sites.separate('b');
         await sites.client('b').delete(bucket, 'deleted');
         await sites.replication('a').replicate(bucket, { sites: ['b', 'c'] });
       }
@@ -136,7 +136,7 @@ describe('a standby', () => {
       await expect(sites.client('a').delete(bucket, 'missing')).rejects.toMatchObject(unreachable);
       expect(sites.keys('c')).toEqual(['acknowledged']);
       expect((await sites.status('b')).problem).toContain('without an arbiter it cannot tell');
-      await sites.replication('a').replicate(bucket, { standby: null });
+      await sites.replication('a').replicate(bucket, { standby: null }, { force: true });
       await sites.write('a', 'asynchronous');
     }));
 
@@ -165,7 +165,7 @@ describe('a standby', () => {
       await sites.clock.sleep(2_000);
       sites.network.isolated.add('b');
       await sites.clock.sleep(20_000);
-      await sites.replication('a').replicate(bucket, { standby: null });
+      await sites.replication('a').replicate(bucket, { standby: null }, { force: true });
       sites.home.crash();
       await sites.clock.sleep(20_000);
       expect((await sites.status('b')).home).toBe('a');

@@ -56,7 +56,10 @@ export class Faults {
       await this.#world
         .inSite(home, ({ nodes }) => {
           const node = present(nodes[0], 'a node');
-          return kept.length === 0 ? node.stopReplicating(bucket) : node.replicate(bucket, { sites: kept });
+          const force = { force: true };
+          return kept.length === 0
+            ? node.stopReplicating(bucket, force)
+            : node.replicate(bucket, { sites: kept }, force);
         })
         .catch(throwIfBug);
       await this.#pause(5_000);

@@ -10,7 +10,7 @@ test('the home says that a replica has become independent, and takes it back onl
     await sites.replicate('b');
     await sites.inSync('b');
     sites.home.crash();
-    await sites.replication('b').stopReplicating(bucket);
+    await sites.replication('b').stopReplicating(bucket, { force: true });
     await putObject(sites.store('b'), 'own', contentOf('own'));
     await sites.home.start();
     await sites.until('the link has stopped', async () => (await sites.link('a')).state === 'stopped');

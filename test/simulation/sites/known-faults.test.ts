@@ -55,11 +55,7 @@ test.each([true, false])(
       await sites.inSync('b', 'c');
       if (!isReachable) sites.network.isolated.add('c');
       await sites.replicate('b');
-      if (!isReachable) await sites.replication('c').stopReplicating(bucket);
-      await sites.until(
-        'c is independent',
-        async () => (await sites.store('c').headBucket(bucket)).replicaOf === undefined,
-      );
+      await (isReachable ? sites.separate('c') : sites.replication('c').stopReplicating(bucket, { force: true }));
       expect(sites.keys('c')).toEqual(keys);
       for (const key of keys) await sites.store('c').delete(bucket, key);
       sites.network.isolated.clear();

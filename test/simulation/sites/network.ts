@@ -42,6 +42,8 @@ export class Network {
   strayRequests = 0;
   /** The bugs that handlers have thrown for such requests. */
   readonly strayBugs: unknown[] = [];
+  /** Whether the site takes the caller for a member of its group. */
+  accepts: (site: string, caller: Peer) => boolean = () => true;
   readonly #random: Random;
   readonly #sites: ReadonlyMap<string, SimSite>;
   readonly #clock: Clock;
@@ -110,15 +112,17 @@ export class Network {
   async #deliverStray(call: Call): Promise<void> {
     await this.#clock.sleep(this.#random.integer(pick(this.#random, [100, 3_000, maxLateMs])));
     const running = this.#sites.get(call.site)?.running;
-    if (running === undefined) return;
+    if (running === undefined || !this.accepts(call.site, call.from)) return;
     this.strayRequests += 1;
     using limit = deadline(running.clock, 1_000, 'a stray request');
     const answer = this.#handlerOf(running, call).answer(call.from, call.request, { signal: limit.signal });
     await Array.fromAsync(answer).catch(throwIfBug);
   }
 
-  #handlerOf({ nodes }: Running, { site, method }: Call): PeerMethod {
-    const handler = pick(this.#random, nodes).methods.find(({ name }) => name === method);
+  #handlerOf({ nodes, methods }: Running, { from, site, method }: Call): PeerMethod {
+    if (!this.accepts(site, from))
+      throw new CopysetError('site.refused', `Site ${site} does not accept site ${from.name}`);
+    const handler = [...pick(this.#random, nodes).methods, ...methods].find(({ name }) => name === method);
     if (handler === undefined)
       throw new CopysetError('site.refused', `Site ${site} does not know the call "${method}"`);
     return handler;

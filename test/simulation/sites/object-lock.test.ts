@@ -39,7 +39,7 @@ test('object lock is turned on only with all sites, and then all have it', () =>
     const { versionId } = await sites.store('a').head(bucket, 'key');
     sites.cutOff('a');
     await sites.replication('b').takeOver(bucket, { force: true });
-    await sites.replication('c').stopReplicating(bucket);
+    await sites.replication('c').stopReplicating(bucket, { force: true });
     for (const site of 'bc')
       await expect(sites.client(site).delete(bucket, 'key', { versionId })).rejects.toMatchObject(locked);
   }));
@@ -103,8 +103,8 @@ test.each(['deletes', 'tags', 'ignores'])(
 test('a copy that was independent keeps its own lock when it becomes a replica again', () =>
   tellRoles({}, async (sites) => {
     const { version, lock } = await begin(sites);
-    await sites.replication('a').replicate(bucket, { sites: ['a', 'c'] });
-    await sites.until('b is independent', async () => (await sites.store('b').headBucket(bucket)).sites === undefined);
+    await sites.replication('a').replicate(bucket, { sites: ['a', 'c'] }, { force: true });
+    await sites.separate('b');
     await lock('b', hold);
     await sites.client('a').delete(bucket, 'key', version);
     await sites.replication('a').replicate(bucket, { sites: ['a', 'b', 'c'] }, { force: true });

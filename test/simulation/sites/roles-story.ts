@@ -91,7 +91,7 @@ export function tellRoles({ roles, ...options }: Options, story: (sites: RolesSt
     }
     await sites.store().createBucket(bucket);
     await sites.replication().replicate(bucket, { sites: names, ...roles });
-    await sites.settled(...names);
+    await sites.settled(...new Set(['a', ...(roles?.sites ?? names)]));
     await story(sites);
   });
 }

@@ -241,7 +241,7 @@ test('after a migration of the home’s catalog, no change is skipped and no ver
     expect(sites.keys('b')).toEqual(['new']);
   }));
 
-test('when a site leaves the group, its replica and the home become independent and keep no records of it', () =>
+test('when a site leaves the group, its replica and the home keep no records of the replication', () =>
   tell({}, async (sites) => {
     await withReplica(sites, 'kept', 'deleted');
     await sites.store().delete(bucket, 'deleted');
@@ -250,6 +250,7 @@ test('when a site leaves the group, its replica and the home become independent 
     const kinds = ['tombstone', 'logHead', 'bucketLog', 'link', 'linkReport', 'cursor'] as const;
     const isClean = (name: string) => kinds.every((kind) => countRecords(sites.site(name), kind) === 0);
     await sites.until('the records are deleted', () => isClean('a') && isClean('b'));
+    await sites.separate('b');
     await sites.store('b').delete(bucket, 'kept');
     expect([sites.keys('a'), sites.keys('b')]).toEqual([['kept'], []]);
   }));

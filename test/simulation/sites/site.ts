@@ -10,10 +10,12 @@ import { continueStamps, Stamps } from '../../../src/catalog/stamps.ts';
 import type { Commit, Kv } from '../../../src/kv/kv.ts';
 import { MemoryKv, MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
 import type { ObjectContext } from '../../../src/object/context.ts';
+import type { Forward } from '../../../src/object/forwarded-request.ts';
 import { createObjectStore } from '../../../src/object/object-store.ts';
 import type { ObjectStore } from '../../../src/object/store.ts';
 import { createLog } from '../../../src/observe/log.ts';
-import type { GroupView, Peers } from '../../../src/site/peers.ts';
+import { answerForwarded } from '../../../src/site/forward.ts';
+import type { GroupView, PeerMethod, Peers } from '../../../src/site/peers.ts';
 import type { Replication, ReplicationLimits, ReplicationOptions } from '../../../src/site/replication.ts';
 import { startReplication } from '../../../src/site/start-replication.ts';
 import { MemoryVolume } from '../../../src/volume/memory/memory-volume.ts';
@@ -44,6 +46,8 @@ export type Running = {
   readonly context: ObjectContext;
   readonly store: ObjectStore;
   readonly nodes: readonly Replication[];
+  /** The methods that the site serves besides those of its nodes. */
+  readonly methods: readonly PeerMethod[];
   readonly startedMs: number;
   /** The signal aborts when the site crashes. Only callers outside the site use it. */
   readonly crashed: AbortController;
@@ -68,6 +72,8 @@ export class SimSite {
   reservesStamps = false;
   /** The cache tiers from the next start on. */
   tiers: readonly CacheTier[] = [];
+  /** Serves the requests that other sites forward. Set this before the first start. */
+  serveForwarded: Forward | undefined;
   readonly #around: Surroundings;
 
   constructor(around: Surroundings, name: string, number: number) {
@@ -120,7 +126,8 @@ export class SimSite {
     const startedMs = time.nowMs;
     const crashed = new AbortController();
     setMaxListeners(0, crashed.signal);
-    this.running = { clock, storage, context, store, nodes, startedMs, crashed };
+    const methods = this.serveForwarded === undefined ? [] : [answerForwarded(this.serveForwarded, clock)];
+    this.running = { clock, storage, context, store, nodes, methods, startedMs, crashed };
     return this.running;
   }
 

@@ -1,6 +1,7 @@
 /** Lets a test tell a story about simulated sites. Every commit in it is checked as in the random simulation. */
 import { present } from '../../../src/base/assert.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { findBucket } from '../../../src/catalog/buckets.ts';
 import type { ObjectStore } from '../../../src/object/store.ts';
 import type { Replication } from '../../../src/site/replication.ts';
 import { readAll } from '../../support/bodies.ts';
@@ -63,6 +64,19 @@ export class Story extends World {
     const isStopped = async (site: string) => (await this.link(site)).state === 'stopped';
     await this.until('the link has stopped', async () => (await isStopped('a')) && isStopped('b'));
     return present((await this.link('a')).problem, 'the problem');
+  }
+
+  /** Waits until the site knows that the bucket's other sites go on without its copy. */
+  dropped(site: string): Promise<void> {
+    const { kv } = present(this.site(site).running, `site ${site}`).context;
+    const isDropped = async () => (await findBucket(kv, bucket)).record.sites?.dropped !== undefined;
+    return this.until(`the copy in site ${site} is dropped`, isDropped);
+  }
+
+  /** Waits until the site's copy is dropped, and makes it an independent bucket. */
+  async separate(site: string): Promise<void> {
+    await this.dropped(site);
+    await this.replication(site).stopReplicating(bucket);
   }
 
   async collect(site = 'a'): Promise<void> {

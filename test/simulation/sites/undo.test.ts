@@ -279,8 +279,8 @@ test('kept versions are given up after their time, on request, for space, and wi
     await remedyByHand('data.undo_incomplete', status, () => sites.clock.sleep(60_000));
 
     await writeAndDelete('xy');
-    await sites.replication('a').stopReplicating(bucket);
-    await sites.until('the copy is independent', async () => (await sites.replication('b').status()).length === 0);
+    await sites.replication('a').stopReplicating(bucket, { force: true });
+    await sites.separate('b');
     expect(await undo(sites, 'b', { prefix: 'x' })).toMatchObject({ restored: 1 });
     await remove(sites, 'b', 'x');
     await sites.store('b').deleteBucket(bucket);

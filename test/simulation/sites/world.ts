@@ -29,9 +29,13 @@ export class World {
   readonly sites = new Map<string, SimSite>();
   /** The names of the sites that are in the group. */
   readonly members = new Set<string>();
+  /** The names of the sites that were removed with `--force`. */
+  readonly forcedOut: string[] = [];
   readonly network: Network;
   readonly history: History;
   readonly logs: string[] = [];
+  /** Returns the group as the site knows it. By default, all sites know of a change of `members` at once. */
+  viewOf: (site: SimSite) => GroupView | undefined = (site) => this.#groupOf(site);
   readonly #trace: WorldOptions['trace'];
 
   constructor({ seed, replicas = ['b', 'c'], nodes = 1, limits, onCommit, trace }: WorldOptions) {
@@ -45,7 +49,7 @@ export class World {
       nodes,
       limits: { maxLogChanges: 1_000_000, keepTombstonesMs: 86_400_000, maxBytesAfterCommit: 1_000, ...limits },
       peersOf: (site: SimSite) => this.network.peersOf(site),
-      groupOf: (site: SimSite) => this.#groupOf(site),
+      groupOf: (site: SimSite) => this.viewOf(site),
       onCommit: onCommit ?? this.history.onCommit.bind(this.history),
       onLog: (site: SimSite, line: string) => {
         this.logs.push(line);
@@ -103,6 +107,10 @@ export class World {
 
   #groupOf({ name, number }: SimSite): GroupView | undefined {
     if (!this.members.has(name)) return undefined;
-    return { self: { name, number }, sites: [...this.members].map((each) => this.site(each)) };
+    return {
+      self: { name, number },
+      sites: [...this.members].map((each) => this.site(each)),
+      forcedOut: this.forcedOut,
+    };
   }
 }

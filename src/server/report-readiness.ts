@@ -1,0 +1,31 @@
+/** Tells /readyz which parts of a running server decide whether it can serve clients. */
+import type { Site } from '../cluster/site.ts';
+import type { Sites } from '../site/start-sites.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Monitoring } from './monitoring/monitoring.ts';
+import { writeProblem } from './monitoring/serve-observability.ts';
+
+type Parts = {
+  readonly monitoring: Monitoring;
+  readonly site?: Site | undefined;
+  readonly sites: Sites;
+  readonly catalog: { readOnlyReason(): string | undefined };
+  readonly storage: Storage;
+  readonly writeQuorum: number;
+  readonly s3: { problem(): string | undefined };
+};
+
+export function reportReadiness({ monitoring, site, sites, catalog, storage, writeQuorum, s3 }: Parts): void {
+  const ofWrites = () => writeProblem(storage, writeQuorum);
+  const canWrite = () => ofWrites() === undefined;
+  monitoring.readiness.serve(
+    () => [
+      s3.problem(),
+      site?.problem?.message,
+      site?.clockProblem?.message,
+      site?.isolation(canWrite),
+      sites.group.removal,
+    ],
+    () => [catalog.readOnlyReason(), ofWrites()],
+  );
+}

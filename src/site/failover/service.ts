@@ -1,0 +1,115 @@
+/**
+ * `copyset failover --from` and `copyset failback` handle a whole site with one command.
+ *
+ * 1. This site asks all others for their buckets, and makes a plan (plan.ts).
+ * 2. In a failover, the site that would carry out each step says what it would lose. The plan is reported.
+ * 3. The steps run (steps.ts). Each is complete in itself, so a repeated command plans only those that are left.
+ */
+import type { FailoverReport, FailoverService, FailoverStep } from '../../admin/failover-service.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { mapBounded } from '../../base/async/promises.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { needsRejoin } from '../link/problems.ts';
+import { planFailback, planFailover, type Situation } from './plan.ts';
+import { type FailoverParts, perform } from './steps.ts';
+
+/** A planned move pauses the writes of its bucket, and all moves share one link. */
+const maxParallel = 16;
+
+/** The steps of one stage run at the same time. A bucket moves after its rejoin, and targets follow their buckets. */
+const stages: readonly (readonly FailoverStep['what'][])[] = [
+  ['rejoin'],
+  ['bucket', 'standby'],
+  ['group'],
+  ['target', 'edge'],
+];
+
+export function failoverService(parts: FailoverParts): FailoverService {
+  return {
+    async *failOver({ from, force, dryRun }, options = {}) {
+      const situation = await readSituation(parts, options);
+      const drafted = planFailover(situation, checkSource(from, situation));
+      const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
+      const isOpen = ({ result }: FailoverStep) => result === 'previewed';
+      const isRefused =
+        force !== true && dryRun !== true && steps.some((step) => isOpen(step) && step.kind === 'forced');
+      yield {
+        isPlan: true,
+        steps: steps.map((step) => (isRefused && isOpen(step) ? { ...step, result: 'refused' } : step)),
+      };
+      if (dryRun !== true && !isRefused) yield* runSteps(parts, { steps, stay: false }, options);
+    },
+    async *failBack({ stay = false, dryRun }, options = {}) {
+      const steps = planFailback(await readSituation(parts, options), { stay });
+      yield { isPlan: true, steps };
+      if (dryRun !== true) yield* runSteps(parts, { steps, stay }, options);
+    },
+  };
+}
+
+async function readSituation({ group, replication, attachments }: FailoverParts, options: CallOptions) {
+  await group.requireMember(options);
+  const [survey] = await Promise.all([replication.survey(options), group.probe(options)]);
+  const own = await replication.status(options);
+  const status = await group.service.listSites({}, options);
+  await attachments.learnFrom(
+    [...survey.answering].filter((site) => site !== status.self),
+    options,
+  );
+  const hasDiverged = ({ bucket, links }: (typeof own)[number]) =>
+    links.some(({ to, problem }) => to === status.self && needsRejoin(bucket, problem));
+  return {
+    ...survey,
+    group: status,
+    attachments: await attachments.list(options),
+    diverged: own.filter(hasDiverged).map(({ bucket }) => bucket),
+    interrupted: own.filter(({ hold }) => hold === 'taking-over').map(({ bucket }) => bucket),
+  } satisfies Situation;
+}
+
+/** A site that was removed from the group may still be named in the roles of its buckets. */
+function checkSource(from: string, { group, buckets, attachments }: Situation): string {
+  if (from === group.self)
+    throw new CopysetError('request.invalid', `this is site ${from}. Run the command in the site that takes over`);
+  const names = [
+    ...group.sites.map(({ name }) => name),
+    ...buckets.flatMap(({ roles }) => [roles.home, ...roles.replicas]),
+    ...attachments.map(({ site }) => site),
+  ];
+  if (names.includes(from)) return from;
+  throw new CopysetError('request.invalid', `the group has no site ${from}; \`copyset site ls\` lists the sites`);
+}
+
+/** A target or an edge that this site cannot take goes to the first other site that can. */
+async function preview(parts: FailoverParts, step: FailoverStep, { answering }: Situation, options: CallOptions) {
+  if (step.result === 'skipped') return step;
+  const first = await perform(parts, { step, action: 'preview' }, options);
+  if (first.result !== 'skipped') return first;
+  for (const to of [...answering].filter((site) => site !== step.to && site !== step.from).sort()) {
+    const elsewhere = await perform(parts, { step: { ...step, to }, action: 'preview' }, options);
+    if (elsewhere.result === 'previewed') return elsewhere;
+  }
+  return first;
+}
+
+type Plan = { readonly steps: readonly FailoverStep[]; readonly stay: boolean };
+
+async function* runSteps(
+  parts: FailoverParts,
+  { steps, stay }: Plan,
+  options: CallOptions,
+): AsyncGenerator<FailoverReport> {
+  const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
+  const run = (step: FailoverStep) => {
+    const action = stay && step.what !== 'rejoin' ? 'stay' : 'run';
+    return slots.use(1, () => perform(parts, { step, action }, options), options);
+  };
+  for (const stage of stages) {
+    const running = steps.filter(({ what, result }) => stage.includes(what) && result === 'previewed').map(run);
+    // The steps are awaited in order, so a later one must not count as an unhandled rejection meanwhile.
+    const allEnded = Promise.allSettled(running);
+    for (const step of running) yield { isPlan: false, steps: [await step] };
+    await allEnded;
+  }
+}

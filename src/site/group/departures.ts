@@ -1,0 +1,45 @@
+/** The checks before a site is removed, is replaced or leaves. Each rejects if that needs `--force`. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { needsForce } from '../../base/errors.ts';
+import { refuseToAbandon } from './changes.ts';
+import type { Greetings } from './greetings.ts';
+import type { GroupRecords } from './group-records.ts';
+import type { Dependents } from './parts.ts';
+import { findPeer, peersOf, requireHome, selfOf } from './site-list.ts';
+
+export type Departures = {
+  readonly records: GroupRecords;
+  readonly greetings: Greetings;
+  readonly dependents: Dependents;
+};
+
+export async function refuseRemoval({ records, dependents }: Departures, name: string, options: CallOptions) {
+  const { group } = await records.require(options);
+  requireHome(group, 'Removing a site');
+  if (peersOf(group).some((site) => site.name === name)) refuse(await dependents.lossesWithout(name, options));
+}
+
+export async function refuseLeaving({ records, dependents }: Departures, options: CallOptions): Promise<void> {
+  const { group } = await records.require(options);
+  refuseToAbandon(group);
+  const self = selfOf(group);
+  if (self.isRemoved !== true) refuse(await dependents.lossesWithout(self.name, options));
+}
+
+/** The new site gets the roles of the old one, so a replacement loses something only if the old site still runs. */
+export async function refuseReplacement({ records, greetings }: Departures, name: string, options: CallOptions) {
+  const { group } = await records.require(options);
+  requireHome(group, 'Inviting a site');
+  const site = findPeer(group, name);
+  const { answers } = greetings.contactWith(site);
+  await greetings.greetAgain(site, options);
+  if (greetings.contactWith(site).answers === answers) return;
+  refuse([
+    `Site ${name} answers, so it has not lost its data. A replacement would lock it out, with the writes that it has ` +
+      'not replicated yet.',
+  ]);
+}
+
+function refuse(losses: readonly string[]): void {
+  if (losses.length > 0) throw needsForce(losses);
+}
