@@ -16,7 +16,7 @@ import { asRead, readRecord, transact } from '../catalog/stored.ts';
 import { checkBucketName } from '../object/names.ts';
 import { catchUpWith } from './catch-up.ts';
 import { changedRoles, checkRoles, guaranteesLost } from './core/change-roles.ts';
-import { haveSameRoles, onlyRoles, playsSamePart, takesBack, ticketOf } from './core/roles.ts';
+import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
 import { raiseLevels } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
 import { independentCopy, replicatedElsewhere, rolesChanged } from './link/problems.ts';
@@ -25,7 +25,7 @@ import { ask, type GroupView, isMember, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
 import { isSiteFailure, withCurrentRoles } from './roles/agree.ts';
 import { releaseStandby, standbyRisks } from './roles/arbiter.ts';
-import { changeSites, hearRoles, storeSites } from './roles/store-roles.ts';
+import { adoptNewerRoles, changeSites, storeSites } from './roles/store-roles.ts';
 
 type Request = { readonly group: GroupView; readonly name: string; readonly change: RoleChange };
 
@@ -83,7 +83,7 @@ async function trySetRoles(
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
     if (removesOnlyAtHome(bucket) && !removesOnlyAtHome(record)) throw rolesChanged(bucket.name);
     // A site may have become a writer since the bucket was read, and its writes have not been collected.
-    const isCollected = drained !== undefined && playsSamePart(drained, bucket.sites);
+    const isCollected = drained !== undefined && hasSameSiteRole(drained, bucket.sites);
     const hasUncollected = !isCollected && leavingWriters(bucket, sites).length > 0;
     if (force !== true && (hasUncollected || lossesOf(bucket, sites).length > 0)) throw rolesChanged(bucket.name);
     // A suspension is one step of many in a failover, so it never overrules the arbiter.
@@ -186,6 +186,6 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   };
   const bucket = await transact(kv, attempt, options);
   if (onlyChecks === true) return;
-  await hearRoles(parts, bucket, roles, options);
+  await adoptNewerRoles(parts, bucket, roles, options);
   parts.onNewRoles();
 }

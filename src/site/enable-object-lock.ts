@@ -18,7 +18,7 @@ import { requireVersioning, withObjectLock } from '../catalog/object-lock.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { type ReplicatedBucket, requireHome } from '../catalog/replicated.ts';
 import { type CatchUp, reachMs } from './catch-up.ts';
-import { playsSamePart } from './core/roles.ts';
+import { hasSameSiteRole } from './core/roles.ts';
 import { raiseLevel } from './link/messages.ts';
 import { rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -37,7 +37,7 @@ export async function enableObjectLock(
   const { replicas } = bucket.sites;
   const change = (plan: (now: BucketRecord) => BucketRecord, call: CallOptions) => {
     const counted = (now: BucketRecord) => {
-      if (now.id !== bucket.id || !playsSamePart(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
+      if (now.id !== bucket.id || !hasSameSiteRole(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
       requireHome(now);
       return plan({ ...now, settingsCount: (now.settingsCount ?? 0) + 1 });
     };

@@ -41,7 +41,13 @@ export async function readStatus(
       (each) => each !== undefined,
     );
     statuses.push({
-      ...{ bucket: bucket.name, home, sites: sitesOf(sites), links, epoch, writers, hold },
+      bucket: bucket.name,
+      home,
+      sites: sitesOf(sites),
+      links,
+      epoch,
+      writers,
+      hold,
       formerHome: sites.former?.home,
       standby: standby && { site: standby.site, state: standbyStateOf(standby, links) },
       ...(verifications.length > 0 && { verifications }),

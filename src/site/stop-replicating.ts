@@ -10,7 +10,7 @@ import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../catalog/replicated.ts';
 import { collectWrites } from './bucket-sites.ts';
 import { guaranteesLost } from './core/change-roles.ts';
-import { independent, playsSamePart } from './core/roles.ts';
+import { hasSameSiteRole, independent } from './core/roles.ts';
 import { rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { isMember } from './peers.ts';
@@ -18,7 +18,7 @@ import type { ForcedOptions } from './replication.ts';
 import { withCurrentRoles } from './roles/agree.ts';
 import { releaseStandby, standbyRisks } from './roles/arbiter.ts';
 import { askForCopies } from './roles/copies.ts';
-import { hearRoles, storeSites } from './roles/store-roles.ts';
+import { adoptNewerRoles, storeSites } from './roles/store-roles.ts';
 
 /** See `Replication.stopReplicating`. */
 export function stopReplicating(parts: SiteParts, name: string, { force, ...options }: ForcedOptions): Promise<void> {
@@ -30,7 +30,7 @@ export function stopReplicating(parts: SiteParts, name: string, { force, ...opti
     if (losses.length > 0) throw needsForce(losses);
     if (leads(bucket)) await collectWrites(parts, bucket, independent(bucket.sites, ''), { ...options, force });
     const plan = async (now: BucketRecord) => {
-      if (now.sites === undefined || (force !== true && !playsSamePart(bucket.sites, now.sites)))
+      if (now.sites === undefined || (force !== true && !hasSameSiteRole(bucket.sites, now.sites)))
         throw rolesChanged(name);
       // The home keeps its lineage, so that its replicas accept the new roles and drop their copies.
       const sites = independent(now.sites, (leads(now) && now.sites.lineage) || newId(parts.context.random));
@@ -77,8 +77,8 @@ async function mayHaveHome(parts: SiteParts, bucket: ReplicatedBucket, options: 
   const group = await parts.readGroup(options);
   if (group === undefined || !isMember(group, home)) return false;
   const copies = await askForCopies(parts, { site: home, buckets: [bucket] }, options);
-  for (const { roles } of copies ?? []) await hearRoles(parts, bucket, roles, options);
+  for (const { roles } of copies ?? []) await adoptNewerRoles(parts, bucket, roles, options);
   const { record: now } = await findBucket(parts.context.kv, bucket.name, options);
-  if (!playsSamePart(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
+  if (!hasSameSiteRole(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
   return copies?.some(({ roles }) => roles.lineage === lineage) ?? true;
 }

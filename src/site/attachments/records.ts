@@ -41,7 +41,8 @@ export class AttachmentRecords {
   readonly #clock: Clock;
 
   constructor(kv: Kv, clock: Clock) {
-    [this.#kv, this.#clock] = [kv, clock];
+    this.#kv = kv;
+    this.#clock = clock;
   }
 
   async readGroup(options: CallOptions): Promise<GroupRecord | undefined> {

@@ -28,7 +28,7 @@ export function haveSameRoles(left: Roles, right: Roles): boolean {
 }
 
 /** Whether a site plays the same part in both records. Work that began under one may then continue under the other. */
-export function playsSamePart(left: BucketSites, right: BucketSites | undefined): boolean {
+export function hasSameSiteRole(left: BucketSites, right: BucketSites | undefined): boolean {
   if (right === undefined || left.ticket !== right.ticket) return false;
   return (left.hold === 'restored') === (right.hold === 'restored') && haveSameRoles(left, right);
 }

@@ -141,7 +141,8 @@ export class Edges implements OtherCallers, Upstream {
     const { kv, random } = context;
     readValue(nodeName, name, 'the name of an edge');
     const buckets = await this.#checkBuckets(given, options);
-    const [id, secret] = [newId<string>(random), hex(random.bytes(32))];
+    const id = newId<string>(random);
+    const secret = hex(random.bytes(32));
     const encryptedSecret = this.#box.encrypt(id, secret, random);
     const value = edgeCodec.encode({ id, name, buckets, encryptedSecret, createdAtMs: Math.floor(clock.wallMs()) });
     const attempt = async () => {

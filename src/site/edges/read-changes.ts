@@ -47,7 +47,8 @@ async function follow(log: ChangeLog, after: ChangePosition, goal: number, optio
   if (!isGenuine) return undefined;
   const entries = new Map<string, VersionEntry>();
   let last: Change | undefined;
-  let [bytes, isAtEnd] = [0, false];
+  let bytes = 0;
+  let isAtEnd = false;
   const isDone = () => isAtEnd || (last ?? after).revision >= goal;
   for (let reads = 0; reads < maxReadsPerAnswer && bytes < bytesPerAnswer && !isDone(); reads++) {
     const changes = await log.kv.changes((last ?? after).revision, revisionsPerRead, options);

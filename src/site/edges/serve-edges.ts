@@ -171,12 +171,23 @@ async function storeReport(
 
 /** The edge gets only the settings that it needs to answer reads. */
 async function describe({ parts }: Upstream, bucket: BucketRecord, options: CallOptions): Promise<GrantedBucket> {
-  const { id, name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, versioning, lifecycle, objectLock } =
-    bucket;
-  const { policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted } = bucket;
   const record = {
-    ...{ id, name, createdAtMs, copies, writeQuorum, blockBytes, md5Etags, versioning, lifecycle, objectLock },
-    ...{ policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted },
+    id: bucket.id,
+    name: bucket.name,
+    createdAtMs: bucket.createdAtMs,
+    copies: bucket.copies,
+    writeQuorum: bucket.writeQuorum,
+    blockBytes: bucket.blockBytes,
+    md5Etags: bucket.md5Etags,
+    versioning: bucket.versioning,
+    lifecycle: bucket.lifecycle,
+    objectLock: bucket.objectLock,
+    policy: bucket.policy,
+    cors: bucket.cors,
+    publicAccessBlock: bucket.publicAccessBlock,
+    acl: bucket.acl,
+    ownership: bucket.ownership,
+    isOwnershipDeleted: bucket.isOwnershipDeleted,
   };
   if (!isReplicated(bucket)) return { record, behindMs: 0, readsLatest: false };
   const { readsLatest = false } = bucket.sites;
@@ -184,7 +195,7 @@ async function describe({ parts }: Upstream, bucket: BucketRecord, options: Call
   const readReport = (source: string) => readOwnReport(parts.context.kv, bucket, source, options);
   const reports = await Promise.all(sourcesOf(bucket.sites).map(readReport));
   const nowMs = parts.clock.wallMs();
-  const lags = reports.map((report) => nowMs - (report?.record.watermarkMs ?? createdAtMs));
+  const lags = reports.map((report) => nowMs - (report?.record.watermarkMs ?? bucket.createdAtMs));
   return { record, behindMs: Math.ceil(Math.max(0, ...lags)), readsLatest };
 }
 

@@ -197,7 +197,8 @@ async function storeKeys(records: GroupRecords, given: PageToStore, options: Cal
   const theirs = new Map(page.keys.map((shared) => [shared.record.accessKeyId, shared]));
   let batch = emptyBatch();
   for (const id of new Set([...own.keys(), ...theirs.keys()])) {
-    const [stored, key] = [own.get(id), accessKeyKey(id)];
+    const stored = own.get(id);
+    const key = accessKeyKey(id);
     const before = stored && shareKey(box, stored.record);
     const chosen = choose(before, theirs.get(id));
     const encode = ({ record, secret }: SharedKey) => {
@@ -205,7 +206,8 @@ async function storeKeys(records: GroupRecords, given: PageToStore, options: Cal
       const encryptedSecret = kept ?? box.encrypt(id, secret, parts.random);
       return accessKeyCodec.encode({ ...record, encryptedSecret, isDisabledHere: stored?.record.isDisabledHere });
     };
-    const [oldValue, value] = [stored?.value ?? new Uint8Array(), chosen ? encode(chosen) : new Uint8Array()];
+    const oldValue = stored?.value ?? new Uint8Array();
+    const value = chosen ? encode(chosen) : new Uint8Array();
     if (equalBytes(oldValue, value)) continue;
     batch.expect.push(asRead(key, stored));
     if (chosen === undefined) batch.delete.push(key);

@@ -89,7 +89,10 @@ export class Group {
     });
     const catalog = keyCatalog(parts);
     const commit: Kv['commit'] = (change, options) => catalog.commit(change, options).finally(() => this.wake());
-    [this.#records, this.#listener, this.peers, this.keyCatalog] = [records, listener, peers, { ...catalog, commit }];
+    this.#records = records;
+    this.#listener = listener;
+    this.peers = peers;
+    this.keyCatalog = { ...catalog, commit };
   }
 
   /**
@@ -210,7 +213,8 @@ export class Group {
   }
 
   async #join(text: string, options: CallOptions): Promise<JoinedGroup> {
-    const [records, listener] = [this.#records, this.#listener];
+    const records = this.#records;
+    const listener = this.#listener;
     const { account, clock } = records.parts;
     const { key } = account.current;
     await this.#locked(async () => {

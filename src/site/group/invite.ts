@@ -63,7 +63,8 @@ export async function invite(
   await listener.publish(options);
   const addresses = [...new Set([own, ...(await listener.readAddresses(options))])].slice(0, maxAddresses);
   const state = await records.require(options);
-  const [key, home] = [invitationKey(state, entry.id), selfOf(state.group).name];
+  const key = invitationKey(state, entry.id);
+  const home = selfOf(state.group).name;
   const invitation = printInvitation({ groupId: state.group.id, id: entry.id, key, home, addresses });
   return { invitation, expiresAtMs: entry.expiresAtMs };
 }
@@ -91,7 +92,8 @@ function checkInvitation(group: GroupRecord, { name, as, replace }: InviteInput)
 function newGroup(records: GroupRecords, name: string): GroupRecord {
   const { random, clock, account } = records.parts;
   const siteSecret = hex(random.bytes(32));
-  const [joinedAtMs, publicKey] = [Math.round(clock.wallMs()), publicKeyOf(siteSecret)];
+  const joinedAtMs = Math.round(clock.wallMs());
+  const publicKey = publicKeyOf(siteSecret);
   const self = { id: newId(random), name, number: 1, addresses: [], joinedAtMs, publicKey };
   const encryptedSecrets = records.encrypt({ ...account.current.key, siteSecret });
   return {
@@ -205,7 +207,8 @@ async function findNewKeys(
   options: CallOptions,
 ): Promise<readonly SharedKey[]> {
   if (offered.length === 0) return [];
-  const [own, changed] = [await listAccessKeys(kv, options), await readKeyChanges(kv, groupId, options)];
+  const own = await listAccessKeys(kv, options);
+  const changed = await readKeyChanges(kv, groupId, options);
   const ownIds = new Set(own.map(({ accessKeyId }) => accessKeyId));
   const offeredIds = new Set(offered.map(({ record }) => record.accessKeyId));
   const keys = offered.filter(({ record: { accessKeyId } }) => !ownIds.has(accessKeyId) && !changed.has(accessKeyId));

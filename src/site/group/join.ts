@@ -126,7 +126,8 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
   const { hashAlgorithm, formatLevel = 1 } = (await readStore(kv, options)).record;
   requireSiteSupport(terms.sites, formatLevel);
   if (hashAlgorithm !== terms.hashAlgorithm) {
-    const [own, theirs] = [nameOfHash(hashAlgorithm), nameOfHash(terms.hashAlgorithm)];
+    const own = nameOfHash(hashAlgorithm);
+    const theirs = nameOfHash(terms.hashAlgorithm);
     const advice = `Create the site again in an empty directory with --name-hash ${theirs}`;
     throw refuse(`This site names its blocks with ${own}, but the group uses ${theirs}. ${advice}`);
   }

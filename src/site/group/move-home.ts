@@ -41,7 +41,8 @@ export async function takeOver(parts: MoveParts, input: TakeOverInput, options: 
     const asked = homeOf((await records.require(options)).group);
     const silent = await greetSites(parts, peersOf((await records.require(options)).group), options);
     const { group, position } = await records.require(options);
-    const [home, self] = [homeOf(group), selfOf(group)];
+    const home = homeOf(group);
+    const self = selfOf(group);
     if (self.isRemoved === true) throw removedError(group);
     if (isHome(group)) return { from: first.name, to: self.name, kind: first.id === self.id ? 'none' : 'planned' };
     if (home.id !== asked.id) continue;

@@ -46,7 +46,8 @@ function commitOf({ parts }: GroupRecords, { group: before, stored, position }: 
   const isKnown = before.sites.some(({ id }) => id === term.home.id);
   const sites = isKnown ? before.sites : mergeSites([term.home], before.sites, 'own');
   const group = { ...before, sites, home: term.home.id, epoch: term.epoch, invitations: [], formerHome: undefined };
-  const [expect, put] = [[unchanged(stored)], [{ key: groupKey, value: groupCodec.encode(group) }]];
+  const expect = [unchanged(stored)];
+  const put = [{ key: groupKey, value: groupCodec.encode(group) }];
   const { latest, copied, seen } = position.record;
   if (isHome(group))
     return countChange(parts, { expect, put }, { group, position: { ...position, record: { latest, seen } } });

@@ -72,7 +72,8 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
       if (batch.end.sequence !== after.sequence + 1)
         throw new CopysetError('site.refused', `Site ${run.parts.source} sent a log with a gap`);
       steps.push(...stepsOf(batch, after).slice(skipped));
-      [after, skipped] = [batch.end, 0];
+      after = batch.end;
+      skipped = 0;
     }
     yield steps;
   }

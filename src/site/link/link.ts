@@ -68,7 +68,8 @@ export class Link {
   async #follow(log: Log, signal: AbortSignal): Promise<void> {
     using abort = new LinkedAbort(signal);
     const onProgress = () => {
-      [this.#failures, this.#problem] = [0, undefined];
+      this.#failures = 0;
+      this.#problem = undefined;
       this.#reporting.wake();
     };
     try {

@@ -70,7 +70,9 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
   const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
   const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
   let unit: Step[] = [];
-  let [operations, recordBytes, contentBytes] = [0, 0, 0];
+  let operations = 0;
+  let recordBytes = 0;
+  let contentBytes = 0;
   for (const step of steps) {
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
@@ -81,7 +83,10 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
     if (unit.length > 0 && !endsOverwrite(unit.at(-1), step) && (isFull || isLarge)) {
       yield unit;
-      [unit, operations, recordBytes, contentBytes] = [[], 0, 0, 0];
+      unit = [];
+      operations = 0;
+      recordBytes = 0;
+      contentBytes = 0;
     }
     unit.push(step);
     operations += own;

@@ -178,7 +178,8 @@ function nameOf({ key, stamp, site }: VersionName): VersionName {
 }
 
 async function countSourceVersions(run: LinkRun): Promise<Pick<ScanState, 'leftVersions' | 'leftBytes'>> {
-  let [leftVersions, leftBytes] = [0, 0];
+  let leftVersions = 0;
+  let leftBytes = 0;
   for (let after: Uint8Array | undefined; ; ) {
     const { versions, bytes, last } = await run.ask(countVersions, { after });
     leftVersions += versions;
@@ -209,10 +210,8 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
     if (versions.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
     yield versions.flatMap((version, at): Step[] => {
-      const [leftVersions, leftBytes] = [
-        Math.max(0, scan.leftVersions - 1),
-        Math.max(0, scan.leftBytes - version.bytes),
-      ];
+      const leftVersions = Math.max(0, scan.leftVersions - 1);
+      const leftBytes = Math.max(0, scan.leftBytes - version.bytes);
       scan = { phase: 'add', seen, after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
       if (isWanted[at]) return [{ change: { version }, link: { scan } }];
       return at === versions.length - 1 ? [{ change: {}, link: { scan } }] : [];

@@ -48,7 +48,8 @@ function* inGroups(wanted: readonly WantedBlock[]): Generator<WantedBlock[]> {
     const size = Math.max(1, block.bytes ?? pieceBytes);
     if (group.length > 0 && (group.length === maxBlocksAtOnce || bytes + size > pieceBytes)) {
       yield group;
-      [group, bytes] = [[], 0];
+      group = [];
+      bytes = 0;
     }
     group.push(block);
     bytes += size;

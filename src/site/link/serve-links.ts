@@ -188,7 +188,8 @@ export async function readPage<R>(
 }
 
 async function countPage(kv: Kv, range: KeyRange, options: CallOptions) {
-  let [versions, bytes] = [0, 0];
+  let versions = 0;
+  let bytes = 0;
   for await (const { record, key } of scanRecords(kv, listedVersionDecoder, range, options)) {
     bytes += record.bytes;
     if (++versions === versionsPerCount) return { versions, bytes, last: key };

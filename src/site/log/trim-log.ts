@@ -43,7 +43,8 @@ export async function trimLog(
   const readers = known.filter((report) => isInLog(report, head.record));
   const abandoned: LinkReport[] = [];
   for (const report of readers)
-    if (await mustGiveWay(rules, report, { kv, bucket: bucket.id, head: head.record }, options)) abandoned.push(report);
+    if (await shouldTrimPast(rules, report, { kv, bucket: bucket.id, head: head.record }, options))
+      abandoned.push(report);
   const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
   const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
   if (start.sequence > head.record.start.sequence) {
@@ -87,7 +88,7 @@ export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
   return applied !== undefined && applied.sequence >= start.sequence;
 }
 
-async function mustGiveWay(
+async function shouldTrimPast(
   rules: TrimRules,
   report: LinkReport,
   log: BucketLog,

@@ -12,7 +12,7 @@ import { type BucketRequest, readCopies } from '../link/messages.ts';
 import { haveRolesChanged, homeWasRestored, notShared, rolesChanged } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
 import { ask, type Peer, type PeerCallOptions, type Question } from '../peers.ts';
-import { findSame, hearRoles } from './store-roles.ts';
+import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 /** The other site of a call about a bucket. */
 export type Partner = { readonly parts: SiteParts; readonly bucket: ReplicatedBucket; readonly site: string };
@@ -42,7 +42,7 @@ export async function explainFailure({ parts, bucket, site }: Partner, error: un
   const to = { peers: parts.peers, site };
   const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
   if (copies[0] === undefined) return notShared(name, site);
-  const { sites } = await hearRoles(parts, bucket, copies[0].roles, options);
+  const { sites } = await adoptNewerRoles(parts, bucket, copies[0].roles, options);
   const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
   return canAgree ? error : notShared(name, site);
 }
@@ -50,7 +50,7 @@ export async function explainFailure({ parts, bucket, site }: Partner, error: un
 /** Finds the bucket of a call from another site. Throws unless both sites have the same roles. */
 export async function findAgreed(parts: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
   const stored = await findSame(parts.context.kv, request, options);
-  const bucket = stored && (await hearRoles(parts, stored.record, request.roles, options));
+  const bucket = stored && (await adoptNewerRoles(parts, stored.record, request.roles, options));
   if (bucket === undefined || !isReplicated(bucket) || !haveSameRoles(bucket.sites, request.roles))
     throw rolesChanged(request.name);
   const { sites, name } = bucket;

@@ -180,7 +180,8 @@ export class ArbiterWatch {
   }
 
   async #beat({ claim, replace }: Entry, options: CallOptions): Promise<void> {
-    const [parts, bucket] = [this.#parts, this.#bucket];
+    const parts = this.#parts;
+    const bucket = this.#bucket;
     const { sites } = bucket;
     if (claim !== undefined && compareRoles(claim, sites) > 0) {
       // A change that released the standby was interrupted. New roles make sure that it can no longer commit.
@@ -204,7 +205,8 @@ export class ArbiterWatch {
   }
 
   async #watch({ claim, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
-    const [parts, bucket] = [this.#parts, this.#bucket];
+    const parts = this.#parts;
+    const bucket = this.#bucket;
     const { sites } = bucket;
     if (claim === undefined) return;
     const isClaimed = claim.home === sites.self && claim.epoch === sites.epoch + 1;

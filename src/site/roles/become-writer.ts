@@ -15,7 +15,7 @@ import { enlistWriter } from '../link/messages.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { askAbout, findAgreed } from './agree.ts';
-import { changeSites, hearRoles } from './store-roles.ts';
+import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Makes the next step: step 1, or steps 2 and 3. */
 export async function becomeWriter(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
@@ -25,7 +25,7 @@ export async function becomeWriter(parts: SiteParts, bucket: ReplicatedBucket, o
   await catchUpWith(partner, options);
   const ticket = ticketOf(bucket.sites, self);
   if (ticket === undefined || ticket === spentTicket) {
-    await hearRoles(parts, bucket, (await askAbout(partner, enlistWriter, {}, options)).roles, options);
+    await adoptNewerRoles(parts, bucket, (await askAbout(partner, enlistWriter, {}, options)).roles, options);
     return;
   }
   const plan = (sites: BucketSites) =>

@@ -10,7 +10,7 @@ import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, ask, type PeerMethod } from '../peers.ts';
 import { ignorePassing } from './agree.ts';
-import { findSame, hearRoles } from './store-roles.ts';
+import { adoptNewerRoles, findSame } from './store-roles.ts';
 
 const maxCallMs = 10_000;
 
@@ -41,7 +41,8 @@ export function serveCopies(parts: SiteParts): PeerMethod {
         found.set(bucket.name, bucket);
     for (const request of buckets) {
       const stored = await findSame(kv, request, options);
-      if (stored !== undefined) found.set(request.name, await hearRoles(parts, stored.record, request.roles, options));
+      if (stored !== undefined)
+        found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
     }
     const copies: Copy[] = [];
     for (const { sites, ...bucket } of found.values())

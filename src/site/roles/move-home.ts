@@ -22,7 +22,7 @@ import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
 import { askAbout, findAgreed } from './agree.ts';
 import { becomeWriter } from './become-writer.ts';
-import { changeSites, hearRoles } from './store-roles.ts';
+import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */
 export const maxMoveMs = 4_000;
@@ -40,7 +40,7 @@ export async function moveHere(
   const home = { parts, bucket, site: bucket.sites.home };
   await catchUpWith(home, options);
   if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
-  await hearRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
+  await adoptNewerRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
 }
 
 /** Creates the old home's side. */

@@ -18,7 +18,7 @@ import { ask, type GroupView } from '../peers.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies } from './copies.ts';
 import { checkFloor, checkPosition } from './detect-restore.ts';
-import { hearRoles } from './store-roles.ts';
+import { adoptNewerRoles } from './store-roles.ts';
 
 const pauseMs = 2_000;
 const startPauseMs = 250;
@@ -93,7 +93,7 @@ export class RoleExchange {
 
 async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
-  const bucket = stored?.id === copy.id ? await hearRoles(parts, stored, copy.roles, options) : stored;
+  const bucket = stored?.id === copy.id ? await adoptNewerRoles(parts, stored, copy.roles, options) : stored;
   const isNameTaken = bucket !== undefined && !(bucket.sites && takesBack(copy.roles, bucket.sites));
   if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
     return copy.roles.home === site ? createReplica(parts, { copy, isNameTaken }, options) : undefined;

@@ -25,10 +25,10 @@ import { assertTransition } from '../core/invariants.ts';
 import {
   adoptRoles,
   compareRoles,
+  hasSameSiteRole,
   haveSameEpoch,
   haveSameHome,
   haveSameRoles,
-  playsSamePart,
   type Transition,
   ticketOf,
   whenLeftOut,
@@ -51,7 +51,7 @@ export async function findSame(kv: Kv, { name, id }: BucketName, options: CallOp
 /** Reads the bucket again. Rejects with `conflict` unless this site still plays the same part in it. */
 export async function findUnchanged(kv: Kv, bucket: ReplicatedBucket, options: CallOptions) {
   const stored = await findSame(kv, bucket, options);
-  if (stored === undefined || !playsSamePart(bucket.sites, stored.record.sites)) throw rolesChanged(bucket.name);
+  if (stored === undefined || !hasSameSiteRole(bucket.sites, stored.record.sites)) throw rolesChanged(bucket.name);
   return stored as Stored<ReplicatedBucket>;
 }
 
@@ -82,14 +82,14 @@ export function changeSites(
   options: CallOptions,
 ): Promise<ReplicatedBucket> {
   const ifUnchanged: Plan = ({ sites }) => {
-    if (sites === undefined || !playsSamePart(bucket.sites, sites)) throw rolesChanged(bucket.name);
+    if (sites === undefined || !hasSameSiteRole(bucket.sites, sites)) throw rolesChanged(bucket.name);
     return plan(sites);
   };
   return storeSites(parts, bucket, ifUnchanged, options) as Promise<ReplicatedBucket>;
 }
 
 /** Takes over the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
-export async function hearRoles(parts: SiteParts, own: BucketRecord, heard: Roles, options: CallOptions) {
+export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard: Roles, options: CallOptions) {
   if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
   const { kv, random } = parts.context;
   const plan: Plan = async (bucket) => {

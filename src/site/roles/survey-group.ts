@@ -9,7 +9,7 @@ import type { GroupView } from '../peers.ts';
 import type { GroupSurvey, SurveyedBucket } from '../replication.ts';
 import { ignorePassing } from './agree.ts';
 import { askForCopies, describeCopy } from './copies.ts';
-import { hearRoles } from './store-roles.ts';
+import { adoptNewerRoles } from './store-roles.ts';
 
 /** See `Replication.survey`. */
 export async function surveyGroup(parts: SiteParts, group: GroupView, options: CallOptions): Promise<GroupSurvey> {
@@ -22,7 +22,7 @@ export async function surveyGroup(parts: SiteParts, group: GroupView, options: C
     if (copies !== undefined) copiesBySite.set(site, copies);
     for (const copy of copies ?? []) {
       const own = before.find(({ id }) => id === copy.id);
-      if (own !== undefined) await hearRoles(parts, own, copy.roles, options).catch(ignorePassing);
+      if (own !== undefined) await adoptNewerRoles(parts, own, copy.roles, options).catch(ignorePassing);
     }
   };
   const self = group.self.name;

@@ -32,7 +32,7 @@ import { askAbout, findAgreed, isSiteFailure, type Partner, withCurrentRoles } f
 import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
 import { askForCopies, describeCopy } from './copies.ts';
 import { type MoveOptions, moveHere } from './move-home.ts';
-import { changeSites, findUnchanged, hearRoles } from './store-roles.ts';
+import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
 
 /** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
 type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<string, Copy> };
@@ -81,7 +81,7 @@ async function carryOut(
     return await moveHere(parts, bucket, { ...options, isTemporary }).catch(explainFailedMove(bucket));
   if (via === undefined) return void (await forceHere(parts, found, options));
   const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
-  await hearRoles(parts, bucket, roles, options);
+  await adoptNewerRoles(parts, bucket, roles, options);
 }
 
 function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
@@ -115,7 +115,7 @@ async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptio
     const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source }, options)) ?? [];
     if (copy === undefined) return;
     if (haveSameRoles(copy.roles, bucket.sites)) copies.set(site, copy);
-    else await hearRoles(parts, bucket, copy.roles, options);
+    else await adoptNewerRoles(parts, bucket, copy.roles, options);
   };
   await Promise.all(sitesOf(bucket.sites).flatMap((site) => (site === self ? [] : askSite(site))));
   const { record } = await findUnchanged(parts.context.kv, bucket, options);

@@ -35,7 +35,8 @@ export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Pro
     const others = earlier.filter((each) => idOf(each) !== idOf(version));
     const later = isRemoval ? others : [...others, version].sort(newestFirst);
     histories.set(version.key, later);
-    const [was, is] = [objectOf(earlier), objectOf(later)];
+    const was = objectOf(earlier);
+    const is = objectOf(later);
     if (was === undefined && is !== undefined) tally = withNewObjects(tally, 1);
     if (was !== undefined && is === undefined) {
       const sinceMs = isRemoval ? nowMs : Math.min(nowMs, version.modifiedAtMs);

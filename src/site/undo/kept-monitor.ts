@@ -121,7 +121,8 @@ export class KeptVersionsMonitor {
 }
 
 async function countObjects(parts: SiteParts, { id, limit }: { id: BucketId; limit: number }, options: CallOptions) {
-  let [count, lastKey] = [0, ''];
+  let count = 0;
+  let lastKey = '';
   for await (const { record } of scanRecords(parts.context.kv, visibleDecoder, versionsIn(id), options)) {
     if (record.key !== lastKey && !record.isDeleteMarker && ++count >= limit) break;
     lastKey = record.key;

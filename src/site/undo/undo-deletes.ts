@@ -148,7 +148,8 @@ type Planned = Extract<Decision, { kind: 'restore' }>;
 
 async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: boolean): AsyncGenerator<Planned[]> {
   let batch: Planned[] = [];
-  let [recordBytes, contentBytes] = [0, 0];
+  let recordBytes = 0;
+  let contentBytes = 0;
   for await (const decision of decisions) {
     if (decision.kind !== 'restore' || decision.becomesCurrent !== becomesCurrent) continue;
     batch.push(decision);
@@ -157,7 +158,9 @@ async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: bo
     if (batch.length < perBatch.versions && recordBytes < perBatch.recordBytes && contentBytes < perBatch.contentBytes)
       continue;
     yield batch;
-    [batch, recordBytes, contentBytes] = [[], 0, 0];
+    batch = [];
+    recordBytes = 0;
+    contentBytes = 0;
   }
   if (batch.length > 0) yield batch;
 }

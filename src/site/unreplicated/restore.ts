@@ -62,7 +62,9 @@ export class Restore {
   #attempts = 0;
 
   constructor(parts: UndoParts, scope: Scope) {
-    [this.#parts, this.#scope, this.#judge] = [parts, scope, new Judge(scope)];
+    this.#parts = parts;
+    this.#scope = scope;
+    this.#judge = new Judge(scope);
   }
 
   async *run(): AsyncGenerator<UnreplicatedWrite> {
@@ -77,7 +79,8 @@ export class Restore {
   /** Sends the writes at the head of the queue to the home, or finishes the first one if it needs no call. */
   async #step(): Promise<UnreplicatedWrite[]> {
     const batch: Planned[] = [];
-    let [recordBytes, contentBytes] = [0, 0];
+    let recordBytes = 0;
+    let contentBytes = 0;
     for (const name of this.#queue) {
       // The next write of a key can be judged only when the previous one is in the bucket.
       if (batch.some(({ held }) => held.record.key === name.key)) break;
@@ -107,7 +110,8 @@ export class Restore {
     const restored = batch.filter((_, at) => results[at]?.outcome === 'restored');
     const finished = await mapBounded(restored, removalsAtOnce, ({ held }) => this.#finish(held));
     this.#advance(restored.length);
-    const [next, result] = [batch[restored.length], results[restored.length]];
+    const next = batch[restored.length];
+    const result = results[restored.length];
     if (next === undefined || (result?.outcome === 'changed' && ++this.#attempts < maxAttempts)) return finished;
     this.#advance(1);
     const reason = result?.reason ?? 'its key or its bucket keeps changing';

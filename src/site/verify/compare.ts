@@ -158,7 +158,9 @@ export class Comparison {
  * replica is right if it has a record that the home had between the two reads.
  */
 function isFollowing(before: Pair, now: Pair): boolean {
-  const [first, own, last] = [before.home.record, now.own.record, now.home.record];
+  const first = before.home.record;
+  const own = now.own.record;
+  const last = now.home.record;
   if (first === undefined || own === undefined || last === undefined) return false;
   if (!isNewer(last, own) || kindsOf(now).some((kind) => kind === 'content' || kind.startsWith('lost'))) return false;
   return isNewer(own, first) || compareRecords(own, first).length === 0;

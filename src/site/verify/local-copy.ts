@@ -54,7 +54,8 @@ export class LocalCopy {
       const page = await this.#describe(entries);
       yield page;
       if (!more) return;
-      [from, left] = [successor((page.at(-1) as Listed).key), left - page.length];
+      from = successor((page.at(-1) as Listed).key);
+      left = left - page.length;
     }
   }
 

@@ -166,7 +166,8 @@ class Tally {
   }
 
   outcome(): Outcome {
-    const [left, repaired] = [this.#left, this.#repaired];
+    const left = this.#left;
+    const repaired = this.#repaired;
     const differences = [...left.listed, ...repaired.listed].slice(0, maxListed);
     return { versions: this.versions, found: left.count + repaired.count, repaired: repaired.count, differences };
   }
