@@ -16,10 +16,12 @@ export function isReplicated(bucket: BucketRecord): bucket is ReplicatedBucket {
   return bucket.sites !== undefined && bucket.sites.replicas.length > 0;
 }
 
+/** Whether the bucket is replicated and this site is its home. The home may have a hold. */
 export function isHome(bucket: BucketRecord): bucket is ReplicatedBucket {
   return isReplicated(bucket) && bucket.sites.home === bucket.sites.self;
 }
 
+/** Whether another site is the bucket's home. This site may be a writer all the same. */
 export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
   return bucket.sites !== undefined && bucket.sites.home !== bucket.sites.self;
 }
@@ -34,7 +36,9 @@ export function waitsToWrite(sites: BucketSites): boolean {
   return sites.writers !== undefined && !isWriter(sites);
 }
 
-/** Whether this site makes ordinary writes itself, although it may not be the home. */
+/**
+ * Whether this site is a writer that commits ordinary writes itself. While the roles are draining, it forwards them.
+ */
 export function acceptsWrites(sites: BucketSites): boolean {
   return isWriter(sites) && sites.isDraining !== true;
 }
@@ -50,7 +54,7 @@ export function sourcesOf(sites: BucketSites): string[] {
   return sites.home === sites.self ? [] : [sites.home];
 }
 
-/** Returns the sites that read this site's log. */
+/** Returns the sites that read this site's log. A restored home serves its log to no site. */
 export function readersOf(sites: BucketSites): readonly string[] {
   if (sites.home === sites.self) return sites.hold === 'restored' ? [] : sites.replicas;
   return isWriter(sites) ? otherWriters(sites) : [];
@@ -62,8 +66,8 @@ function otherWriters({ writers = [], self }: BucketSites): string[] {
 
 /**
  * Throws `site.not_home` unless this site may make a change that needs a decision: a conditional write, or a change of
- * tags, an ACL or settings. A transaction must call this for the record that its commit expects, and so again in every
- * retry.
+ * tags, an ACL or settings. A transaction must call this with the record that its commit expects, so it must call it
+ * again in every retry.
  */
 export function requireHome(bucket: BucketRecord): void {
   const { name, sites } = bucket;
@@ -84,7 +88,7 @@ const holds = {
   restored: 'was restored from an old copy in this site, and serves no requests; `copyset status` says what to do',
 };
 
-/** Works like `requireHome`, for an ordinary write. Every writer of a multi-primary bucket may make those. */
+/** Works like `requireHome`, but for an ordinary write, which every writer of a multi-primary bucket may make. */
 export function requireWriter(bucket: BucketRecord): void {
   if (!isReplica(bucket) || !acceptsWrites(bucket.sites)) requireHome(bucket);
 }

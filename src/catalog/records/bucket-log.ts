@@ -1,6 +1,7 @@
 /**
  * The records of bucket logs. The log of a replicated bucket lists its changes in the order of their commits, in
- * numbered batches. site/log/log-writer.ts appends to the logs, and replicas read them.
+ * numbered batches. site/log/log-writer.ts appends to the logs, and replicas read them. site/log/invariants.ts asserts
+ * the invariants of these records.
  */
 import type { BucketId } from '../../base/ids.ts';
 import { idField, listField, recordField, uintField } from '../codec/fields.ts';
@@ -24,11 +25,13 @@ export type BucketChange = RecordOf<typeof changeFields>;
 export const bucketChangeCodec = defineRecord('bucket change', 1, changeFields);
 
 const batchFields = {
+  /** The position after this batch. Invariant: its sequence number is that of the previous position plus one. */
   end: required(1, logPositionField),
   /** The earlier batches contain everything that was committed before this time. */
   sinceMs: required(2, uintField),
   /** The earlier batches contain everything up to this revision of the catalog. */
   sinceRevision: required(3, uintField),
+  /** Invariant: a batch has at least one change, because a reader stores its position together with a change. */
   changes: required(4, listField(recordField(bucketChangeCodec))),
 };
 
@@ -46,9 +49,15 @@ export function logBatchKey(bucket: BucketId, sequence: number): Uint8Array {
 export const allLogBatches = rangeOf('bucketLog');
 
 const headFields = {
-  /** The log has a gap if this is not the generation of the writer's cursor. */
+  /**
+   * The generation of the cursor under which the log began. If the cursor has another generation now, changes are
+   * missing, and the log must begin again. Invariant: batches are appended only while the two are equal.
+   */
   generation: required(1, idField<string>()),
-  /** The log has the batches after `start`, up to and including `end`. */
+  /**
+   * The log has the batches after `start`, up to and including `end`. Invariant: `start` is not after `end`, and they
+   * are the same position if they have the same sequence number.
+   */
   start: required(2, logPositionField),
   end: required(3, logPositionField),
   /** Changes up to this revision are not logged, because their removals may have no tombstones. */
@@ -64,12 +73,13 @@ export function logHeadKey(bucket: BucketId): Uint8Array {
 
 export const allLogHeads = rangeOf('logHead');
 
-/** The first field is that of every cursor (cursor.ts), so the catalog keeps the changes that are not logged yet. */
+/** Every cursor begins with a revision (cursor.ts). The catalog keeps its change log after that revision. */
 const cursorFields = {
+  /** All changes up to this revision are logged. Invariant: within a generation, the cursor never moves back. */
   revision: required(1, uintField),
   /** The number of changes of the next revision that are already logged. */
   logged: required(2, uintField),
-  /** A random id that is new whenever the cursor is created, because the changes before that were not logged. */
+  /** A random id that is new whenever the cursor is created, because earlier changes may not have been logged. */
   generation: required(3, idField<string>()),
   /** Everything that was committed before this time is logged. */
   coveredMs: required(4, uintField),

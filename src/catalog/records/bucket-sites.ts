@@ -1,6 +1,7 @@
 /**
- * The sites of a replicated bucket. The *roles* are the same in all sites: only the home changes them, and the others
- * copy them (site/roles). The remaining fields describe this site's own copy.
+ * The sites of a replicated bucket. The *roles* are the same in all sites: only the home changes them, and the other
+ * sites adopt them. The remaining fields describe this site's own copy. site/README.md explains the terms, and
+ * site/core/invariants.ts asserts the invariants before every change of the roles.
  */
 import { enumField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
@@ -8,7 +9,7 @@ import { logPositionField } from './log-position.ts';
 
 const writerFields = {
   site: required(1, textField),
-  /** A random id that is new whenever the site becomes a writer. Positions in its log are valid for one ticket. */
+  /** A random id that is new whenever the site becomes a writer. The site begins a new log with each ticket. */
   ticket: required(2, idField<string>()),
 };
 
@@ -25,36 +26,56 @@ const standbyFields = {
 const formerFields = { home: required(1, textField), standby: optional(2, textField) };
 
 const roleFields = {
-  /** The site that decides whatever cannot be merged. Unless the bucket has `writers`, only it accepts writes. */
+  /** The site that decides whatever cannot be merged. Unless the bucket has `writers`, no other site accepts writes. */
   home: required(3, textField),
-  /** The other sites that have the bucket. The list is empty if the bucket is no longer replicated. */
+  /**
+   * The other sites that have the bucket. The list is empty if the bucket is no longer replicated. Invariant: `home`
+   * and `replicas` together name each site once, and include `self`.
+   */
   replicas: required(4, listField(textField)),
-  /** The epoch increases with every forced failover. */
+  /**
+   * The epoch increases with every forced failover. With `epochSite` and `changeCount`, it forms the rank of the roles.
+   * Invariant: within a lineage, the rank never falls, and a site never changes the roles without raising it.
+   */
   epoch: required(5, uintField),
   /** The home increases this count whenever it changes the roles. */
   changeCount: required(6, uintField),
-  /** A random id. A replica that becomes an independent bucket gets a new one, and then ignores its former sites. */
+  /**
+   * A random id that all copies of the bucket share. A replica that leaves the bucket gets a new lineage, and then
+   * ignores the roles of its former sites.
+   */
   lineage: optional(8, idField<string>()),
   /** The number of the site that began the epoch. If two sites began the same epoch, the lower number wins. */
   epochSite: optional(9, uintField),
-  /** This field is set in a multi-primary bucket. It lists the sites that accept writes, including the home. */
+  /**
+   * The sites that accept writes. Only a multi-primary bucket has this field. Invariant: every writer is a site of the
+   * bucket, and the home is a writer.
+   */
   writers: optional(10, listField(recordField(defineRecord('writer', 1, writerFields)))),
+  /** The replica for which writes wait. Invariant: it is in `replicas`, and the bucket has no `writers`. */
   standby: optional(11, recordField(defineRecord('standby', 1, standbyFields))),
   /** Whether every read first catches up with the sites that accept writes. */
   readsLatest: optional(12, flagField),
-  /** Whether the standby takes over by itself when the arbiter shows that the home is down. */
+  /**
+   * Whether the standby takes over by itself when the arbiter shows that the home is down. Invariant: the field is set
+   * only if the bucket has a standby.
+   */
   failsOverAutomatically: optional(13, flagField),
   /**
-   * The home has everything up to this position in the log of the home before it. A replica keeps its own position only
-   * while this field stays the same, or if it is at exactly this position.
+   * The position in the previous home's log at which the current home took over. When the field changes, a replica that
+   * only follows must start over, unless it is at exactly this position. The home sets the field to a made-up position
+   * to make all replicas scan.
    */
   inherited: optional(14, logPositionField),
   /**
-   * The epoch began with a failover to a ready standby, which had the roles with this `changeCount`. If the old home
-   * has not changed them since, it has acknowledged no write that the new home lacks.
+   * The field is set if the epoch began with a failover to a ready standby. It is the `changeCount` that the standby
+   * knew then. If the old home still has that count, it has acknowledged no write that the new home lacks.
    */
   losslessAt: optional(15, uintField),
-  /** The bucket is about to stop being multi-primary. The other writers forward writes, but still send their logs. */
+  /**
+   * A writer is about to lose its role, and the home is collecting its last writes. Meanwhile all writers except the
+   * home forward their writes, but still serve their logs.
+   */
   isDraining: optional(16, flagField),
   /** The home and the standby before a failover. `copyset failback` returns to them. */
   former: optional(17, recordField(defineRecord('former roles', 1, formerFields))),
@@ -68,25 +89,32 @@ const droppedFields = {
   epochSite: roleFields.epochSite,
 };
 
-/** Earlier versions have used tag 25. */
+/** The fields that describe this site's own copy. Earlier releases have used tag 25, so it must not be used again. */
 const ownFields = {
   /** The name and the number of this site. */
   self: required(1, textField),
   selfNumber: required(2, uintField),
-  /** This site is a replica, and a scan has not finished comparing its copy with the home's. */
+  /**
+   * This copy may differ from the home's, because a scan has yet to begin or to end. Invariant: an incomplete copy is
+   * no writer. If its record names this site as the home, it has a `hold` or is `dropped`.
+   */
   isIncomplete: optional(7, flagField),
   /** This site accepts writes to a multi-primary bucket while `writers` lists it with this ticket. */
   ticket: optional(20, idField<string>()),
-  /** A ticket that this site has given up, because it was restored from an old copy. */
+  /** The ticket that this site had when it started over. The roles may still list it, but it must not be used again. */
   spentTicket: optional(23, idField<string>()),
   /**
    * The bucket's other sites go on without this copy, so it accepts no writes. The field has the last roles that this
-   * site has heard of. Only roles of the same lineage that are at least as new can take the copy back.
+   * site has heard of. Only roles of that lineage and of at least that rank can take the copy back. Invariant: a
+   * dropped copy has no `replicas`.
    */
   dropped: optional(26, recordField(defineRecord('last roles of a dropped copy', 1, droppedFields))),
-  /** Why this site, although it is the home, accepts no writes. See `requireHome`. */
+  /**
+   * Why this site accepts no writes although it is the home; see `requireHome`. Invariant: only the home has a hold,
+   * and a restored home writes again only after a forced failover, or as an independent bucket.
+   */
   hold: optional(21, enumField(['moving', 'taking-over', 'restored'])),
-  /** The time at which a move that has not ended is cancelled. */
+  /** When an unfinished move is cancelled. Invariant: the field is set exactly while `hold` is `moving`. */
   holdUntilMs: optional(22, uintField),
 };
 

@@ -1,4 +1,7 @@
-/** The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used. */
+/**
+ * The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used, and
+ * site/group/invariants.ts asserts their invariants.
+ */
 import { utf8 } from '../../base/bytes.ts';
 import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
 import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
@@ -19,7 +22,7 @@ const siteFields = {
   isRemoved: optional(6, flagField),
   /** The site's X25519 key as DER, from which the other sites compute their pair keys. */
   publicKey: required(7, bytesField),
-  /** The id of the home that let the site join. The founder has none. */
+  /** The id of the home that let the site join. The site that founded the group lacks this field. */
   admittedBy: optional(8, id),
   /** The site was removed with `--force`, which also takes it out of the buckets whose standby it was. */
   isForcedOut: optional(9, flagField),
@@ -45,17 +48,24 @@ const limitFields = { site: required(1, textField), bytesPerSecond: required(2, 
 
 const groupFields = {
   id: required(1, id),
-  /** The ids of this site and of the group's home. */
+  /** The ids of this site and of the group's home. Invariant: `self` never changes, and `sites` lists both. */
   self: required(2, id),
   home: required(3, id),
+  /**
+   * Every site that has ever joined. Invariant: the home never deletes an entry, and never takes back a removal. The
+   * other sites replace their lists with the home's.
+   */
   sites: required(4, listField(recordField(siteEntryCodec))),
   /** The `GroupSecrets`, encrypted with this site's data key. */
   encryptedSecrets: required(5, bytesField),
-  /** The open invitations. Only the home has any. */
+  /** The open invitations. Invariant: only the home has invitations. */
   invitations: required(6, listField(recordField(defineRecord('invitation', 1, invitationFields)))),
   /** The bandwidth limits that were set at this site. */
   limits: required(7, listField(recordField(defineRecord('bandwidth limit', 1, limitFields)))),
-  /** The number of times that the home has moved. */
+  /**
+   * The number of the term, which rises whenever the home moves. Invariant: the term, which is ordered by `epoch` and
+   * then by `home`, never falls.
+   */
   epoch: required(8, uintField),
   /** Only at the home: the name of the site from which a failover has moved the home. */
   formerHome: optional(9, textField),
@@ -84,7 +94,7 @@ export const groupSecretsLabel = utf8('copyset group secrets');
 const changeFields = {
   /** The home counts its changes of the site list and of the access keys. */
   counter: required(1, uintField),
-  /** The nonce tells apart two changes with the same counter, which a restored home produces. */
+  /** A random id. A restored home uses counters again, but with other nonces. */
   nonce: required(2, id),
   atMs: required(3, uintField),
   /** The ids of the access keys that were created, changed or deleted. */
@@ -108,17 +118,23 @@ export function groupChangeRange(groupId: string) {
 const mergedFields = { site: required(1, id), nonce: required(2, id) };
 
 const positionFields = {
-  /** The home's latest change. At another site, it is the latest change of which the site may have a part. */
+  /** The home's latest change. At another site, it is the latest change of which that site may have copied anything. */
   latest: required(1, recordField(groupChangeCodec)),
   /** The latest change up to which this site has everything. It is absent at the home and before the first copy. */
   copied: optional(2, recordField(groupChangeCodec)),
-  /** A restored home has taken back the changes up to this counter from another site. */
+  /** After a restore, the home has taken back its forgotten changes up to this counter from another site. */
   recoveredTo: optional(3, uintField),
-  /** Each attempt to take changes back writes a new id, which makes the commits of earlier attempts fail. */
+  /** A random id that is renewed to fence running copies: their commits expect this record, and so fail. */
   recoveryId: optional(4, id),
-  /** For each home so far, the stamp up to which this site has its changes of keys. Absent before the first copy. */
+  /**
+   * The version vector: for each site that has been the home, the stamp up to which this site has that home's changes
+   * of keys. It is absent before the first complete copy. Invariant: a home's next change is later than its own stamp.
+   */
   seen: optional(5, listField(keyStampField)),
-  /** At the home, the sites from which it has taken the changes of earlier homes, each with its latest change. */
+  /**
+   * Only at the home: the sites whose changes it has merged in this term, each with the nonce of that site's latest
+   * change.
+   */
   merged: optional(6, listField(recordField(defineRecord('merged site', 1, mergedFields)))),
 };
 
@@ -127,7 +143,7 @@ export const groupPositionCodec = defineRecord('group position', 1, positionFiel
 export const groupPositionKey = keyOf('group', textKey('p'));
 
 const listenerFields = {
-  /** The name of the node, or the empty text for a store on one machine. */
+  /** The name of the node. It is empty for a store on one machine. */
   node: required(1, textField),
   /** The host and port that other sites call. */
   address: required(2, textField),

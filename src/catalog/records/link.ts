@@ -1,4 +1,7 @@
-/** The records of links. A link replicates one bucket from a source site to a reading site; see site/link/link.ts. */
+/**
+ * The records of links. A link replicates one bucket from a source site to a reading site; see site/link/link.ts.
+ * site/link/invariants.ts asserts the invariants of these records.
+ */
 import { encodeBlockName } from '../../base/block-name.ts';
 import type { BucketId } from '../../base/ids.ts';
 import {
@@ -17,7 +20,10 @@ import { logPositionField } from './log-position.ts';
 import { versionKeyParts, versionNameFields } from './version.ts';
 
 const scanFields = {
-  /** site/link/scan.ts explains the phases. */
+  /**
+   * site/link/scan.ts explains the phases. Invariant: a scan goes through `check`, `add`, `remove`, `tombstones` and
+   * `replay` in this order, and skips none. A new scan can replace it at any time.
+   */
   phase: required(1, enumField(['check', 'add', 'remove', 'replay', 'tombstones'])),
   /** The catalog key of the last version or tombstone that this phase has finished. */
   after: optional(2, bytesField),
@@ -40,10 +46,18 @@ const rejoinFields = {
 const linkFields = {
   /** Every commit of the link expects the record and writes a new token, so two processes cannot both apply changes. */
   token: required(1, idField<string>()),
-  /** The position in the source's log up to which changes are applied. Without a position, the link begins a scan. */
+  /**
+   * The position in the source's log up to which changes are applied. During a scan, changes before this position may
+   * still be missing. A link without a position begins a scan. Invariant: the position never moves back, unless a new
+   * scan begins.
+   */
   applied: optional(2, logPositionField),
-  /** The number of changes of the next batch that are applied, too. */
+  /**
+   * How many changes of the batch after `applied` are applied, too. A batch can need several commits. Invariant: the
+   * number is 0 if the link has no position, and during a scan until the replay.
+   */
   appliedOfNext: required(3, uintField),
+  /** The running scan. Invariant: a link that scans has a position. */
   scan: optional(4, recordField(defineRecord('scan', 1, scanFields))),
   /** The running or the last rejoin. */
   rejoin: optional(5, recordField(defineRecord('rejoin', 1, rejoinFields))),
@@ -58,13 +72,20 @@ export function linkKey(bucket: BucketId, source: string): Uint8Array {
 }
 
 const reportFields = {
-  /** The name and the number of the reading site. */
+  /**
+   * The name and the number of the reading site. The number is 0 in a report that a new home has made for a reader
+   * before their first contact. Invariant: the name is the reader in the record's key.
+   */
   site: required(1, textField),
   siteNumber: required(2, uintField),
-  /** The source keeps its log after this position. */
+  /** The reader's position in the source's log. The source keeps the batches after it. */
   applied: optional(3, logPositionField),
-  /** The reader has all changes up to this revision of the source's catalog. */
+  /**
+   * The reader has all changes up to this revision of the source's catalog, so the source may drop older tombstones.
+   * The reader's own report always has 0. Invariant: the revision is 0 while `isScanning` is set.
+   */
   revision: required(4, uintField),
+  /** The reader has everything that the source committed before this time, by the source's clock. */
   watermarkMs: optional(5, uintField),
   /** The time of the last contact, by the clock of this site. */
   contactMs: optional(6, uintField),
@@ -76,8 +97,9 @@ const reportFields = {
   pendingBytes: required(10, uintField),
   problem: optional(11, textField),
   /**
-   * Only a writer's own report has this field. The writer has dropped tombstones because the source had read the
-   * writer's log up to this sequence number. If the source has read less, it was restored from an old copy.
+   * The floor of a writer that reads another writer's log. The reader has dropped tombstones because the source had in
+   * turn read the reader's log up to this sequence number. A source that has read less was restored from an old copy.
+   * Invariant: only a writer raises a floor, in its own report, and the floor never falls while the report exists.
    */
   floor: optional(12, uintField),
 };

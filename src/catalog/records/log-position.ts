@@ -3,6 +3,7 @@ import { idField, recordField, uintField } from '../codec/fields.ts';
 import { defineRecord, type RecordOf, required } from '../codec/record.ts';
 
 const fields = {
+  /** The number of the batch that ends here. A log need not begin at 0. */
   sequence: required(1, uintField),
   /** A random id. A catalog that is restored from an old copy uses sequence numbers again, but with other nonces. */
   nonce: required(2, idField<string>()),
