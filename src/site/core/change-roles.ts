@@ -37,14 +37,18 @@ export function changedRoles(own: BucketSites | undefined, change: RoleChange, {
     failsOverAutomatically: (change.failsOverAutomatically ?? (standby && before.failsOverAutomatically)) || undefined,
   };
   if (haveSameRoles(before, after)) return after;
-  // The positions of replicas are useless after a pause, and after they were writers. No replica is at a new nonce.
+  // The replicas must scan if replication was stopped in between, or if they were writers until now. A made-up
+  // `inherited` position forces that, because no replica can be at its nonce.
   const hasPaused = before.replicas.length === 0 && before.changeCount > 0;
   const mustScan = hasPaused || (before.writers !== undefined && !isMultiPrimary);
   const inherited = mustScan ? { sequence: 0, nonce: newId(), changes: 0, removals: 0, bytes: 0 } : before.inherited;
   return { ...after, inherited, changeCount: before.changeCount + 1 };
 }
 
-/** If one standby replaces another, writes wait for the new one at once, so that they are never asynchronous. */
+/**
+ * Returns the standby after the change. If writes waited for the old standby, they wait for the new standby at once, so
+ * that they are never asynchronous in between.
+ */
 function changedStandby({ standby }: BucketSites, change: RoleChange): BucketSites['standby'] {
   const { standby: site, suspendsStandby } = change;
   if (suspendsStandby === true) return standby && { ...standby, state: 'behind' };
@@ -110,8 +114,8 @@ export const needsArbiter =
   'Start the home and the standby with --arbiter and the URL of an etcd or PostgreSQL';
 
 /**
- * The old home takes the place of the new one among the replicas, and as the standby if the new one was that. A move
- * that `isTemporary` remembers the roles before it, unless it returns to the former home.
+ * Returns the roles with `home` as the home. The old home becomes a replica, and becomes the standby if the new home
+ * was the standby. With `isTemporary`, the roles remember the former home and standby, unless this move is the return.
  */
 function withHome(sites: BucketSites, home: string, isTemporary: boolean): BucketSites {
   const { standby } = sites;
@@ -134,7 +138,7 @@ type Move = { readonly home: string; readonly inherited: LogPosition; readonly i
 /** Returns the old home's record after a planned move. The new home has confirmed the position `inherited`. */
 export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: Move): BucketSites {
   const sites = { ...withHome(own, home, isTemporary), inherited };
-  // A home that returns gets its former standby back, unless an operator has chosen another one meanwhile.
+  // A home that returns gets its former standby back, unless an operator has chosen another standby meanwhile.
   const returns = own.former?.home === home && own.standby?.site === home;
   const standby = sites.replicas.find((site) => returns && site === own.former?.standby);
   return { ...sites, standby: changedStandby(sites, { standby }) };
@@ -143,7 +147,7 @@ export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: M
 type Failover = {
   /** This site's position in the old home's log, if its copy is exactly the state at that position. */
   readonly inherited: LogPosition | undefined;
-  /** The other writers that answer. */
+  /** The other writers that answer. They stay writers, and all other writers must start over. */
   readonly survivors: readonly string[];
   readonly ticket: string;
   /** Whether this site is the ready standby, and is not known to lack an acknowledged write. */
@@ -155,6 +159,7 @@ export function forcedRoles(own: BucketSites, { inherited, survivors, ticket, is
   const epoch = { epoch: own.epoch + 1, epochSite: own.selfNumber, inherited: undefined, losslessAt: undefined };
   const sites = { ...withHome(own, own.self, true), ...epoch };
   if (own.writers === undefined) {
+    // The standby may be the old home, which is down, so writes must not wait for it until it has caught up.
     const standby = sites.standby && { ...sites.standby, state: 'behind' as const };
     return { ...sites, inherited, standby, losslessAt: isLossless ? own.changeCount : undefined };
   }

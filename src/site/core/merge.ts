@@ -2,7 +2,7 @@
  * The merge rule: a site holds the versions that it has received, minus the tombstones that it has received. Both sets
  * only grow, and their union does not depend on order or repetition, so sites that have received the same changes are
  * equal. The rule never consults the bucket's versioning setting. Of two records of the same version, which differ in
- * tags or ACL, the one with the higher pair of epoch and change count wins.
+ * tags or ACL, the record with the higher epoch wins, and within an epoch the record with the higher change count.
  */
 import type { VersionName, VersionRecord } from '../../catalog/records/version.ts';
 
@@ -22,13 +22,16 @@ export function merge(state: VersionState, { version, removed }: VersionChange):
   return { record: version, isRemoved: false };
 }
 
-/** Compares two records of the same version. */
+/** Whether `left` is a later state of the same version than `right`. */
 export function isNewer(left: VersionRecord, right: VersionRecord): boolean {
   if (left.homeEpoch !== right.homeEpoch) return left.homeEpoch > right.homeEpoch;
   return (left.changeCount ?? 0) > (right.changeCount ?? 0);
 }
 
-/** A site that was restored can give a new write the id of one that it has forgotten, if its stamps are ahead. */
+/**
+ * Whether two records with the same version id come from the same write. A restored site can give a new write the id of
+ * a write that it has forgotten, if its stamps were ahead of its clock.
+ */
 export function isSameWrite(left: VersionRecord, right: VersionRecord): boolean {
   return left.modifiedAtMs === right.modifiedAtMs && left.etag === right.etag;
 }

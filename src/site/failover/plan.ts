@@ -16,7 +16,10 @@ export type Situation = GroupSurvey & {
 
 const planned = { kind: 'planned', result: 'previewed' } as const;
 
-/** Returns the steps that move everything away from the site `from`. A preview must still say what each one loses. */
+/**
+ * Returns the steps that move everything away from the site `from`. What each step may lose is added later, by its
+ * preview.
+ */
 export function planFailover(situation: Situation, from: string): FailoverStep[] {
   const { group, buckets, attachments, answering, interrupted } = situation;
   const kind = answering.has(from) ? 'planned' : 'forced';
@@ -30,6 +33,7 @@ export function planFailover(situation: Situation, from: string): FailoverStep[]
   ];
 }
 
+/** Returns the step that the bucket needs to work without the site `from`, or an empty list. */
 function stepsWithout(from: string, bucket: SurveyedBucket, { group, answering }: Situation): FailoverStep[] {
   const { name, roles, copies } = bucket;
   const { home, standby, writers } = roles;

@@ -14,7 +14,7 @@ import { needsRejoin } from '../link/problems.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
 import { type FailoverParts, perform } from './steps.ts';
 
-/** A planned move pauses the writes of its bucket, and all moves share one link. */
+/** Few steps run at once, because all moves share the network, and each pauses its bucket's writes until it ends. */
 const maxParallel = 16;
 
 /** The steps of one stage run at the same time. A bucket moves after its rejoin, and targets follow their buckets. */
@@ -68,7 +68,9 @@ async function readSituation({ group, replication, attachments }: FailoverParts,
   } satisfies Situation;
 }
 
-/** A site that was removed from the group may still be named in the roles of its buckets. */
+/**
+ * Returns `from` if it names another known site. That includes a removed site that buckets or attachments still name.
+ */
 function checkSource(from: string, { group, buckets, attachments }: Situation): string {
   if (from === group.self)
     throw new CopysetError('request.invalid', `this is site ${from}. Run the command in the site that takes over`);
@@ -81,7 +83,7 @@ function checkSource(from: string, { group, buckets, attachments }: Situation): 
   throw new CopysetError('request.invalid', `the group has no site ${from}; \`copyset site ls\` lists the sites`);
 }
 
-/** A target or an edge that this site cannot take goes to the first other site that can. */
+/** Previews a step. If this site cannot take a target or an edge, the step goes to the first other site that can. */
 async function preview(parts: FailoverParts, step: FailoverStep, { answering }: Situation, options: CallOptions) {
   if (step.result === 'skipped') return step;
   const first = await perform(parts, { step, action: 'preview' }, options);
@@ -107,7 +109,7 @@ async function* runSteps(
   };
   for (const stage of stages) {
     const running = steps.filter(({ what, result }) => stage.includes(what) && result === 'previewed').map(run);
-    // The steps are awaited in order, so a later one must not count as an unhandled rejection meanwhile.
+    // The steps are awaited in order, so a later step that fails meanwhile must not count as an unhandled rejection.
     const allEnded = Promise.allSettled(running);
     for (const step of running) yield { isPlan: false, steps: [await step] };
     await allEnded;

@@ -22,7 +22,7 @@ export type FailoverParts = {
   readonly attachments: Attachments;
 };
 
-/** With `stay`, the site that has the step's subject forgets where it came from. */
+/** With `stay`, the step's bucket, target, edge or group's home stays where it is, and forgets its former site. */
 export type Task = { readonly step: FailoverStep; readonly action: 'preview' | 'run' | 'stay' };
 
 /** The messages are JSON, because the steps are also the result of the admin API. */
@@ -67,7 +67,7 @@ async function preview(parts: FailoverParts, step: FailoverStep, options: CallOp
   return reason === undefined ? step : { ...step, result: 'skipped', reason: `${reason}.` };
 }
 
-/** Only a step that the plan has shown as forced may use force, even if its site has stopped answering since. */
+/** Carries out a step. It uses force only if the plan has shown it as forced, even if a site has gone down since. */
 async function run(parts: FailoverParts, step: FailoverStep, options: CallOptions): Promise<Partial<FailoverStep>> {
   const { what, name } = step;
   const force = step.kind === 'forced';
@@ -92,7 +92,10 @@ async function run(parts: FailoverParts, step: FailoverStep, options: CallOption
   }
 }
 
-/** A standby that may have taken over by itself is never overruled as one step among many. */
+/**
+ * Rewords the refusal to suspend a standby that may have taken over by itself. A failover of a whole site never
+ * overrules the arbiter, so the message names the command that does so for this bucket.
+ */
 function explain({ name, from, to }: FailoverStep) {
   return (error: unknown) => {
     if (!isCopysetError(error) || !Array.isArray(error.details.losses)) throw error;

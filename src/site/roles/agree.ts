@@ -1,6 +1,6 @@
 /**
  * Every call about a bucket carries the caller's roles, and is answered only if the other site has the same ones.
- * Whichever of the two has older roles takes over the newer ones first.
+ * Whichever of the two has older roles adopts the newer roles first.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -19,7 +19,10 @@ export type Partner = { readonly parts: SiteParts; readonly bucket: ReplicatedBu
 
 const maxRoleChanges = 8;
 
-/** Rejects with `conflict` if this site has newer roles now, and with `site.refused` if the two sites cannot agree. */
+/**
+ * Asks the partner a question about the bucket. Rejects with `conflict` if the roles have changed, so that the caller
+ * must read the bucket again. Rejects with `site.refused` if the two sites cannot agree on the roles.
+ */
 export async function askAbout<Q, A>(
   partner: Partner,
   question: Question<Q, A>,
@@ -35,7 +38,10 @@ export async function askAbout<Q, A>(
   }
 }
 
-/** Resolves with the error to throw for a call that has failed. If the roles differ, it first takes over newer ones. */
+/**
+ * Resolves with the error to throw for a call that has failed. If the call failed because the roles differ, the two
+ * sites first exchange their roles.
+ */
 export async function explainFailure({ parts, bucket, site }: Partner, error: unknown, options: PeerCallOptions) {
   if (!haveRolesChanged(error)) return error;
   const { name, id, sites: roles } = bucket;
@@ -43,11 +49,15 @@ export async function explainFailure({ parts, bucket, site }: Partner, error: un
   const { copies } = await ask(to, readCopies, { buckets: [{ name, id, roles }], listsAll: false }, options);
   if (copies[0] === undefined) return notShared(name, site);
   const { sites } = await adoptNewerRoles(parts, bucket, copies[0].roles, options);
+  // Another attempt can succeed only if this site's roles have changed, or if the partner has the same roles by now.
   const canAgree = sites !== undefined && (!haveSameRoles(sites, roles) || haveSameRoles(sites, copies[0].roles));
   return canAgree ? error : notShared(name, site);
 }
 
-/** Finds the bucket of a call from another site. Throws unless both sites have the same roles. */
+/**
+ * Finds the bucket of a call from another site, and adopts the caller's roles if they are newer. Throws unless both
+ * sites then have the same roles, and also if this site was restored.
+ */
 export async function findAgreed(parts: SiteParts, request: BucketRequest, peer: Peer, options: CallOptions) {
   const stored = await findSame(parts.context.kv, request, options);
   const bucket = stored && (await adoptNewerRoles(parts, stored.record, request.roles, options));
@@ -81,7 +91,10 @@ export function isSiteFailure(error: unknown): error is CopysetError {
   return isCopysetError(error, 'site.unreachable', 'site.refused', 'site.not_home', 'timeout', 'busy', 'not_serving');
 }
 
-/** For `catch` in a job that tries again. The status of the group and of the links already shows these problems. */
+/**
+ * Ignores the temporary errors of a job that will try again, and rethrows all others. The status of the group and of
+ * the links already shows these problems.
+ */
 export function ignorePassing(error: unknown): undefined {
   if (!isSiteFailure(error) && !isCopysetError(error, 'conflict', 'not_found', 'already_exists')) throw error;
 }

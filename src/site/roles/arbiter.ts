@@ -1,14 +1,14 @@
 /**
  * Automatic failover. A standby that loses contact cannot tell whether the home is down or only the link is cut. The
- * *arbiter*, a database in a third place, tells it. It has one record for each bucket:
+ * *arbiter*, a database in a third place, tells the two cases apart. It has one record for each bucket:
  *
  * 1. The home rewrites the record every second. The record names the standby if that site may take over.
  * 2. If the record has not changed for six seconds and the home does not answer, the standby claims the record.
  * 3. The standby then forces a failover to itself.
  *
  * A wrong guess loses nothing, because the home acknowledges only what the standby has confirmed, and the standby
- * confirms nothing after step 3. So the home needs no lease, and keeps working while the arbiter is down. It needs the
- * arbiter only to stop waiting for a standby: it must first erase that site from the record.
+ * confirms nothing after step 3. So the home needs no lease, and keeps working while the arbiter is down. The home
+ * needs the arbiter only when it stops waiting for a standby, because it must first erase that site from the record.
  */
 import { type Issue, issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -30,12 +30,14 @@ import { askForCopies } from './copies.ts';
 import { changeSites, findUnchanged } from './store-roles.ts';
 
 const fields = {
+  /** The next three fields are the rank of the roles under which the record was written. */
   epoch: required(1, uintField),
   epochSite: optional(2, uintField),
   changeCount: required(3, uintField),
   home: required(4, textField),
+  /** The site that may take over. The home names only a standby that is ready. */
   standby: optional(5, textField),
-  /** The standby has reported this position. If it is behind that, it was restored from an old copy. */
+  /** The highest sequence number that the standby has reported. A standby that is behind it was restored. */
   sequence: required(6, uintField),
   /** A random id, so that every heartbeat changes the record. */
   nonce: required(7, idField<string>()),
@@ -74,8 +76,8 @@ async function readEntry({ arbiter, context }: SiteParts, { id, sites }: Replica
 }
 
 /**
- * What may overrule the arbiter. With `force`, the home goes on if the arbiter does not answer. If the standby `isGone`
- * from the group, the home goes on even if the standby has taken over.
+ * The options that overrule the arbiter. With `force`, the home goes on if the arbiter does not answer. `isGone` says
+ * that the standby has left the group; the home then goes on even if the standby has taken over.
  */
 type Overruling = ForcedOptions & { readonly isGone?: boolean };
 
@@ -91,6 +93,8 @@ export async function releaseStandby(
     for (;;) {
       const { claim, replace } = await readEntry(parts, bucket, options);
       if (claim !== undefined && claim.epoch > bucket.sites.epoch && isGone !== true) return claim.home;
+      // The record gets the rank of the next roles, so that a heartbeat under the current roles cannot name the standby
+      // again.
       const changeCount = bucket.sites.changeCount + 1;
       if (await replace({ ...bucket.sites, changeCount, standby: undefined, sequence: 0 })) return undefined;
     }
@@ -103,12 +107,13 @@ export async function releaseStandby(
     throw new CopysetError('precondition_failed', claimedByOther(bucket.name, successor).message.slice(0, -1));
 }
 
+/** Whether the standby may take over by itself under the current roles, but not under `next`. */
 function releasesStandby({ failsOverAutomatically, standby }: BucketSites, next: BucketSites): boolean {
   if (failsOverAutomatically !== true || standby?.state !== 'ready') return false;
   return next.failsOverAutomatically !== true || next.standby?.site !== standby.site || next.standby.state !== 'ready';
 }
 
-/** Returns a sentence if `releaseStandby` would need `force`. */
+/** Returns a sentence that describes the risk if `releaseStandby` would need `force`, and otherwise an empty list. */
 export async function standbyRisks(parts: SiteParts, bucket: BucketRecord, next: BucketSites, options: CallOptions) {
   if (!isReplicated(bucket) || !releasesStandby(bucket.sites, next)) return [];
   try {
@@ -127,16 +132,17 @@ function mayTakeOver({ name, sites: { standby } }: ReplicatedBucket, reason: str
   );
 }
 
-/** Step 3, which take-over.ts implements. */
+/** Runs step 3 (take-over.ts). Rejects with `precondition_failed` if this site has not reached `minSequence`. */
 type RaiseEpoch = (minSequence: number, options: CallOptions) => Promise<unknown>;
 
-/** Plays this site's part for one bucket, as long as its roles stay the same. */
+/** Runs step 1 in the home of one bucket, and steps 2 and 3 in its standby. New roles need a new instance. */
 export class ArbiterWatch {
   /** Why automatic failover does not work at the moment, as full sentences. */
   problem: Issue | undefined;
   readonly #parts: SiteParts;
   readonly #bucket: ReplicatedBucket;
   readonly #raiseEpoch: RaiseEpoch;
+  /** The value that the arbiter's record had at the last read, and since when it has had that value. */
   #seen: { readonly value: Uint8Array | undefined; readonly sinceMs: number } | undefined;
 
   constructor(parts: SiteParts, bucket: ReplicatedBucket, raiseEpoch: RaiseEpoch) {
@@ -145,15 +151,19 @@ export class ArbiterWatch {
     this.#raiseEpoch = raiseEpoch;
   }
 
-  /** Every node calls this once per heartbeat, so that each knows the problem. Only the coordinator acts. */
+  /**
+   * Every node calls this once per heartbeat, so that each can report `problem`. Only the coordinator changes anything.
+   */
   async round(options: CallOptions): Promise<void> {
     const { name, sites } = this.#bucket;
     try {
       const entry = await readEntry(this.#parts, this.#bucket, options);
       const isQuiet = this.#isQuiet(entry);
-      const isStrange = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.claim);
+      const isUnknownStandby = isQuiet && isReadyStandby(sites) && !this.#mayTakeOver(entry.claim);
       const successor = sites.home === sites.self && (entry.claim?.epoch ?? 0) > sites.epoch ? entry.claim : undefined;
-      this.problem = isStrange ? unknownToArbiter(name, sites) : successor && claimedByOther(name, successor.home);
+      this.problem = isUnknownStandby
+        ? unknownToArbiter(name, sites)
+        : successor && claimedByOther(name, successor.home);
       if (!this.#parts.isCoordinator()) return;
       if (sites.home === sites.self) await this.#beat(entry, options);
       else await this.#watch(entry, isQuiet, options);
@@ -165,6 +175,9 @@ export class ArbiterWatch {
     }
   }
 
+  /**
+   * Notes the record's value, and returns whether the record has been unchanged for so long that the home seems down.
+   */
   #isQuiet({ value }: Entry): boolean {
     const nowMs = this.#parts.context.clock.monotonicMs();
     const empty = new Uint8Array(0);
@@ -173,18 +186,21 @@ export class ArbiterWatch {
     return nowMs - this.#seen.sinceMs >= maxSilenceMs;
   }
 
+  /** Whether both the arbiter and this site's own roles say that this site is the ready standby of the same home. */
   #mayTakeOver(claim: Claim | undefined): boolean {
     const { sites } = this.#bucket;
     if (claim?.standby !== sites.self || claim.home !== sites.home) return false;
     return haveSameEpoch(claim, sites) && isReadyStandby(sites);
   }
 
+  /** Runs step 1. The home never overwrites a record that outranks its own roles. */
   async #beat({ claim, replace }: Entry, options: CallOptions): Promise<void> {
     const parts = this.#parts;
     const bucket = this.#bucket;
     const { sites } = bucket;
     if (claim !== undefined && compareRoles(claim, sites) > 0) {
-      // A change that released the standby was interrupted. New roles make sure that it can no longer commit.
+      // If the record is one change ahead and stays so, `releaseStandby` wrote it, but the new roles were never stored.
+      // Raising the count lets the heartbeats resume, and makes a late commit of the interrupted change fail.
       const renew = (own: BucketSites) => ({ sites: { ...own, changeCount: own.changeCount + 1 } });
       const isInterrupted = haveSameEpoch(claim, sites) && claim.changeCount === sites.changeCount + 1;
       if (isInterrupted && claim.home === sites.self && this.#isQuietFor(2))
@@ -195,6 +211,8 @@ export class ArbiterWatch {
     const standby = sites.standby?.state === 'ready' ? sites.standby.site : undefined;
     const report = (await readLinkReports(parts.context.kv, bucket, options)).get(standby ?? '')?.record;
     const reported = report?.isScanning === false ? (report.applied?.sequence ?? 0) : 0;
+    // The sequence number must not fall under the same roles, or a restored standby could erase the evidence against
+    // it.
     const earlier = claim !== undefined && compareRoles(claim, sites) === 0 ? claim.sequence : 0;
     await replace({ ...sites, standby, sequence: Math.max(reported, earlier) });
   }
@@ -204,14 +222,17 @@ export class ArbiterWatch {
     return this.#parts.context.clock.monotonicMs() - sinceMs >= heartbeats * heartbeatMs;
   }
 
+  /** Runs steps 2 and 3 if the home is down. */
   async #watch({ claim, replace }: Entry, isQuiet: boolean, options: CallOptions): Promise<void> {
     const parts = this.#parts;
     const bucket = this.#bucket;
     const { sites } = bucket;
     if (claim === undefined) return;
     const isClaimed = claim.home === sites.self && claim.epoch === sites.epoch + 1;
-    if (!isClaimed && !(isQuiet && this.#mayTakeOver(claim))) return;
-    // A claim may be left from before a crash, so the home is asked in that case, too.
+    const mayClaim = isQuiet && this.#mayTakeOver(claim);
+    if (!isClaimed && !mayClaim) return;
+    // The home is asked even if this site has claimed the record already. The claim may be left from before a crash,
+    // and the home may have returned since.
     const [copy] = (await askForCopies(parts, { site: sites.home, buckets: [bucket] }, options)) ?? [];
     const giveBack = (entry: Pick<Entry, 'replace'>) =>
       entry.replace({ ...sites, standby: undefined, sequence: claim.sequence });
@@ -243,11 +264,14 @@ export async function isStandbyOutdated(
   if (parts.arbiter === undefined) return false;
   const claim = (await readEntry(parts, bucket, options).catch(throwIfBug))?.claim;
   if (claim === undefined || compareRoles(claim, sites) < 0) return false;
-  if ((applied?.sequence ?? -1) < claim.sequence) return true;
-  // The standby itself claims the next epoch just before it takes over.
+  const wasRestored = (applied?.sequence ?? -1) < claim.sequence;
+  if (wasRestored) return true;
+  // A record of a later epoch means that another site has taken over, unless it is the standby's own claim of step 2.
   const isOwnClaim = claim.epoch === sites.epoch + 1 && claim.home === sites.standby?.site;
   if (!haveSameEpoch(claim, sites)) return !isOwnClaim;
-  return claim.changeCount > sites.changeCount && (claim.home !== sites.home || claim.standby !== sites.standby?.site);
+  const hasMissedChange = claim.changeCount > sites.changeCount;
+  const namesOtherSites = claim.home !== sites.home || claim.standby !== sites.standby?.site;
+  return hasMissedChange && namesOtherSites;
 }
 
 /** At the home, resolves with the site that has taken over according to the arbiter, and with its epoch. */

@@ -1,7 +1,8 @@
 /**
  * A replica of a multi-primary bucket becomes a writer when its copy is complete.
  *
- * 1. It asks the home to list it with a new ticket. From then on, no site drops a tombstone without its confirmation.
+ * 1. The replica asks the home to list it with a new ticket. From then on, no site drops a tombstone before the replica
+ *    has it.
  * 2. It catches up with the home, and so applies every removal whose tombstone may have been dropped before.
  * 3. It stores the ticket. It now accepts writes, and exchanges changes with all other writers.
  */
@@ -17,11 +18,12 @@ import { answering, type PeerMethod } from '../peers.ts';
 import { askAbout, findAgreed } from './agree.ts';
 import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
-/** Makes the next step: step 1, or steps 2 and 3. */
+/** Runs step 1 if the roles list no usable ticket for this site, and otherwise steps 2 and 3. */
 export async function becomeWriter(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { home, self, spentTicket } = bucket.sites;
   const partner = { parts, bucket, site: home };
-  // Before step 1, this shows that the link works. Other writers would otherwise wait for a site that cannot follow.
+  // This is step 2. It also runs before step 1, to prove that the link works. The other writers would otherwise keep
+  // their tombstones for a site that cannot follow.
   await catchUpWith(partner, options);
   const ticket = ticketOf(bucket.sites, self);
   if (ticket === undefined || ticket === spentTicket) {
@@ -33,6 +35,7 @@ export async function becomeWriter(parts: SiteParts, bucket: ReplicatedBucket, o
   await changeSites(parts, bucket, plan, options);
 }
 
+/** Creates the home's side of step 1. */
 export function serveEnlisting(parts: SiteParts): PeerMethod {
   return answering(enlistWriter, async (request, peer, options) => {
     const bucket = await findAgreed(parts, request, peer, options);

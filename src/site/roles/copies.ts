@@ -22,7 +22,9 @@ type CopyQuery = {
   readonly source?: string;
 };
 
-/** Tells the site this site's roles, and resolves with its copies. Resolves with undefined if it does not answer. */
+/**
+ * Sends this site's roles to another site, and resolves with that site's copies, or undefined if it does not answer.
+ */
 export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
   const { site, listsAll = false, listsUnshared, source } = query;
   const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
@@ -52,6 +54,7 @@ export function serveCopies(parts: SiteParts): PeerMethod {
   });
 }
 
+/** Describes this site's copy. The position and the floor are those of its link from `source`. */
 export async function describeCopy(parts: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
   const { kv } = parts.context;
   const { name, id, sites } = bucket;

@@ -3,7 +3,7 @@
  *
  * 1. The new home catches up while writes continue, and then asks the old home to hand over.
  * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything.
- * 3. The old home commits the new roles. Until then any failure cancels the move; afterwards nothing does.
+ * 3. The old home commits the new roles. Any failure before this commit cancels the move. After it, the move is final.
  * 4. The new home accepts writes as soon as it hears of these roles, from the answer or from any other site.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -26,12 +26,15 @@ import { adoptNewerRoles, changeSites } from './store-roles.ts';
 
 /** Writes are held back for at most this long. */
 export const maxMoveMs = 4_000;
-/** Another replica gets this long to catch up, which saves it a scan. */
+/** The other replicas get this long to catch up before the move. A replica that is still behind then must scan. */
 const courtesyMs = 500;
 
 export type MoveOptions = CallOptions & { readonly isTemporary: boolean };
 
-/** The new home's side. In a multi-primary bucket, a site that is no writer only makes a step towards being one. */
+/**
+ * Runs the new home's side of a move. In a multi-primary bucket, only a writer can become the home. Any other site just
+ * takes the next step towards becoming a writer, and the caller must call again.
+ */
 export async function moveHere(
   parts: SiteParts,
   bucket: ReplicatedBucket,
@@ -68,6 +71,7 @@ export function serveMoves(parts: SiteParts): PeerMethod {
   });
 }
 
+/** Runs steps 2 and 3 while writes are held back, and resolves with the new roles. */
 async function handOver(
   parts: SiteParts,
   bucket: ReplicatedBucket,
@@ -82,9 +86,11 @@ async function handOver(
         throw new CopysetError('timeout', 'The move took too long, and was cancelled');
       const sites = movedRoles(own, { home: target, inherited: end, isTemporary });
       if (own.writers !== undefined) return { sites };
-      // The log can grow without writes, as when objects move to other volumes. No replica may be beyond the new home.
+      // The log can grow although writes are held back, for example when objects move to other volumes. A replica could
+      // then be ahead of the new home, so the sites must confirm again.
       const head = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options);
       if (head?.record.end.nonce !== end.nonce) return undefined;
+      // The old home becomes a replica at the position where the new home's log begins, so it needs no scan.
       const value = linkCodec.encode({ token: newId<string>(random), applied: end, appliedOfNext: 0 });
       return { sites, also: { expect: [unchanged(head)], put: [{ key: linkKey(bucket.id, target), value }] } };
     };
@@ -105,11 +111,12 @@ async function confirmAll(parts: SiteParts, bucket: ReplicatedBucket, target: st
   return (await Promise.all([confirmAt({ parts, bucket, site: target }, options), ...others]))[0];
 }
 
+/** Whether the hold in `held` is still in force. The deadline tells one move from the next. */
 function isSameMove(own: BucketSites, held: BucketSites): boolean {
   return own.hold === 'moving' && own.holdUntilMs === held.holdUntilMs;
 }
 
-/** Lets writes continue, unless the move has ended or another one has begun since `bucket` was read. */
+/** Lets writes continue, unless the move has ended or another move has begun since `bucket` was read. */
 export async function cancelMove(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const plan = (own: BucketSites) =>
     isSameMove(own, bucket.sites) ? { sites: { ...own, hold: undefined, holdUntilMs: undefined } } : undefined;

@@ -1,7 +1,7 @@
 /**
  * Every two seconds, this site compares its copies with those of each other site. That is how it learns that it was
  * replaced as a home, that it was restored from an old copy, or that it lacks a replica. A site that has just started
- * holds back writes until the others have had the chance to tell it so.
+ * holds back writes until the other sites have had the chance to tell it such news.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
@@ -27,12 +27,12 @@ const maxStartMs = 10_000;
 const pollMs = 20;
 
 export class RoleExchange {
-  /** Whether this site was in no group when it last looked. */
+  /** Whether this site was in no group at the last call of `run`. */
   isAlone = false;
   readonly #parts: SiteParts;
   readonly #startedMs: number;
   readonly #jobs = new Map<string, BackgroundJob>();
-  /** The sites that this process has tried to reach, and whether it has ever had an answer. */
+  /** The sites that this process has tried to reach, each with whether it has ever answered. */
   readonly #hasAnswered = new Map<string, boolean>();
 
   constructor(parts: SiteParts) {
@@ -40,7 +40,7 @@ export class RoleExchange {
     this.#startedMs = parts.context.clock.monotonicMs();
   }
 
-  /** Starts a job for each other site, and stops the others. Calls must not overlap. */
+  /** Starts a job for each other site, and stops the jobs of sites that have left. Calls must not overlap. */
   async run(group: GroupView | undefined): Promise<void> {
     const { context, log } = this.#parts;
     this.isAlone = group === undefined;
@@ -91,6 +91,10 @@ export class RoleExchange {
   }
 }
 
+/**
+ * Compares this site's copy with the copy in `site`. It adopts newer roles, creates a replica that is missing here, and
+ * checks whether the other site's floor or position reveals that this site was restored.
+ */
 async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
   const bucket = stored?.id === copy.id ? await adoptNewerRoles(parts, stored, copy.roles, options) : stored;
@@ -104,7 +108,10 @@ async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: 
   await checkPosition(parts, { bucket, head, position: copy.applied }, options);
 }
 
-/** A site lacks a replica if it was rebuilt, if it was restored from an old copy, or if it missed the home's offer. */
+/**
+ * Creates a replica that the home's roles list but this site lacks. That happens if this site was rebuilt, was restored
+ * from an old copy, or missed the home's offer.
+ */
 async function createReplica(
   parts: SiteParts,
   { copy: { name, id, roles }, isNameTaken }: { readonly copy: Copy; readonly isNameTaken: boolean },

@@ -1,6 +1,6 @@
 /**
  * Runs the steps that a bucket's roles still need from this site. Each step starts from the catalog alone, so it
- * continues after a crash. A keeper lives as long as this site plays the same part in the bucket.
+ * continues after a crash. A keeper is replaced when the roles, this site's ticket or its hold change.
  */
 import type { Issue } from '../../admin/issues.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -71,12 +71,16 @@ async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallO
   if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
   if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
   if (hold === undefined) return armStandby(parts, bucket, options);
-  // The process that began the move has crashed. Its clock may also have been set back.
+  // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that
+  // the clock was set back, and must not keep the bucket held either.
   const leftMs = holdUntilMs - parts.wallMs();
   if (leftMs < 0 || leftMs > 3 * maxMoveMs) await cancelMove(parts, bucket, options);
 }
 
-/** A confirmation in the state `arming` covers all writes that did not wait for one, so the standby is then ready. */
+/**
+ * Moves the standby from `behind` to `arming`, or from `arming` to `ready`. In the state `arming`, every new write
+ * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready.
+ */
 async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { kv, clock } = parts.context;
   const { standby } = bucket.sites;

@@ -42,13 +42,15 @@ import type { SiteParts } from '../parts.ts';
 type Planned = Transition & { readonly also?: Commit };
 type Plan = (bucket: BucketRecord) => Planned | undefined | Promise<Planned | undefined>;
 
-/** Resolves with undefined if the bucket was deleted, even if a new bucket has its name. */
+/**
+ * Reads the bucket with this name and id. Resolves with undefined if it was deleted, even if its name is in use again.
+ */
 export async function findSame(kv: Kv, { name, id }: BucketName, options: CallOptions) {
   const stored = await readRecord(kv, bucketCodec, bucketKey(name), options);
   return stored?.record.id === id ? stored : undefined;
 }
 
-/** Reads the bucket again. Rejects with `conflict` unless this site still plays the same part in it. */
+/** Reads the bucket again. Rejects with `conflict` unless `hasSameSiteRole` holds for the old and the new record. */
 export async function findUnchanged(kv: Kv, bucket: ReplicatedBucket, options: CallOptions) {
   const stored = await findSame(kv, bucket, options);
   if (stored === undefined || !hasSameSiteRole(bucket.sites, stored.record.sites)) throw rolesChanged(bucket.name);
@@ -74,7 +76,7 @@ export async function storeSites(parts: SiteParts, name: BucketName, plan: Plan,
   return after;
 }
 
-/** Works like `storeSites`, but rejects with `conflict` if this site's part has changed since `bucket` was read. */
+/** Works like `storeSites`, but rejects with `conflict` if this site's role has changed since `bucket` was read. */
 export function changeSites(
   parts: SiteParts,
   bucket: ReplicatedBucket,
@@ -88,7 +90,7 @@ export function changeSites(
   return storeSites(parts, bucket, ifUnchanged, options) as Promise<ReplicatedBucket>;
 }
 
-/** Takes over the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
+/** Adopts the roles that another site has sent, if they are newer. Resolves with the bucket's record. */
 export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard: Roles, options: CallOptions) {
   if (own.sites !== undefined && haveSameRoles(own.sites, heard)) return own;
   const { kv, random } = parts.context;
@@ -101,14 +103,18 @@ export async function adoptNewerRoles(parts: SiteParts, own: BucketRecord, heard
     const key = linkKey(bucket.id, sites.home);
     const link = await readRecord(kv, linkCodec, key, options);
     const transition = adoptRoles(sites, heard, link?.record);
-    // The link is expected only if the decision rests on it, because a busy link changes all the time.
+    // Under a new home, the link's position decides whether this site may continue, so the commit must expect the link.
+    // It does not otherwise, because a busy link changes all the time and would make the commit fail.
     const restsOnLink = heard.writers === undefined && !haveSameHome(heard, sites);
     return transition && { ...transition, also: { expect: restsOnLink ? [asRead(key, link)] : [] } };
   };
   return await storeSites(parts, own, plan, options);
 }
 
-/** A home that was restored from a copy that is older than the replication has no roles, or has outdated ones. */
+/**
+ * Returns the transition for a bucket that is not replicated here, although `heard` names this site as its home. If
+ * this site has no roles, or older roles of the same lineage, it was restored from a time without replication.
+ */
 async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: Roles, options: CallOptions) {
   const self = (await parts.readGroup(options))?.self;
   if (self?.name !== heard.home || heard.replicas.length === 0) return undefined;
@@ -116,11 +122,12 @@ async function whenForgotten(parts: SiteParts, { sites }: BucketRecord, heard: R
   return whenRestored({ ...heard, self: self.name, selfNumber: self.number });
 }
 
-/** Records that another site has seen more of this one than it remembers. */
+/** Records that another site has seen changes which this site has forgotten. */
 export async function noteRestored(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   await changeSites(parts, bucket, whenRestored, options);
 }
 
+/** Returns the commit that stores the transition, and that adapts the links, the reports and the log to it. */
 async function planTransition(
   parts: SiteParts,
   stored: Stored<BucketRecord>,
@@ -140,7 +147,9 @@ async function planTransition(
   }
   const before = record.sites;
   const hasNewHome = before !== undefined && before.home !== after.home && after.replicas.length > 0;
-  if (hasNewHome && after.writers === undefined && transition.startsOver !== true) {
+  // Without writers, the new home continues the old home's log, and a replica carries its position over to that log.
+  const continuesLog = hasNewHome && after.writers === undefined && transition.startsOver !== true;
+  if (continuesLog) {
     const link = await parts.context.kv.get(linkKey(record.id, before.home), options);
     if (after.home === after.self)
       put.push(...(await continueLog(parts, { ...record, sites: after }, before, options)));
@@ -151,13 +160,15 @@ async function planTransition(
 }
 
 /**
- * The new home's log begins at the position that it had in the old home's log, so replicas at that position need no
- * scan. Their reports keep the log from being trimmed before they have asked for it.
+ * Returns the records of a new home's log. The log begins at the position that this site had in the old home's log, so
+ * replicas at that position need no scan. Each replica gets a report with that position, which keeps the log from being
+ * trimmed before the replica has asked for it.
  */
 async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, before: Roles, options: CallOptions) {
   const { inherited, self, replicas } = sites;
   if (inherited === undefined) return [];
   const report = { ...noReport, siteNumber: 0, applied: inherited, contactMs: Math.floor(parts.wallMs()) };
+  // After a forced failover, the old home starts over, so the log need not be kept for it.
   const mayContinue = replicas.filter((site) => site !== before.home || haveSameEpoch(before, sites));
   return [
     await parts.writer.planStart(id, inherited, options),
@@ -168,13 +179,18 @@ async function continueLog(parts: SiteParts, { id, sites }: ReplicatedBucket, be
   ];
 }
 
-/** A record is kept only if its link or log exists before and after the transition, and has the same history. */
+/**
+ * Returns the keys of the links, the reports and the log head that the transition makes invalid. Such a record stays
+ * only if its link or log exists both before and after the transition, and continues the same history.
+ */
 function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, startsOver }: Transition): Uint8Array[] {
   const { self } = after;
-  const [sources, readers] = before === undefined ? [[], []] : [sourcesOf(before), readersOf(before)];
+  const sources = before === undefined ? [] : sourcesOf(before);
+  const readers = before === undefined ? [] : readersOf(before);
   const stays = (site: string, earlier: readonly string[], later: readonly string[]) =>
     startsOver !== true && earlier.includes(site) && later.includes(site);
-  // A source that has a new ticket has begun a new log. The home keeps its log when it gets its first ticket.
+  // A site gets a new ticket each time it becomes a writer, and then begins a new log, so this site's position in its
+  // old log is useless. A home that had no ticket before continues its log.
   const hasNewLog = (site: string) => {
     const ticket = before && ticketOf(before, site);
     return ticket !== undefined && ticket !== ticketOf(after, site);
@@ -185,8 +201,10 @@ function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, start
   const oldReaders = [...new Set([...readers, ...readersOf(after)])].filter(
     (site) => !stays(site, readers, readersOf(after)),
   );
-  // Removals have no tombstones while a bucket is not replicated, so a log from before that must not be continued.
-  const keepsLog = startsOver !== true && before !== undefined && (readers.length > 0 || isWriter(before));
+  // Only a log that was in use until now may continue. A head from an earlier time would hide a gap: for example,
+  // removals leave no tombstones while a bucket is not replicated.
+  const hadLog = before !== undefined && (readers.length > 0 || isWriter(before));
+  const keepsLog = hadLog && startsOver !== true;
   return [
     ...oldSources.flatMap((from) => [linkKey(id, from), linkReportKey(id, { from, to: self })]),
     ...oldReaders.map((to) => linkReportKey(id, { from: self, to })),

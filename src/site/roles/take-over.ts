@@ -2,7 +2,8 @@
  * Makes this site the home of a bucket. If the home answers, that is a planned move (move-home.ts). Otherwise it is a
  * forced failover, in which the operator asserts that the home is down:
  *
- * 1. This site asks the other sites what they have. If one is a better successor, it takes over first.
+ * 1. This site asks the other sites what they have. If one of them is a better successor, that site takes over first,
+ *    and then hands over to this site.
  * 2. The successor commits new roles with a higher epoch. Its links from the old home can then commit nothing more.
  * 3. In a multi-primary bucket, it catches up with the writers that have answered. They learn the epoch from that call,
  *    and stop reading from the old home. The successor then knows every decision of the old home that has survived.
@@ -37,7 +38,7 @@ import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
 /** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
 type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<string, Copy> };
 
-/** The longest way has a failover to another site, two steps to become a writer, and a move. */
+/** In the worst case, a takeover needs a failover to another site, two steps to become a writer, and a planned move. */
 const maxSteps = 4;
 
 /** See `Replication.previewTakeOver`. */
@@ -46,7 +47,7 @@ export function previewTakeOver(parts: SiteParts, name: string, options: CallOpt
   return withCurrentRoles(parts, name, preview, options);
 }
 
-/** See `Replication.takeOver`. It looks at the sites again after each step, until this site is the home. */
+/** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
 export async function takeOver(parts: SiteParts, name: string, { force, isTemporary, ...options }: TakeOverOptions) {
   const plans: TakeOver[] = [];
   const step = async (record: BucketRecord) => {
@@ -62,7 +63,8 @@ export async function takeOver(parts: SiteParts, name: string, { force, isTempor
     const sites = await withCurrentRoles(parts, name, step, options);
     if (sites?.home === sites?.self && sites?.hold !== 'restored')
       return plans.find(({ kind }) => kind === 'forced') ?? (plans[0] as TakeOver);
-    // If another site has forced a failover at the same time, the operator must look at that first.
+    // This site has forced a failover and is still not the home, so another site has forced one at the same time and
+    // has won. Forcing again would overrule that site, which only the operator may decide.
     if (plans.at(-1)?.kind === 'forced' && plans.at(-1)?.via === undefined) break;
   }
   const advice = 'Run `copyset status` to see which site is the home now';
@@ -99,7 +101,7 @@ function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): 
   return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
 }
 
-/** Creates the end of step 1 in the better successor. */
+/** Creates the method with which another site asks this site, as the better successor, to take over first. */
 export function serveFailovers(parts: SiteParts): PeerMethod {
   return answering(requestFailover, async (request, peer, options) => {
     const bucket = await findAgreed(parts, request, peer, options);
@@ -107,6 +109,7 @@ export function serveFailovers(parts: SiteParts): PeerMethod {
   });
 }
 
+/** Runs step 1. Rejects with `conflict` if another site has newer roles. */
 async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
   if (!isReplicated(bucket)) throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is not replicated`);
   const { self, home: source } = bucket.sites;
@@ -122,6 +125,7 @@ async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptio
   return { bucket: record, copies: copies.set(self, await describeCopy(parts, record, source, options)) };
 }
 
+/** Decides from the survey whether a takeover is needed, whether it must be forced, and what it may lose. */
 async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
   const { bucket, copies } = found;
   const { home, self, replicas } = bucket.sites;
@@ -130,9 +134,10 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
   const isStuck = home === self && bucket.sites.hold === 'taking-over' && !sourcesOf(bucket.sites).every(isWriting);
   const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
-  // A move would fail, because this site cannot catch up. The problem says what to do first.
+  // A planned move would fail while this site's link has stopped. The link's problem says what to do first.
   if (isWriting(home) && report?.problem !== undefined)
     throw new CopysetError('precondition_failed', report.problem.replace(/\.$/, ''));
+  // If the arbiter says that the standby has replaced this home, the bucket must be taken back from that site by force.
   const rival = await findSuccessor(parts, bucket, options);
   if (rival !== undefined && !copies.has(rival.site)) {
     const others = silentSites.filter((site) => site !== rival.site);
@@ -161,12 +166,16 @@ async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site:
   const { standby } = bucket.sites;
   if (standby?.site !== site || standby.state !== 'ready') return false;
   const applied = copies.get(site)?.applied;
-  // Other replicas get a change only after the standby, even those that are in the middle of a scan.
+  // No replica gets a change before the standby has it, not even in a scan. So if a replica is ahead, the standby was
+  // restored or dismissed.
   if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
   return !(await isStandbyOutdated(parts, { bucket, applied }, options));
 }
 
-/** A writer is better than a replica that only follows. Of those, the one that has received the most is the best. */
+/**
+ * Returns the best site to take over. A writer is better than a replica that only follows. Among followers, the site
+ * that has received the most is best, and then the ready standby. This site wins a tie.
+ */
 function chooseSuccessor({ bucket, copies }: Survey): string {
   const { self, replicas, standby, home } = bucket.sites;
   const merits = (site: string) => {
@@ -184,7 +193,10 @@ function chooseSuccessor({ bucket, copies }: Survey): string {
   return best;
 }
 
-/** `isRestored` says that the home was restored. Its copy may be complete, which other sites cannot see. */
+/**
+ * Returns the error for a failover that finds no complete copy. With `isRestored`, the message advises a failover to
+ * the restored home, whose copy may be complete although other sites cannot see that.
+ */
 function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
   const keep = `keep what this site has with \`copyset bucket replicate ${name} --stop --force\``;
   const problem = isRestored
@@ -201,7 +213,8 @@ async function forceHere(parts: SiteParts, found: Survey, options: CallOptions):
   const { bucket, copies } = found;
   const { self, home, hold } = bucket.sites;
   const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
-  // The other writers have what a restored home has forgotten, and the operator has decided against that.
+  // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
+  // that it has forgotten, so they must start over instead of sending them.
   const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
   const isLossless = await hasEveryWrite(parts, found, self, options);
   const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
@@ -213,13 +226,13 @@ async function forceHere(parts: SiteParts, found: Survey, options: CallOptions):
 type Conditions = {
   readonly survivors: readonly string[];
   readonly isLossless: boolean;
-  /** The epoch that the new one must outrank, if another site may have begun one that this site does not know. */
+  /** The epoch that the arbiter knows. The new epoch must be higher, even if this site has never had those roles. */
   readonly lastEpoch?: number | undefined;
   /** The failover is refused unless this site is the ready standby and has reached this position. */
   readonly minSequence?: number;
 };
 
-/** Step 2. */
+/** Runs step 2, and resolves with the bucket's new record. */
 export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
   const { kv, random } = parts.context;
   const { survivors, isLossless, lastEpoch = 0, minSequence } = conditions;
@@ -231,6 +244,8 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
     if (minSequence !== undefined && (!isReadyStandby(own) || (applied?.sequence ?? -1) < minSequence))
       throw new CopysetError('precondition_failed', `This site lacks acknowledged writes of bucket ${bucket.name}`);
     const ticket = (isWriter(own) && own.ticket) || newId<string>(random);
+    // In the middle of a batch, this copy matches no position of the old log, so no replica can continue without a
+    // scan.
     const inherited = appliedOfNext === 0 ? applied : undefined;
     const sites = forcedRoles(
       { ...own, epoch: Math.max(own.epoch, lastEpoch) },
@@ -241,7 +256,7 @@ export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, condition
   return changeSites(parts, bucket, plan, options);
 }
 
-/** Step 3. It does nothing unless it is due. */
+/** Runs step 3, and then ends the hold. It does nothing unless the bucket has the hold `taking-over`. */
 export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
   if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
   await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ parts, bucket, site }, options)));
@@ -251,8 +266,9 @@ export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, opt
 }
 
 /**
- * Catches up with a surviving writer. If that site has started over since, because it was restored or has lost its own
- * failover to this one, it can send nothing more. It then stops being a writer, and the call rejects with `conflict`.
+ * Catches up with a surviving writer. If that site has started over since, because it was restored or because it forced
+ * a failover too and lost, it can send nothing more. It is then removed from the writers, and the call rejects with
+ * `conflict`.
  */
 async function collectFrom(partner: Partner, options: CallOptions): Promise<void> {
   const { parts, bucket, site } = partner;
