@@ -11,6 +11,8 @@
  * run the writer, because its commits expect the cursor. If the changes after the cursor are lost, the writer starts a
  * new generation, in which all logs begin again and all replicas scan.
  */
+
+import { assert } from '../../base/assert.ts';
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
@@ -32,6 +34,7 @@ import type { LogPosition } from '../../catalog/records/log-position.ts';
 import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Commit, Kv, Put, Revision } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
+import { assertCursorAdvances, encodeHead } from './invariants.ts';
 import { type LoggedPut, loggedPuts, toBucketChange } from './logged-changes.ts';
 
 /** The logs contain everything that was committed before `atMs`, and everything up to `revision`. */
@@ -42,7 +45,9 @@ export type LogWriterOptions = {
   readonly random: Random;
   readonly log: Log;
   readonly wallMs: () => number;
-  /** The signal aborts when the process stops. One run serves many callers, so it does not use their signals. */
+  /**
+   * The signal aborts when the process stops. A run serves many callers, so it must not use the signal of one of them.
+   */
   readonly signal: AbortSignal;
 };
 
@@ -58,10 +63,15 @@ type Heads = ReadonlyMap<BucketId, Stored<LogHead>>;
 
 export class LogWriter {
   readonly #options: LogWriterOptions;
-  /** The last complete run. It can be ahead of the stored cursor, if the changes in between belong to no log. */
+  /**
+   * What the last complete run has covered. It can be ahead of the stored cursor, if the changes in between belong to
+   * no log. It is forgotten when another node moves the cursor.
+   */
   #last: (Coverage & { readonly incarnation: string }) | undefined;
+  /** The stored cursor as this process last read or wrote it. */
   #seenCursor: Uint8Array | undefined;
   #running: Promise<unknown> = Promise.resolve();
+  /** The run that has not begun yet. Callers share only this run, because a run in progress may miss their commits. */
   #next: Promise<Coverage | undefined> | undefined;
   readonly #listeners = new Map<() => void, BucketId>();
 
@@ -83,7 +93,7 @@ export class LogWriter {
 
   /**
    * Works like `catchUp`, and then returns the head of the bucket's log. If the bucket has no log in this generation,
-   * an empty one is created, in which no earlier position is valid.
+   * the call creates an empty log, in which no earlier position is valid.
    */
   async open(bucket: BucketId, options: CallOptions = {}): Promise<{ coverage: Coverage; head: Stored<LogHead> }> {
     const { kv } = this.#options;
@@ -96,12 +106,14 @@ export class LogWriter {
     throw new CopysetError('conflict', `${maxAttempts} attempts to open a bucket log conflicted with other changes`);
   }
 
-  /** Returns the head of an empty log that begins at `start`. Commit it while the bucket cannot change. */
+  /**
+   * Returns the head of an empty log that begins at `start`. The caller must commit it while the bucket cannot change.
+   */
   async planStart(bucket: BucketId, start: LogPosition, options: CallOptions): Promise<Put> {
     const { kv } = this.#options;
     const { generation } = (await this.open(bucket, options)).coverage;
     const { revision: afterRevision } = await kv.status(options);
-    return { key: logHeadKey(bucket), value: logHeadCodec.encode({ generation, start, end: start, afterRevision }) };
+    return { key: logHeadKey(bucket), value: encodeHead({ generation, start, end: start, afterRevision }) };
   }
 
   /** Calls `listener` whenever the bucket's log may have grown, until the result is disposed. */
@@ -134,7 +146,7 @@ export class LogWriter {
     const end = head?.record.end ?? { sequence: 0, changes: 0, removals: 0, bytes: 0 };
     const start = { ...end, sequence: end.sequence + 1, nonce: newId<string>(random) };
     const key = logHeadKey(bucket);
-    const value = logHeadCodec.encode({ generation, start, end: start, afterRevision: revision });
+    const value = encodeHead({ generation, start, end: start, afterRevision: revision });
     return { expect: [unchanged(cursor), asRead(key, head)], put: [{ key, value }] };
   }
 
@@ -146,7 +158,8 @@ export class LogWriter {
       const stored = await readRecord(kv, logCursorCodec, logCursorKey, options);
       if (stored === undefined) return undefined;
       if (this.#seenCursor === undefined || !equalBytes(this.#seenCursor, stored.value)) {
-        // Another node has moved the cursor. It may have logged a part of what this writer would skip.
+        // Another node has moved the cursor, and may have appended to any log. Continue from its cursor, not from
+        // `#last`.
         this.#last = undefined;
         this.#notify(() => true);
       }
@@ -165,6 +178,7 @@ export class LogWriter {
     }
   }
 
+  /** Returns the cursor moved past the revisions that the last run has read, and in which it found nothing to log. */
   #skipAhead(cursor: LogCursor, incarnation: string): LogCursor {
     const last = this.#last;
     if (last?.incarnation !== incarnation || last.revision < cursor.revision) return cursor;
@@ -194,13 +208,16 @@ export class LogWriter {
       return (await this.#append(stored, { cursor, puts: taken, heads, sinceMs: from.coveredMs }, options)) && isDone;
     }
     const unstored = read.revision - stored.record.revision;
-    if (unstored < maxUnstoredRevisions && (unstored === 0 || goal.atMs - stored.record.coveredMs < maxUnstoredMs))
-      return true;
+    const isOverdue = unstored !== 0 && goal.atMs - stored.record.coveredMs >= maxUnstoredMs;
+    if (unstored < maxUnstoredRevisions && !isOverdue) return true;
     const cursor = { ...read, coveredMs: goal.atMs };
     return this.#append(stored, { cursor, puts: [], heads: new Map(), sinceMs: from.coveredMs }, options);
   }
 
-  /** The heads are read after the changes, so a log that was opened before one of the changes is always found. */
+  /**
+   * Reads the heads of the logs to which the puts belong. Call this after reading the puts, so that a log which was
+   * opened before one of them was committed is always found.
+   */
   async #readHeads(puts: readonly LoggedPut[], generation: string, options: CallOptions): Promise<Heads> {
     const heads = new Map<BucketId, Stored<LogHead>>();
     for (const bucket of new Set(puts.map((put) => put.bucket))) {
@@ -215,6 +232,11 @@ export class LogWriter {
     const byBucket = new Map<BucketId, LoggedPut[]>();
     for (const put of puts) getOrCreate(byBucket, put.bucket, () => []).push(put);
     const changed = [...heads].filter(([bucket]) => byBucket.has(bucket));
+    assertCursorAdvances(stored.record, cursor);
+    assert(
+      changed.every(([, head]) => head.record.generation === cursor.generation),
+      'batches are appended only to logs of the current generation',
+    );
     const value = logCursorCodec.encode(cursor);
     const batches = changed.flatMap(([bucket, head]) =>
       batchPuts(bucket, head.record, byBucket.get(bucket) ?? [], { sinceMs, nonce: newId(random) }),
@@ -265,6 +287,7 @@ function batchPuts(
   puts: readonly LoggedPut[],
   { sinceMs, nonce }: { readonly sinceMs: number; readonly nonce: string },
 ): Put[] {
+  assert(puts.length > 0, 'a batch has at least one change');
   const changes = puts.map(toBucketChange);
   const end = {
     sequence: head.end.sequence + 1,
@@ -276,6 +299,6 @@ function batchPuts(
   const sinceRevision = (puts[0]?.revision ?? 1) - 1;
   return [
     { key: logBatchKey(bucket, end.sequence), value: logBatchCodec.encode({ end, sinceMs, sinceRevision, changes }) },
-    { key: logHeadKey(bucket), value: logHeadCodec.encode({ ...head, end }) },
+    { key: logHeadKey(bucket), value: encodeHead({ ...head, end }) },
   ];
 }

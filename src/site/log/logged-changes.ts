@@ -35,8 +35,8 @@ export function loggedPuts({ revision, puts }: Change): LoggedPut[] {
 }
 
 /**
- * Sorts by object, newest version first. The tombstone of an overwritten version therefore follows its successor, and
- * a replica is never without the object.
+ * Sorts by object, newest version first. The tombstone of an overwritten version therefore follows the version that
+ * replaces it, so the object never disappears from a replica in between.
  */
 function inLogOrder(left: Put, right: Put): number {
   return compareBytes(left.key.subarray(1), right.key.subarray(1)) || (right.key[0] ?? 0) - (left.key[0] ?? 0);

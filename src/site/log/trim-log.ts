@@ -1,7 +1,8 @@
 /**
  * Deletes what the replicas no longer need from a bucket's log. A log keeps the blocks of deleted versions from being
- * collected, so a replica that is down must not hold it forever. If the replica is too far behind, or if its deletes
- * occupy space that is needed, the log is trimmed without it, and the replica scans when it returns.
+ * collected, so it must not be kept forever for a replica that is down. If the replica is too far behind, or if those
+ * blocks occupy space that is needed, the log is trimmed past the replica's position. The replica then scans when it
+ * returns.
  */
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -13,6 +14,7 @@ import { type ReplicatedBucket, readersOf } from '../../catalog/replicated.ts';
 import { asRead, type KeyRange, type Stored, unchanged } from '../../catalog/stored.ts';
 import type { Expectation, Kv } from '../../kv/kv.ts';
 import type { Log } from '../../observe/log.ts';
+import { encodeHead } from './invariants.ts';
 import { type BucketLog, readBatchHeader } from './read-log.ts';
 
 export type TrimRules = {
@@ -29,7 +31,7 @@ export type SourceState = {
   readonly reports: ReadonlyMap<string, Stored<LinkReport>>;
 };
 
-/** When space is needed, a replica keeps its log only if it is in contact and not far behind. */
+/** When space is needed, the log is kept only for replicas that are in contact and not far behind. */
 const whenSpaceIsNeeded = { maxSilenceMs: 30_000, maxLagMs: 10 * 60_000 };
 const deletesPerCommit = 64;
 
@@ -48,7 +50,8 @@ export async function trimLog(
   const needed = readers.filter((report) => !abandoned.includes(report)).flatMap(({ applied }) => applied ?? []);
   const start = needed.reduce((left, right) => (right.sequence < left.sequence ? right : left), head.record.end);
   if (start.sequence > head.record.start.sequence) {
-    // A reader that begins a scan at this moment stores its position in its report.
+    // A reader without a position in the log may be beginning a scan right now, and then needs the log from there on.
+    // It stores that position in its report, so the commit expects those reports to be unchanged.
     const expect = readersOf(bucket.sites)
       .filter((site) => !readers.some((report) => report.site === site))
       .map((to) => asRead(linkReportKey(bucket.id, { from: bucket.sites.self, to }), reports.get(to)));
@@ -67,7 +70,10 @@ export async function trimLog(
   await deleteRange(kv, beyond, [unchanged(head)], options);
 }
 
-/** The head is read again, because the writer may have appended since the reports were read. */
+/**
+ * Moves the start of the log forward. Resolves with false if another process has moved it, or if an expectation fails.
+ * The head is read again, because the log writer may have appended batches since the caller read it.
+ */
 async function moveStart(
   kv: Kv,
   head: Stored<LogHead>,
@@ -78,7 +84,7 @@ async function moveStart(
   if (now === undefined) return false;
   const record = logHeadCodec.decode(now.value);
   if (record.start.nonce !== head.record.start.nonce) return false;
-  const put = [{ key: head.key, value: logHeadCodec.encode({ ...record, start }) }];
+  const put = [{ key: head.key, value: encodeHead({ ...record, start }) }];
   return (await kv.commit({ expect: [unchanged({ ...now, record }), ...expect], put, isEssential: true }, options))
     .committed;
 }
@@ -88,6 +94,7 @@ export function isInLog({ applied }: LinkReport, { start }: LogHead): boolean {
   return applied !== undefined && applied.sequence >= start.sequence;
 }
 
+/** Whether the log should be trimmed past this reader's position, which forces the reader to scan. */
 async function shouldTrimPast(
   rules: TrimRules,
   report: LinkReport,
@@ -97,9 +104,11 @@ async function shouldTrimPast(
   const { changes, removals, sequence } = present(report.applied, 'the position of a reader');
   const { end } = log.head;
   if (end.changes - changes > rules.maxLogChanges) return true;
+  // Trimming frees blocks only if the reader has yet to apply a removal.
   if (!rules.isSpaceNeeded || end.removals <= removals) return false;
   if (rules.nowMs - (report.contactMs ?? 0) > whenSpaceIsNeeded.maxSilenceMs) return true;
-  // The watermark cannot tell the lag, because a replica that scans has none, and would have to scan forever.
+  // The lag is the age of the next batch. A replica that scans has no watermark, so judging by the watermark would make
+  // it begin its scan again and again.
   const next = await readBatchHeader(log, sequence + 1, options);
   return next !== undefined && rules.nowMs - next.sinceMs > whenSpaceIsNeeded.maxLagMs;
 }
