@@ -49,6 +49,7 @@ export type Arrival = {
   readonly classId: number;
 };
 
+/** Returns a commit that applies the changes in order. It expects every version and tombstone that it changes. */
 export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkCommit> {
   const { context, bucket } = run.parts;
   const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
@@ -62,6 +63,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
     const state = states.get(idOf(name)) as VersionState;
     const next = merge(state, change);
     states.set(idOf(name), next);
+    // Only a change that adds or removes a version has an effect for undo. A change of tags, for example, has none.
     const version = state.record ?? next.record;
     if (version === undefined || (state.record !== undefined && next.record !== undefined)) continue;
     const local = locals.get(idOf(name)) as LocalVersion;
@@ -79,7 +81,7 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
   await recordKeyUse(context.kv, versions, { ...run.call, ignoresSites: true });
   const removed = changed.flatMap(({ local }) => local.record ?? []);
   const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
-  // A new version of this site must not get the id of one that another site has removed.
+  // If another site has removed a version that this site wrote, this site must never give that id to a new version.
   const ownStamps = changed
     .filter(({ record, local }) => record === undefined && siteNumberOf(local.name) === run.bucket.sites.selfNumber)
     .map(({ local }) => local.name.stamp);
@@ -118,7 +120,10 @@ function withId(name: VersionName): [string, VersionName] {
   return [idOf(name), name];
 }
 
-/** Only the placement class of a version and the wrapping of its content key differ between sites. */
+/**
+ * Returns the received record as this site stores it. Only the placement class and the wrapping of the content key
+ * differ between sites. Throws `conflict` if this site neither has the version nor has fetched its blocks.
+ */
 function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched, classId }: Arrival): VersionRecord {
   if (received.isDeleteMarker) return received;
   if (record !== undefined) {
@@ -138,7 +143,10 @@ function changedBucket(run: LinkRun, changes: readonly BucketChange[]) {
   return equalBytes(bucketCodec.encode(changed), bucketCodec.encode(run.bucket)) ? undefined : changed;
 }
 
-/** A writer also receives settings from sites that are behind, so it takes only newer ones. */
+/**
+ * Returns the bucket's record with the received settings. A writer also receives settings from writers that are behind,
+ * so it takes them only if they are newer than its own.
+ */
 export function withSettings({ bucket, merges }: LinkRun, received: BucketRecord): ReplicatedBucket {
   if (merges && (received.settingsCount ?? 0) <= (bucket.settingsCount ?? 0)) return bucket;
   return { ...bucket, ...sharedSettings(received) };

@@ -1,6 +1,7 @@
 /**
- * Downloads blocks from the home. Small blocks are requested together, and several requests run at once, so that the
- * delay of the link does not limit the rate. If a connection breaks, each block continues at the byte where it stopped.
+ * Downloads blocks from another site. Small blocks are requested together, and several requests run at once, so that
+ * the delay of the link does not limit the rate. If a connection breaks, each block continues at the byte where it
+ * stopped.
  */
 import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
@@ -14,7 +15,7 @@ const maxBlocksPerRequest = 256;
 const maxBytesPerRequest = MiB;
 /** A manifest block has at most 4,096 entries of 41 bytes. */
 export const maxManifestBytes = MiB / 4;
-/** A link that is cut for longer than this gives up what it has in memory. */
+/** A link that is cut for longer than this gives up the partial blocks that it has in memory. */
 const patienceMs = 60_000;
 const retryPauseMs = 250;
 
@@ -43,8 +44,8 @@ export class Downloader {
   }
 
   /**
-   * Resolves with the bytes that the home sent, which the caller must verify. Rejects with `block.unavailable` if the
-   * home cannot read the block. The caller limits how many bytes it requests at once.
+   * Resolves with the bytes that the other site sent, which the caller must verify. Rejects with `block.unavailable` if
+   * that site cannot read the block. The caller limits how many bytes it requests at once.
    */
   download(wanted: Omit<WantedBlock, 'from'>): Promise<Uint8Array> {
     const result = Promise.withResolvers<Uint8Array>();
@@ -75,7 +76,9 @@ export class Downloader {
     }
   }
 
-  /** Removes each transfer from the list when it has ended. */
+  /**
+   * Makes one request. Each transfer leaves the list when it has ended, so a retry requests only the unfinished ones.
+   */
   async #request(transfers: Transfer[], onProgress: () => void): Promise<void> {
     const { peers, site, signal, onBytes } = this.#options;
     if (transfers.length === 0) return;

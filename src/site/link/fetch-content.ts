@@ -1,10 +1,10 @@
 /**
- * Makes the blocks of a version durable in this site. A block that the site already has is adopted. Any other block
- * is downloaded and verified by its name.
+ * Makes the blocks of a version durable in this site. A block that the site already has is adopted. Any other block is
+ * downloaded and verified by its name.
  *
- * An open write session delays garbage collection, and a large version can take hours. So each of its blocks gets a
- * short session of its own, which ends with a *staging record*. The record protects the block until the version is
- * committed, and lets a link that was interrupted continue with the next block.
+ * An open write session delays garbage collection, and a large version can take hours. So each block of such a version
+ * gets a short session of its own, which ends with a *staging record*. The record protects the block until the version
+ * is committed, and lets a link that was interrupted continue with the next block.
  */
 import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
@@ -28,7 +28,9 @@ export type Block = { readonly name: BlockName; readonly bytes?: number | undefi
 /** A tiny block counts as this large, which limits how many are staged at once. */
 const minChargedBytes = 256 * 1024;
 const deletesPerCommit = 64;
-/** A link waits this long for a block that is on its way from another site, which may be down. */
+/**
+ * If another link is already fetching a block, this link waits only this long for it, because its source may be down.
+ */
 const otherSourceMs = 2_000;
 
 export class ContentFetcher {
@@ -144,7 +146,8 @@ export class ContentFetcher {
 }
 
 /**
- * Resolves with false if this site has no intact copy. A block that `isVerified` is read only if copies are missing.
+ * Adds a block that this site already has to the session. Resolves with false if this site has no intact copy. A block
+ * that `isVerified` is read only if copies are missing.
  */
 export async function adoptBlock(
   session: WriteSession,
@@ -177,8 +180,8 @@ export function unreadableVersion(error: unknown): UnreadableVersion | undefined
 }
 
 /**
- * Deletes the staging records of versions that have been committed or removed. With `all`, it deletes the others too;
- * no version may be on its way then.
+ * Deletes the staging records of versions that have been committed or removed. With `all`, it deletes all staging
+ * records of the link, so the caller must know that no version is on its way.
  */
 export async function unstage(run: LinkRun, { all = false } = {}): Promise<void> {
   const { context, bucket, source } = run.parts;

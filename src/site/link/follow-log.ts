@@ -18,7 +18,8 @@ export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended')
   try {
     return await scanAndFollow(run, onScan);
   } catch (error) {
-    // If another process has taken over the link, its changes would look like differences from the home.
+    // If another process has taken over the link, its commits look like differences from the source. Report the
+    // takeover instead, so that the link does not stop for a false reason.
     if (isCopysetError(error, 'site.refused')) await run.throwIfOvertaken();
     throw error;
   }
@@ -44,26 +45,27 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
   try {
     await receive(run, (call) => pagesOfLog(run, outcome, call));
   } catch (error) {
-    // Skipping the version would apply later deletes without it, and could leave no whole checkpoint. A scan is safe.
+    // The source no longer has the blocks of a version in its log. Skipping that version would apply the later deletes
+    // without it, and could leave no complete checkpoint. A scan is safe, because it removes last.
     if (await isOutdatedVersion(run, error)) return 'needs-scan';
     throw error;
   }
   return outcome.isTrimmed ? 'needs-scan' : 'replayed';
 }
 
-/** The pages end if the log has been trimmed, or at the end of a scan's replay. */
+/** Yields the changes after the link's position. It ends only if the log was trimmed, or if a replay is complete. */
 async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
   const seen = run.link.scan?.seen;
   const until = seen?.sequence ?? Number.POSITIVE_INFINITY;
   let after = present(run.link.applied, 'the position of the link');
   let skipped = run.link.appliedOfNext;
-  // The first call returns at once, so that a link which had a problem soon knows that it has none.
+  // The first call does not wait for new changes, so that a link which has recovered soon clears its problem.
   for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
     const { isTrimmed, batches } = await run.ask(readLog, { after, seen, waitMs }, call);
     outcome.isTrimmed = isTrimmed;
     if (isTrimmed) return;
     if (batches.length === 0 && run.link.applied?.sequence === after.sequence) {
-      // No version is on its way, so any staged block was left by a process that has lost the link to this one.
+      // No version is on its way, so any staged block was left by a process that ran the link earlier.
       await unstage(run, { all: true });
       run.parts.onProgress();
     }

@@ -15,10 +15,13 @@ import type { Question } from '../peers.ts';
 import { askAbout } from '../roles/agree.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
 import { patiently } from './download.ts';
+import { assertLinkChange } from './invariants.ts';
 import type { BucketRequest } from './messages.ts';
 import type { LinkEnds } from './problems.ts';
 
-/** The resources that all links from one site share. Waiting links get their turns in order. */
+/**
+ * The resources that all links from one site share. Links that wait for memory get it in the order of their requests.
+ */
 export class Inbound {
   /** Small versions have their own memory, so that they never wait for the large blocks of another bucket. */
   readonly smallBytes = new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
@@ -30,7 +33,7 @@ export type LinkParts = SiteParts & {
   readonly inbound: Inbound;
   /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
   readonly storing: Map<string, { readonly source: string; readonly ended: Promise<unknown> }>;
-  /** The bucket's record when the link was started. The link ends when this site's part in the bucket changes. */
+  /** The bucket's record when the link was started. The link ends when this site's role in the bucket changes. */
   readonly bucket: ReplicatedBucket;
   readonly source: string;
   /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
@@ -49,10 +52,13 @@ export type LinkCommit = Commit & {
 export class LinkRun {
   readonly parts: LinkParts;
   readonly call: CallOptions;
+  /** The bucket's record as it was last read. Invariant: `hasSameSiteRole` holds for it and `parts.bucket`. */
   #bucket: Stored<ReplicatedBucket>;
+  /** The link's record as this run last read or wrote it. Only a commit that has succeeded changes it. */
   #link: Stored<LinkRecord> | undefined;
+  /** Whether the run was begun with `beside`. */
   #isBeside = false;
-  /** Commits take turns, because each expects the record that the one before it wrote. */
+  /** Commits run one at a time, because each expects the record that the previous commit wrote. */
   readonly #turn = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
 
   private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
@@ -91,7 +97,7 @@ export class LinkRun {
     return { bucket: this.bucket.name, home: this.parts.source, replica: this.bucket.sites.self };
   }
 
-  /** Asks the source about this bucket. A short loss of the connection is waited out. */
+  /** Asks the source about this bucket. If the connection is lost, the call is repeated for up to a minute. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>, call = this.call): Promise<A> {
     const { parts, bucket } = this;
     const partner = { parts, bucket, site: parts.source };
@@ -100,7 +106,8 @@ export class LinkRun {
 
   /**
    * Commits together with the link's record. Resolves with undefined on success. Otherwise the caller must plan again;
-   * the result is then the index of its own expectation that failed, or -1 if the bucket's record has changed.
+   * the result is then the index of the failed expectation in `change.expect`, or -1 if the bucket's record has
+   * changed.
    */
   commit(change: LinkCommit): Promise<number | undefined> {
     return this.#turn.use(1, () => this.#commit(change), this.call);
@@ -110,6 +117,7 @@ export class LinkRun {
     const { kv, random } = this.parts.context;
     const key = linkKey(this.bucket.id, this.parts.source);
     const record = { ...this.link, ...link, token: newId<string>(random) };
+    assertLinkChange(this.link, record);
     const next = { key, value: linkCodec.encode(record), record };
     const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
     const fences = this.#isBeside ? [] : [asRead(key, this.#link)];

@@ -1,4 +1,4 @@
-/** Wakes the callers in this process that wait for a link. Those on other nodes notice its progress by polling. */
+/** Wakes the callers in this process that wait for a link. Callers on other nodes must poll the catalog. */
 import type { BucketId } from '../../base/ids.ts';
 
 export class LinkSignals {

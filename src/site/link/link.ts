@@ -3,11 +3,12 @@
  * of a multi-primary bucket. The reader pulls, so the source keeps no queue for it and never needs to know whether a
  * message has arrived.
  *
- * 1. The reader reads the source's log after its own position (follow-log.ts), or scans if it has none (scan.ts).
+ * 1. The reader reads the source's log after its own position (follow-log.ts), or scans if it has no position
+ *    (scan.ts).
  * 2. It fetches the blocks that it lacks, and commits the changes in order together with the new position (receive.ts).
  * 3. It reports that position to the source. The source derives the watermark from it, and trims its log.
  *
- * This file runs steps 1 and 2 as one job, which starts again after any failure, and step 3 as another.
+ * This file runs steps 1 and 2 as one job, which starts again after any failure, and step 3 as a second job.
  */
 
 import { LinkedAbort } from '../../base/async/abort.ts';
@@ -40,6 +41,7 @@ export class Link {
   #run: { readonly run: LinkRun; readonly abort: LinkedAbort } | undefined;
   /** The number of runs that have failed since the last progress. */
   #failures = 0;
+  /** Why the link cannot continue, for the operator. The next progress clears it. */
   #problem: string | undefined;
   /** The token that the link's record had when the last run failed. */
   #lastToken: string | undefined;
@@ -90,12 +92,17 @@ export class Link {
     }
   }
 
-  /** A process that has lost the link to another one must not go on reporting a problem that the other has solved. */
+  /**
+   * Forgets the problem if the link's record has changed since the last failure. Another process may have taken over
+   * the link and solved the problem.
+   */
   #forgetProblemIfChanged({ token }: LinkRecord): void {
     if (token !== this.#lastToken) this.#problem = undefined;
   }
 
-  /** A single failure is no problem for an operator, unless the error itself says that the link cannot continue. */
+  /**
+   * Reports a problem after the second failure in a row, or at once if the error says that the link cannot continue.
+   */
   #noteFailure(error: CopysetError): void {
     this.#failures += 1;
     if (error.code === 'site.refused') this.#problem = `${error.message}.`;
@@ -111,6 +118,7 @@ export class Link {
     const isScanning = link?.applied === undefined || link.scan !== undefined;
     const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem };
     const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
+    // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
     const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
     const progress = { ...own, watermarkMs, leftVersions, leftBytes };
     try {
@@ -129,7 +137,10 @@ export class Link {
     await context.clock.sleep(minReportPauseMs, { signal });
   }
 
-  /** Reads the link's record, and ends a run that has not noticed a new rejoin because it waits for the source. */
+  /**
+   * Reads the link's record. A new rejoin deletes the position, but a run that is waiting for the source would not
+   * notice that, so this method aborts such a run.
+   */
   async #readLink(signal: AbortSignal): Promise<LinkRecord | undefined> {
     const { context, bucket, source } = this.#options;
     const running = this.#run;

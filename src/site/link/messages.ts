@@ -36,15 +36,16 @@ export const bucketFields = { ...nameFields, roles: required(20, rolesField) };
 export type BucketRequest = Pick<RecordOf<typeof bucketFields>, 'name' | 'id' | 'roles'>;
 
 /**
- * A scan presents the position that covers what it has seen so far, and gets one that also covers the answer. The
- * source refuses a position that is not from its history, so a scan notices if the source is restored while it runs.
+ * In a scan, each request has a position of the source's log that covers all earlier answers, and each answer has a
+ * position that also covers that answer. The source refuses a position that is not from its history, so a scan notices
+ * if the source is restored while it runs.
  */
 const scanFields = { ...bucketFields, seen: optional(10, logPositionField) };
 const seenFields = { seen: required(10, logPositionField) };
 
 const copyFields = {
   ...bucketFields,
-  /** `following`: a complete copy that accepts no writes. */
+  /** A copy is `writing` in the home and in a writer, and `following` if it is complete but accepts no writes. */
   state: required(3, enumField(['incomplete', 'following', 'writing', 'restored'])),
   /** The site's position in the log of `source`, and how many changes of the next batch it has, too. */
   applied: optional(4, logPositionField),
@@ -57,9 +58,9 @@ const copyFields = {
 export type Copy = RecordOf<typeof copyFields>;
 
 /**
- * Tells the site the caller's roles of some buckets, and describes its copies of them. With `listsAll`, it also
- * describes all others whose roles list the caller, and with `listsUnshared` the rest as well. The default of `source`
- * is the caller.
+ * Sends the caller's roles of some buckets, and returns the other site's copies of them. With `listsAll`, the answer
+ * also has every other bucket whose roles list the caller. With `listsUnshared` too, it has all replicated buckets. The
+ * positions in the answer are in the log of `source`, which is the caller by default.
  */
 export const readCopies = question(
   'copies',
@@ -73,8 +74,9 @@ export const readCopies = question(
 );
 
 /**
- * Waits a few seconds until the site has applied the caller's log up to `sequence`. The answer has its position if it
- * has, and is empty if it is still making progress. The call fails if its link has stopped or lost contact.
+ * Waits a few seconds until the other site has applied the caller's log up to `sequence`. The answer has that site's
+ * position if it has come that far, and is empty if the caller should ask again. The call fails if the site's link has
+ * stopped, has lost contact or is scanning.
  */
 export const awaitPosition = question(
   'await',
@@ -96,8 +98,8 @@ export const requestHome = question(
 );
 
 /**
- * The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. With `force`, it
- * gives up an independent copy that has objects.
+ * The home asks a site to become a replica of the bucket. With `onlyChecks`, the site changes nothing. With `force`,
+ * the site accepts even if it has an independent copy with objects.
  */
 export const offerBucket = question(
   'offer',
@@ -105,14 +107,14 @@ export const offerBucket = question(
   {},
 );
 
-/** Makes the site raise its format level to the one that object lock needs. An older release does not know the call. */
+/** Makes the site raise its format level as far as object lock needs. Older releases do not know the call. */
 export const raiseLevel = question('raise-level', {}, {});
 
 /**
- * Returns a position that covers everything that was committed before the call, the bucket's record there, and the
- * source's own position in the caller's log. With `beginsScan`, the source keeps its log after that position for the
- * caller. With `coversAllWriters`, the source first catches up with the other writers. Each site sends its floor for
- * the other one; see `LinkReport.floor`.
+ * Returns a position that covers everything that was committed before the call, the bucket's record at that position,
+ * and the source's own position in the caller's log. With `beginsScan`, the source keeps its log after that position
+ * for the caller. With `coversAllWriters`, the source first catches up with the other writers. Each side sends the
+ * floor that it has recorded for the other side; see `LinkReport.floor`.
  */
 export const readHead = question(
   'head',
@@ -182,8 +184,8 @@ export const countVersions = question('count', pageFields, {
 });
 
 /**
- * Says for each version whether the source stores it, has its tombstone, or has neither. If the request has a placement
- * class, a version that is stored in another one is `moved`.
+ * Says for each version whether the source stores it, has its tombstone, or has neither. If the request names a
+ * placement class, a version that is stored in a different class is `moved`.
  */
 export const lookUpVersions = question(
   'lookup',

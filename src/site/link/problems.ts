@@ -59,7 +59,10 @@ export function independentCopy(bucket: string, site: string): CopysetError {
   return new CopysetError('precondition_failed', message);
 }
 
-/** The site that refuses an offer may have the only current copy, so the message must not advise deleting it. */
+/**
+ * Returns the error for an offer to a site that replicates the bucket under another lineage. That site may have the
+ * only current copy, so the message must not advise deleting it.
+ */
 export function replicatedElsewhere({ name, sites: { self, home } }: ReplicatedBucket): CopysetError {
   const { message } = stop(
     `Site ${self} has a copy of bucket ${name} from an earlier replication with the home ${home}, and that copy may be`,
@@ -102,7 +105,7 @@ function rejoinAdvice({ bucket, home, replica }: LinkEnds): string {
   );
 }
 
-/** Clients choose keys, and a key with backticks would look like a command that the message recommends. */
+/** Escapes backticks. Clients choose keys, and a key with backticks would look like a command that we recommend. */
 function plain(text: string): string {
   return text.replaceAll('`', '%60');
 }

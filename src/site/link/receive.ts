@@ -1,8 +1,8 @@
 /**
- * Applies a stream of changes in order, without waiting for the link between one change and the next. The stream is cut
- * into *units* that each fit into one commit. Many units fetch their blocks at once, but a unit commits only after its
- * blocks are durable and the unit before it has committed. A failure therefore leaves a prefix of the stream applied,
- * and the link's record says exactly which.
+ * Applies a stream of changes in order, without waiting for the network between one change and the next. The stream is
+ * cut into *units* that each fit into one commit. Many units fetch their blocks at once, but a unit commits only after
+ * its blocks are durable and the unit before it has committed. A failure therefore leaves a prefix of the stream
+ * applied, and the link's record says exactly where that prefix ends.
  */
 import { present } from '../../base/assert.ts';
 import { LinkedAbort } from '../../base/async/abort.ts';
@@ -60,11 +60,12 @@ function mayBeEarly({ parts, bucket: { sites } }: LinkRun, version: VersionRecor
   return sites.standby?.site === sites.self && (version?.bytes ?? 0) > parts.limits.maxBytesAfterCommit;
 }
 
+/** Whether the step removes a version of the key that the previous step has written. The two must commit together. */
 function endsOverwrite(before: Step | undefined, { change: { removed } }: Step): boolean {
   return removed !== undefined && removed.key === before?.change.version?.key;
 }
 
-/** A large version begins a new unit, so that it does not delay the changes before it. */
+/** Cuts the steps into units. A large version begins a new unit, so that it does not delay the changes before it. */
 function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> {
   const { parts, bucket } = run;
   const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
@@ -77,7 +78,7 @@ function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> 
     const { version } = step.change;
     const bytes = bucketChangeCodec.encode(step.change).byteLength;
     const own = operationsOf(step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
-    // An overwrite is one commit, as it was in the source. So a version leaves room for the tombstone that may follow.
+    // An overwrite must be one commit, as it was in the source. So a version needs room for a tombstone after it.
     const needed = own + (version === undefined ? 0 : operationsOf({ removed: version }));
     const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
     const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
@@ -117,7 +118,12 @@ class Pipeline {
   readonly #slots = new Semaphore('units of a link', maxUnitsAhead, 1);
   /** The ids of the versions that units in the pipeline will add. */
   readonly #arriving = new Set<string>();
+  /**
+   * Resolves when the last unit has committed or was given up. Each unit waits for it, which keeps the commits in
+   * order.
+   */
   #committed: Promise<void> = Promise.resolve();
+  /** The error of the first unit that failed. Invariant: once it is set, no further unit commits. */
   #failure: { readonly error: unknown } | undefined;
 
   constructor(run: LinkRun, abort: LinkedAbort) {
@@ -193,7 +199,7 @@ class Pipeline {
     return [...missing.values()];
   }
 
-  /** Notes which of the versions have early parts, and returns the others. */
+  /** Notes which of the versions have early parts, and returns the versions that must still be fetched. */
   async #withoutEarly({ early }: Unit, versions: readonly VersionRecord[]): Promise<VersionRecord[]> {
     const run = this.#run;
     for (const version of versions.filter((each) => mayBeEarly(run, each))) {
@@ -218,7 +224,10 @@ class Pipeline {
     }
   }
 
-  /** A commit expects the records that it removes. Their size is not known when the stream is cut into units. */
+  /**
+   * Commits the steps, and splits them in half if the commit is too large. A commit contains the records that it
+   * removes as expectations, and their size is not known when the stream is cut into units.
+   */
   async #commitInParts(unit: Unit, steps: readonly Step[]): Promise<void> {
     try {
       await this.#commit(unit, steps);

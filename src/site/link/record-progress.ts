@@ -29,7 +29,8 @@ export async function recordProgress(
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
   const report = await changeReportOf(parts, link, options, (before) => {
-    // A replica that was restored from an old copy reports an earlier position, and loses its watermark.
+    // The stored watermark counts only if the position has not moved back. A replica that was restored from an old copy
+    // reports an earlier position, and must lose its watermark.
     const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
     const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
     // A time in the future was read from a clock that has since been corrected.
@@ -51,7 +52,7 @@ export async function recordProgress(
 
 /**
  * Makes the source keep its log after `position`, which the reader follows when its scan has ended. Resolves with false
- * if the log has been trimmed beyond it meanwhile.
+ * if the log has been trimmed past that position meanwhile.
  */
 export async function recordScanStart(
   parts: SiteParts,
@@ -72,7 +73,10 @@ export function pendingOf(report: LinkReport | undefined, end: LogPosition) {
   };
 }
 
-/** `coverage` must be older than the head. Resolves with undefined if the next batch has been trimmed meanwhile. */
+/**
+ * Returns the time and the revision up to which a reader at `applied` has everything. `coverage` must have been
+ * obtained before the log's head was read. Resolves with undefined if the next batch has been trimmed meanwhile.
+ */
 async function findCoverage(log: BucketLog, applied: LogPosition, coverage: Coverage, options: CallOptions) {
   if (applied.sequence === log.head.end.sequence) return coverage;
   const next = await readBatchHeader(log, applied.sequence + 1, options);
@@ -86,7 +90,8 @@ function changeReportOf(
   change: (before: LinkReport | undefined) => Omit<LinkReport, 'site' | 'siteNumber' | 'contactMs'>,
 ): Promise<LinkReport> {
   const next = (stored: LinkReport | undefined) => {
-    // A site that was rebuilt has a new number. A report that was made before the first contact has none.
+    // A site that was rebuilt has a new number, and the report of its predecessor does not apply to it. A report with
+    // the number 0 does, because a new home has made it before the first contact.
     const before = stored?.siteNumber === peer.number || stored?.siteNumber === 0 ? stored : undefined;
     return { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
   };

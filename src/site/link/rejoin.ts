@@ -58,7 +58,7 @@ export type SetAsideOptions = {
   readonly replace?: (record: VersionRecord) => VersionRecord;
 };
 
-/** Moves the version in one commit. It keeps its blocks, and its id unless that is taken. */
+/** Moves the version to the local bucket in one commit. It keeps its blocks, and also its id unless that is taken. */
 export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replace }: SetAsideOptions = {}) {
   const { kv, stamps } = run.parts.context;
   await run.transact(async () => {
@@ -96,8 +96,8 @@ function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
 }
 
 /**
- * A site that was restored can use an id twice. The second write must not replace the first one that was set aside, and
- * nothing may replace a locked version.
+ * Returns the version with an id that is free in `target`. A site that was restored can use an id twice, and the second
+ * write must not replace the first one if that was set aside earlier. Nothing may replace a locked version.
  */
 async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord) {
   for (let { stamp } = version; ; stamp++) {
@@ -109,7 +109,8 @@ async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRe
 }
 
 /**
- * Drops a tombstone, or attributes of a version, that the home does not know. The home's record can then be received.
+ * Undoes a change of a version that only this site has: it drops the tombstone, or takes the home's tags, ACL and lock.
+ * The merge rule would otherwise ignore the home's record.
  */
 export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
   const { id, name } = run.bucket;
@@ -131,7 +132,10 @@ export function discardLocalState(run: LinkRun, local: LocalVersion, home: Versi
   });
 }
 
-/** Plans the marker of a lost delete. A version that was overwritten needs none, because its successor is set aside. */
+/**
+ * Plans the delete marker that records an undone delete in the local bucket. An overwrite needs no marker, because the
+ * version that replaced the removed one is set aside itself.
+ */
 async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Promise<Commit> {
   const { kv, stamps } = run.parts.context;
   const target = await openSetAsideBucket(run);
@@ -141,7 +145,7 @@ async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Prom
   const markerKey = versionKey(target.record.id, { key, stamp, site });
   // An earlier rejoin may have set this very version aside.
   if ((await kv.get(markerKey, run.call)) !== undefined) return {};
-  // The marker names the version that was removed, which tells it from a marker that a client has made.
+  // The marker names the version that was removed, which distinguishes it from a marker that a client has made.
   const name = { stamp, site, undoOf: realIdOf({ stamp, site }) };
   const marker = { ...deleteMarker(key), ...name, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
   return { expect: [unchanged(target)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };

@@ -5,8 +5,9 @@ import type { ReplicatedBucket } from '../../catalog/replicated.ts';
 import { asRead, readRecord, transact, unchanged } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
+import { assertReportChange } from './invariants.ts';
 
-/** A link counts as unreachable after this time, or after three of its periods if that is longer. */
+/** A link counts as unreachable after this time, or after three reporting periods if that is longer. */
 const minSilenceMs = 8_000;
 
 export function isSilent({ contactMs, periodMs }: Pick<LinkReport, 'contactMs' | 'periodMs'>, nowMs: number): boolean {
@@ -18,6 +19,7 @@ export function readOwnReport(kv: Kv, { id, sites }: ReplicatedBucket, source: s
   return readRecord(kv, linkReportCodec, linkReportKey(id, { from: source, to: sites.self }), options);
 }
 
+/** Replaces a report with the result of `change`. Rejects with `conflict` if this site's role has changed. */
 export function changeReport(
   kv: Kv,
   { bucket, ...ends }: { readonly bucket: ReplicatedBucket; readonly from: string; readonly to: string },
@@ -29,6 +31,7 @@ export function changeReport(
     const record = await findUnchanged(kv, bucket, options);
     const stored = await readRecord(kv, linkReportCodec, key, options);
     const value = change(stored?.record);
+    assertReportChange({ sites: bucket.sites, to: ends.to, before: stored?.record, after: value });
     // The commit is essential, because the log cannot be trimmed without it.
     const put = [{ key, value: linkReportCodec.encode(value) }];
     return { commit: { expect: [asRead(key, stored), unchanged(record)], put, isEssential: true }, value };

@@ -1,6 +1,6 @@
 /**
- * A replica without a valid position in the home's log compares the whole bucket. That happens when it is new, when it
- * was down for longer than the log reaches back, and when it was restored from an old copy.
+ * A replica without a valid position in the home's log compares the whole bucket. That happens when it is new, when the
+ * log has been trimmed past its position, and when it starts over.
  *
  * 1. The replica notes the end of the home's log, and marks its bucket as incomplete.
  * 2. *Check*: it asks the home about each of its own versions. A version that the home neither stores nor has a
@@ -9,9 +9,9 @@
  * 4. *Remove*: it asks about its own versions again, and removes those for which the home has a tombstone. Removals
  *    come last, so that an old checkpoint is deleted only after its successor has arrived.
  * 5. *Tombstones*: it copies the home's tombstones, which it needs if it becomes the home. In a multi-primary bucket
- *    they replace its own, and keep out the versions that another writer has not removed yet.
- * 6. *Replay*: it notes the end of the log again, and follows the log from the first position to the second. Then it
- *    has a state that the home once had, and the bucket is complete.
+ *    they replace its own tombstones, and keep out the versions that another writer has not removed yet.
+ * 6. *Replay*: it notes the end of the log again, and follows the log from the first position to the second. The
+ *    replica then has a state that the home once had, and the bucket is complete.
  *
  * A writer that scans another writer only merges: it runs steps 3, 5 and 6, keeps its own tombstones, and goes on
  * serving clients.
@@ -49,12 +49,14 @@ const lookupsPerPage = 500;
 const readsAtOnce = 16;
 const deletesPerCommit = 64;
 
+/** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
   const { context, bucket, source } = run.parts;
   const { scan: earlier, applied } = run.link;
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
   const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied, floor });
-  // The new position will hide how old this site's copy is, so this is the last chance to notice a restore.
+  // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
+  // last chance to notice one.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
@@ -91,7 +93,10 @@ export async function continueScan(run: LinkRun): Promise<void> {
   }
 }
 
-/** A delete that never reached the home must not spread when this site becomes a writer again. */
+/**
+ * Deletes this site's tombstones, before the next phase copies the home's. A delete that never reached the home would
+ * otherwise spread when this site becomes a writer again.
+ */
 async function forgetTombstones(run: LinkRun): Promise<void> {
   const range = { ...tombstonesIn(run.bucket.id), limit: deletesPerCommit };
   for (;;) {
@@ -113,6 +118,7 @@ async function* pagesOfTombstones(run: LinkRun, call: CallOptions): AsyncGenerat
   }
 }
 
+/** Commits the beginning of the next phase, which starts at the first key. */
 function enter(run: LinkRun, next: Pick<ScanState, 'phase'> & Partial<ScanState>): Promise<void> {
   const { seen } = present(run.link.scan, 'the state of the scan');
   return run.transact(() => ({ link: { scan: { seen, leftVersions: 0, leftBytes: 0, ...next } } }));
@@ -140,6 +146,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     const records = entries.map(({ value }) => versionCodec.decode(value));
     const versions = records.map(nameOf);
     const { states, seen } = await run.ask(lookUpVersions, { versions, seen: scan.seen });
+    // The home has never had these versions, or has dropped their tombstones. They may be the only copies of writes.
     for (const version of versions.filter((_, at) => states[at] === 'unknown')) {
       if (run.link.rejoin?.isRunning !== true)
         throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
@@ -147,6 +154,7 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
     }
     for (const record of records.filter((each, at) => states[at] === 'removed' && losesLock(run, each, undefined)))
       await keepLocked(run, record);
+    // The phase `check` removes nothing, because the versions that replace these have not arrived yet.
     const removed = scan.phase === 'remove' ? versions.filter((_, at) => states[at] === 'removed') : [];
     await receive(run, async function* () {
       yield removed.map((version) => ({ change: { removed: version }, link: { scan: { ...scan, seen } } }));
@@ -157,8 +165,10 @@ async function compareOwnVersions(run: LinkRun): Promise<void> {
 }
 
 /**
- * Whether the home's state of a version would take away protection that the home may never have known. A lock that is
- * from the current epoch and lineage came from the home, so the home has released it on purpose.
+ * Whether replacing the lock of `own` with the home's lock would take away protection that must stay. `home` is
+ * undefined if the home has no lock or has removed the version. A lock from the current epoch and lineage came from the
+ * home, so the home has released it on purpose, and only compliance retention still counts. Any other lock may be
+ * unknown to the home, and must not be weakened at all.
  */
 function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, home: VersionLock | undefined): boolean {
   if (own.lock === undefined) return false;
@@ -167,6 +177,7 @@ function losesLock({ bucket: { sites }, parts }: LinkRun, own: VersionRecord, ho
   return isFromHome ? breaksCompliance(own.lock, home, nowMs) : weakens(own.lock, home, nowMs);
 }
 
+/** Sets a locked version aside instead of weakening its lock. Outside a rejoin, it throws, which stops the link. */
 async function keepLocked(run: LinkRun, version: VersionRecord): Promise<void> {
   if (run.link.rejoin?.isRunning !== true)
     throw diverged(run.ends, `a lock on a version of s3://${run.ends.bucket}/${version.key}`);
@@ -206,7 +217,7 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
   const atOnce = run.link.rejoin?.isRunning === true ? 1 : readsAtOnce;
   for (;;) {
     const { versions, seen } = await run.ask(readVersions, { after: scan.after, seen: scan.seen }, call);
-    // Even an empty page says something about the source's state, so its position is stored.
+    // An empty page says that the source has no further versions, so the replay must reach this position, too.
     if (versions.length === 0) return yield [{ change: {}, link: { scan: { ...scan, seen } } }];
     const isWanted = await mapBounded(versions, atOnce, (version) => isLacking(run, version));
     yield versions.flatMap((version, at): Step[] => {
@@ -214,14 +225,20 @@ async function* pagesOfSource(run: LinkRun, call: CallOptions): AsyncGenerator<S
       const leftBytes = Math.max(0, scan.leftBytes - version.bytes);
       scan = { phase: 'add', seen, after: versionKey(run.bucket.id, version), leftVersions, leftBytes };
       if (isWanted[at]) return [{ change: { version }, link: { scan } }];
+      // The last version of a page always gets a step, so that the progress is stored even if nothing was lacking.
       return at === versions.length - 1 ? [{ change: {}, link: { scan } }] : [];
     });
   }
 }
 
-/** Whether this site lacks the record. Throws if it has a later state than the home, unless it is a writer. */
+/**
+ * Whether this site must receive the source's record of a version. A writer only merges. Any other site must become
+ * equal to the home, so it has diverged if it has something that the home's record does not replace. The function then
+ * throws, unless a rejoin is running, which sets that state aside.
+ */
 async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean> {
   const local = await readLocal(run, version);
+  // After a restore, two different writes can have the same id.
   if (!run.merges && local.record !== undefined && !isSameWrite(local.record, version)) {
     if (run.link.rejoin?.isRunning !== true)
       throw diverged(run.ends, `a version of s3://${run.ends.bucket}/${version.key}`);
@@ -232,10 +249,13 @@ async function isLacking(run: LinkRun, version: VersionRecord): Promise<boolean>
     await keepLocked(run, local.record);
     return true;
   }
-  if (!local.isRemoved && (local.record === undefined || isNewer(version, local.record))) return true;
+  const isBehind = !local.isRemoved && (local.record === undefined || isNewer(version, local.record));
+  if (isBehind) return true;
   if (run.merges) return false;
-  if (local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version))
-    return false;
+  const isEqual =
+    local.record !== undefined && !isNewer(local.record, version) && hasSameAttributes(local.record, version);
+  if (isEqual) return false;
+  // This site has deleted or changed the version, and the home does not know that.
   if (run.link.rejoin?.isRunning !== true)
     throw diverged(run.ends, `a change of s3://${run.ends.bucket}/${version.key}`);
   await discardLocalState(run, local, version);
@@ -249,8 +269,9 @@ function hasSameAttributes(left: VersionRecord, right: VersionRecord): boolean {
 }
 
 /**
- * Resolves with true if `error` says that the source cannot read a version, and the source has since removed or
- * moved that version. If it still has it as it was, the link cannot continue, and the function throws to say so.
+ * Resolves with true if `error` says that the source cannot read a version, and the source has since removed or moved
+ * that version. If the source still stores the version unchanged, its data is unavailable there. The function then
+ * throws, which stops the link.
  */
 export async function isOutdatedVersion(run: LinkRun, error: unknown): Promise<boolean> {
   const version = unreadableVersion(error);

@@ -12,7 +12,9 @@ const pieceBytes = MiB;
 /** Small blocks are read in parallel, because a volume may be on another node or in a storage engine. */
 const maxBlocksAtOnce = 32;
 
-/** Returns the block that may be sent for a wanted one. Undefined makes the block unavailable. */
+/**
+ * Checks a requested block, and returns the block to send. If the result is undefined, the block counts as unavailable.
+ */
 type Admit = (block: WantedBlock) => Promise<WantedBlock | undefined>;
 
 /** Without `admitFor`, the caller may read every block. */
@@ -30,7 +32,7 @@ export function serveBlocks(
         const group = admit === undefined ? wanted : await Promise.all(wanted.map(admit));
         const beginnings = await Promise.all(group.map((block) => readBeginning(blocks, block, options)));
         yield concatBytes(...beginnings.flat());
-        // Only a block that forms a group of its own can have more pieces.
+        // A block that is larger than one piece is alone in its group. If it was readable, its other pieces follow.
         const [block] = group as [WantedBlock];
         if (beginnings[0]?.length === 1) continue;
         for (let from = pieceEnd(block.from); from < (block.bytes ?? 0); from = pieceEnd(from))
@@ -40,7 +42,7 @@ export function serveBlocks(
   };
 }
 
-/** Groups neighbors that together fit into one piece. */
+/** Groups consecutive blocks that together fit into one piece. */
 function* inGroups(wanted: readonly WantedBlock[]): Generator<WantedBlock[]> {
   let group: WantedBlock[] = [];
   let bytes = 0;

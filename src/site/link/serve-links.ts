@@ -92,14 +92,20 @@ export function serveLinks(source: Source): PeerMethod[] {
   ];
 }
 
-/** A new home that is still collecting the changes of other writers would make a replica look as if it had diverged. */
+/**
+ * Throws unless the peer may read this site's log now. While a new home is still collecting the changes of other
+ * writers, it serves only writers. A replica may already have those changes, and would seem to have diverged.
+ */
 function requireReader({ name, sites }: ReplicatedBucket, peer: Peer): void {
   const isTooEarly = sites.hold === 'taking-over' && ticketOf(sites, peer.name) === undefined;
   if (readersOf(sites).includes(peer.name) && !isTooEarly) return;
   throw new CopysetError('site.unreachable', `Site ${sites.self} is not ready to send the changes of bucket ${name}`);
 }
 
-/** Returns a position that covers everything that was read before. Throws if the reader has seen another history. */
+/**
+ * Returns a position that covers everything that the call has read so far. If the log never had the reader's position
+ * `seen`, this site was restored, and the function throws.
+ */
 async function coverAnswer(call: Call, seen: LogPosition | undefined): Promise<LogPosition> {
   const { source, bucket, signal } = call;
   const head = (await source.writer.open(bucket.id, { signal })).head.record;
@@ -113,7 +119,10 @@ async function keepStandbyAhead({ source, bucket, peer, signal }: Call): Promise
   if (bucket.sites.standby?.site !== peer.name) await source.catchUp.waitForStandby(bucket, { signal });
 }
 
-/** The bucket's record is read before and after the position, so that it is the record at that position. */
+/**
+ * Answers `readHead`. The bucket's record is read before and after the position, and the attempt is repeated if it has
+ * changed. The answer therefore has the settings as they were at that position.
+ */
 async function answerHead(request: ReturnType<typeof readHead.request.decode>, call: Call) {
   const { source, peer } = call;
   const { kv } = source.context;
@@ -134,14 +143,17 @@ async function answerHead(request: ReturnType<typeof readHead.request.decode>, c
 }
 
 /**
- * A writer that was restored from an old copy may have versions whose tombstones are gone. A site that knows the writer
- * reveals that through its position and its floor. A new site has neither, so it waits until the home has had its say.
+ * Throws if this site may have been restored, because a scan would then copy versions whose tombstones are gone. A
+ * reader that has read from this site before reveals a restore through its position and its floor. A new reader has
+ * neither, so it is refused until this site has compared its copy with the home's.
  */
 async function checkBeforeScan({ seen, floor }: ReturnType<typeof readHead.request.decode>, call: Call) {
   const { source, bucket, peer, signal } = call;
   await checkFloor(source, { bucket, site: peer.name, floor }, { signal });
   const { home, self } = bucket.sites;
-  if (seen !== undefined || home === self || home === peer.name || source.exchange.hasHeardFrom(home)) return;
+  const isNewReader = seen === undefined;
+  const involvesHome = home === self || home === peer.name;
+  if (!isNewReader || involvesHome || source.exchange.hasHeardFrom(home)) return;
   throw new CopysetError('site.unreachable', `Site ${self} has not reached site ${home} since it started`);
 }
 
