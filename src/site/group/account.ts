@@ -14,7 +14,10 @@ import { readStore } from '../../catalog/format-level.ts';
 import { accountIdOfStore } from '../../catalog/records/store-entry.ts';
 import type { GroupParts } from './parts.ts';
 
-/** Rejects with `precondition_failed` if the configuration has another root key. */
+/**
+ * Switches this node to the group's account id and root key. Rejects with `precondition_failed` if the configuration
+ * has another root key.
+ */
 export async function followAccount(parts: GroupParts, groupKey: AccessKey, options: CallOptions): Promise<void> {
   const { kv, dataKey, account, log } = parts;
   const accountId = accountIdOfStore((await readStore(kv, options)).record);
@@ -38,7 +41,10 @@ export async function followAccount(parts: GroupParts, groupKey: AccessKey, opti
   log.info("This site now has its group's root key.", { accessKeyId });
 }
 
-/** A root key that takes effect at the next start would separate this site from the one that it has just met. */
+/**
+ * Rejects while the root key is being replaced. The new key takes effect at the next start, and would then separate
+ * this site from a site that it has invited or joined in between.
+ */
 export async function refuseRootKeyReplacement({ kv }: GroupParts, options: CallOptions): Promise<void> {
   if ((await readReplacement(kv, options)) === undefined) return;
   const advice = 'Stop all its servers, and start them with the new root key first';

@@ -38,7 +38,9 @@ export function withLimit(group: GroupRecord, name: string, bytesPerSecond: numb
   return { ...group, limits: [...others, { site: name, bytesPerSecond }] };
 }
 
-/** Without their home, the other sites could no longer change their access keys. */
+/**
+ * Throws if this site is the home of other sites. Without their home, they could no longer change their access keys.
+ */
 export function refuseToAbandon(group: GroupRecord): void {
   const others = peersOf(group).map(({ name }) => name);
   if (!isHome(group) || others.length === 0) return;

@@ -1,11 +1,11 @@
 /**
  * Copies the site list and the access keys from one site to another, in pages that are sorted by access key id.
  *
- * Normally a site copies from the group's home, and makes its own keys equal. It tells the home the latest change that
- * it has seen. A home that does not know this change was restored from an old copy, and refuses to answer: it would
- * hand out keys that were revoked. That home then copies in the other direction, from the site that is ahead, and
- * keeps only those of its own changes that it made after the restore. A new home does the same with a site that has
- * changes of an earlier home. merge-keys.ts has the rules for both cases.
+ * Normally a site copies from the group's home, and makes its own keys equal to the home's. It tells the home the
+ * latest change that it has seen. A home that does not know this change was restored from an old copy, and refuses to
+ * answer: it would hand out keys that were revoked. That home then copies in the other direction, from the site that is
+ * ahead, and keeps only those of its own changes that it made after the restore. A new home does the same with a site
+ * that has changes of an earlier home. merge-keys.ts has the rules for both cases.
  */
 import type { SecretBox } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -25,6 +25,7 @@ import type { Commit, Expectation, Put } from '../../kv/kv.ts';
 import { ask, type Peer, type Peers } from '../peers.ts';
 import type { GroupRecords } from './group-records.ts';
 import { countChange, includesChange, isOfTerm, nextStamp, readKeyChanges } from './history.ts';
+import { assertGroupChange } from './invariants.ts';
 import { afterMove, afterRestore, type Choice, type MergeReport } from './merge-keys.ts';
 import { copying, type Page, type PageRequest, type SharedKey } from './messages.ts';
 import { idOfCaller } from './pair-keys.ts';
@@ -131,8 +132,8 @@ async function storeSites(
 
 /**
  * At the home, takes the changes that only the other site has, because the home is new or was restored. Only one such
- * copy at a time can commit. Two would mix their sites' keys, and so bring back a key that only one of these sites
- * knows to be revoked.
+ * copy at a time can commit. Two copies would mix their sites' keys, and so bring back a key that only one of these
+ * sites knows to be revoked.
  */
 export async function takeFromSite(records: GroupRecords, source: Source, options: CallOptions): Promise<void> {
   const { kv, random, log } = records.parts;
@@ -158,10 +159,13 @@ export async function takeFromSite(records: GroupRecords, source: Source, option
   }
   const { group, stored } = await records.require(options);
   const sites = mergeSites(group.sites, first.sites, wasRestored ? 'by-time' : 'own');
+  const merged = { ...group, sites };
+  assertGroupChange(group, merged);
   const commit = {
     expect: [unchanged(stored)],
-    put: [{ key: groupKey, value: groupCodec.encode({ ...group, sites }) }],
+    put: [{ key: groupKey, value: groupCodec.encode(merged) }],
   };
+  // The merge needs a stamp in the version vector only if it may have put that stamp on a key.
   const atMs = report.changed.length + report.notTaken.length > 0 ? stamp.atMs : undefined;
   const counted = countChange(records.parts, commit, { group, position, taken, atMs });
   if (!(await kv.commit(counted, options)).committed) throw conflict();
@@ -224,7 +228,10 @@ function emptyBatch(): { expect: Expectation[]; put: Put[]; delete: Uint8Array[]
   return { expect: [], put: [], delete: [], bytes: 0 };
 }
 
-/** Rejects with `conflict` if the site has left the group, or if another node copies at the same time. */
+/**
+ * Commits only if the position is unchanged. Rejects with `conflict` otherwise, for example if this site has left the
+ * group, if the home has moved, or if another node is copying at the same time.
+ */
 async function commitAt(
   { parts }: GroupRecords,
   position: Stored<GroupPosition>,

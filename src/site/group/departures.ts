@@ -26,7 +26,7 @@ export async function refuseLeaving({ records, dependents }: Departures, options
   if (self.isRemoved !== true) refuse(await dependents.lossesWithout(self.name, options));
 }
 
-/** The new site gets the roles of the old one, so a replacement loses something only if the old site still runs. */
+/** Rejects if the site to be replaced still answers. The new site inherits its roles, so nothing else can be lost. */
 export async function refuseReplacement({ records, greetings }: Departures, name: string, options: CallOptions) {
   const { group } = await records.require(options);
   requireHome(group, 'Inviting a site');

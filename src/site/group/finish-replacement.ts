@@ -22,8 +22,9 @@ export async function finishReplacement(records: GroupRecords, options: CallOpti
   const ownsKeys = group === undefined || isHome(group);
   if (ownsKeys) await endRoleSessions(records, options);
   const keys = replacement.keepsAdminKeys === true ? [] : adminKeysOf(await listAccessKeys(kv, options));
-  // Another site than the home changes only its copies. The home overwrites them once it has the new root key too, and
-  // has then disabled the keys itself. So a key that is enabled there later works at every site.
+  // A site that is not the home disables only its own copies of the keys. The home overwrites those copies once it has
+  // the new root key too, and by then it has disabled the keys itself. A key that is enabled at the home later
+  // therefore works at every site.
   const catalog = ownsKeys ? keyCatalog(records.parts) : kv;
   for (const { accessKeyId } of keys) {
     await changeAccessKey(catalog, accessKeyId, { isDisabled: true }, options);
@@ -43,7 +44,10 @@ function bindGroupToRootKey(records: GroupRecords, options: CallOptions): Promis
   }, options);
 }
 
-/** The secret of a role is enough to make up its sessions. No client has it, so it can simply be replaced. */
+/**
+ * Ends all sessions of roles by replacing their secrets. A thief could make up sessions with such a secret. No client
+ * has it, so nothing else breaks.
+ */
 async function endRoleSessions({ parts, box }: GroupRecords, options: CallOptions): Promise<void> {
   const { kv, random } = parts;
   for (const { accessKeyId: id } of await listAccessKeys(kv, options)) {

@@ -38,7 +38,7 @@ export type Contact = {
   readonly failure?: CopysetError | undefined;
   /** Why the site list and the access keys could not be copied from the site, although it answers. */
   readonly copyFailure?: CopysetError | undefined;
-  /** When the first of the latest failures of either kind began. */
+  /** Since when greetings or copies have failed without a success in between. */
   readonly failingSinceMs?: number | undefined;
   /** Whether the failures have lasted long enough to be reported. */
   readonly isFailing?: boolean;
@@ -82,7 +82,10 @@ export class Greetings {
     return this.#contacts.get(site.id) ?? {};
   }
 
-  /** Works like `contactWith`, but does not wait for a timeout or the end of the grace to say that a site is down. */
+  /**
+   * Works like `contactWith`, but reports a site as failing sooner: when the running greeting is overdue, or when a
+   * site that used to answer has missed two greetings.
+   */
   judge(site: SiteEntry): Contact {
     const contact = this.contactWith(site);
     const { lastContactMs, misses = 0, waitingSinceMs } = contact;
@@ -103,8 +106,8 @@ export class Greetings {
   }
 
   /**
-   * Greets the site unless a greeting is running already, and resolves when that one has ended. It never rejects; the
-   * outcome is in `contactWith`. Only the coordinator copies, unless `mustCopy` is set.
+   * Greets the site unless a greeting is running already, and resolves when the greeting has ended. It never rejects;
+   * the outcome is in `contactWith`. Only the coordinator copies, unless `mustCopy` is set.
    */
   greet(site: SiteEntry, { mustCopy = false } = {}): Promise<void> {
     const running =
@@ -113,7 +116,9 @@ export class Greetings {
     return running;
   }
 
-  /** Greets the site after the greeting that is running, so that both sites see what has been committed so far. */
+  /**
+   * Waits for the running greeting and then greets again, so that both sites see everything that is committed so far.
+   */
   async greetAgain(site: SiteEntry, options: CallOptions): Promise<void> {
     await raceAbort(this.#running.get(site.id) ?? Promise.resolve(), options.signal);
     await raceAbort(this.greet(site, { mustCopy: true }), options.signal);
@@ -147,7 +152,8 @@ export class Greetings {
         : withSite(withSite(known, id, reported), group.self, own);
     }, options);
     const { group, position, stored } = await records.require(options);
-    // A site that is behind its home copies at once. A home tells the others at once about a new site or address.
+    // Greet at once if this site is behind the home, in order to copy. The home does so to spread a new site or
+    // address.
     const isBehind = id === group.home && request.nonce !== position.record.latest.nonce;
     if (isBehind || (isHome(group) && !equalBytes(stored.value, before.stored.value))) wake();
     const isRemoved = group.sites.some((site) => site.id === id && site.isRemoved === true);
@@ -163,7 +169,10 @@ export class Greetings {
     };
   }
 
-  /** A new home first takes the caller's changes, so that a starting site gets its copy at the first attempt. */
+  /**
+   * Answers a request for a page. A new home first merges the caller's changes, so that a starting site gets its copy
+   * at the first attempt.
+   */
   async answerCopy(request: PageRequest, peer: Peer, options: CallOptions): Promise<Page> {
     const { records } = this.#parts;
     const { kv, clock } = records.parts;
@@ -171,7 +180,7 @@ export class Greetings {
     const caller = peersOf(group).find(({ id }) => id === idOfCaller(group, peer));
     if (caller !== undefined && isHome(group) && !isOfTerm(group, request.latest)) {
       const isIncluded = await includesChange({ kv, group, site: caller.id }, request.latest, options);
-      // The wait is limited, because the caller may be waiting for this site in the same way if it was a home, too.
+      // The wait is limited, because a caller that was a home too may be waiting for this site in the same way.
       if (!isIncluded) await settlesWithin(this.greetAgain(caller, {}), mergeWaitMs, { ...options, clock });
     }
     return answerCopy(records, request, peer, options);
@@ -268,7 +277,9 @@ export class Greetings {
     if (answer.isRemoved !== true) await this.#followLevel(answer, options);
   }
 
-  /** If one of this site's nodes is older or is joining, the next greeting tries again. */
+  /**
+   * Raises this site's format level to the other site's. If a node is too old or is joining, the next greeting retries.
+   */
   async #followLevel({ formatLevel = 1 }: GreetingAnswer, options: CallOptions): Promise<void> {
     if (formatLevel > supportedFormatLevel) return;
     await raiseFormatLevel(this.#parts.records.parts.kv, formatLevel, { ...options, ignoresSites: true }).catch(
@@ -279,7 +290,10 @@ export class Greetings {
   }
 }
 
-/** An earlier home cannot remove this site, but the sites that obey it no longer accept this one. */
+/**
+ * Returns the error for a removal in an earlier term. This site ignores such a removal, but the sites that have stored
+ * it no longer accept this site.
+ */
 function splitError({ name }: SiteEntry): CopysetError {
   return new CopysetError(
     'site.refused',

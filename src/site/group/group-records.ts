@@ -1,4 +1,4 @@
-/** Reads and changes this site's record of its group, and keeps the latest one in memory for TLS handshakes. */
+/** Reads and changes this site's record of its group, and keeps the latest record in memory for TLS handshakes. */
 import { SecretBox } from '../../access/credentials.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { equalBytes } from '../../base/bytes.ts';
@@ -17,6 +17,7 @@ import { readRecord, type Stored, transact, unchanged } from '../../catalog/stor
 import { decrypt, encrypt } from '../../encryption/cipher.ts';
 import type { Commit } from '../../kv/kv.ts';
 import { countChange, readPosition } from './history.ts';
+import { assertGroupChange } from './invariants.ts';
 import type { OpenGroup } from './pair-keys.ts';
 import type { GroupParts } from './parts.ts';
 import { isHome } from './site-list.ts';
@@ -27,6 +28,10 @@ export class GroupRecords {
   readonly parts: GroupParts;
   #latest: OpenGroup | undefined;
   #startedReads = 0;
+  /**
+   * The number of the read that `#latest` comes from. Invariant: it only rises, so a slow read never replaces a newer
+   * one.
+   */
   #latestRead = 0;
 
   constructor(parts: GroupParts) {
@@ -89,6 +94,7 @@ export class GroupRecords {
   #commitOf({ stored, position }: GroupState, group: GroupRecord): Commit {
     const value = groupCodec.encode(group);
     if (equalBytes(value, stored.value)) return {};
+    assertGroupChange(stored.record, group);
     const commit = { expect: [unchanged(stored)], put: [{ key: groupKey, value }] };
     const listOf = ({ sites }: GroupRecord) => Buffer.concat(sites.map((site) => siteEntryCodec.encode(site)));
     const isCounted = isHome(group) && !listOf(group).equals(listOf(stored.record));

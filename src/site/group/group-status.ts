@@ -7,7 +7,7 @@ import type { GroupRecord, SiteEntry } from '../../catalog/records/group.ts';
 import type { Contact } from './greetings.ts';
 import { homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
 
-/** Beyond this difference, watermarks mislead, and the earlier of two concurrent writes often becomes current. */
+/** If clocks differ by more than this, watermarks mislead, and the earlier of two concurrent writes often wins. */
 const maxSkewMs = 5_000;
 
 export type GroupFacts = {

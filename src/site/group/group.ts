@@ -32,7 +32,7 @@ import type { Dependents, GroupParts, OtherCallers } from './parts.ts';
 import { forcedOutOf, homeOf, isHome, membersOf, peersOf, removedError, selfOf } from './site-list.ts';
 
 const pauseMs = 1_000;
-/** Other nodes than the coordinator greet only to have something to say in `status`. */
+/** Nodes other than the coordinator greet less often, because they need the answers only for `status`. */
 const roundsPerIdleGreeting = 5;
 /** A start or a command waits this long for sites and nodes whose answer it does not need. */
 const courtesyMs = 3_000;
@@ -128,7 +128,9 @@ export class Group {
     this.#job?.wake();
   }
 
-  /** Opens the listener for callers that were just stored, and returns the addresses of the nodes that listen. */
+  /**
+   * Opens the listener, for example for an edge that was just added. Returns the addresses of the nodes that listen.
+   */
   async listen(options: CallOptions): Promise<string[]> {
     const { clock } = this.#records.parts;
     await this.#locked(() => this.#listener.open(options), options);
@@ -149,7 +151,7 @@ export class Group {
     return { self: peerOf(selfOf(group)), sites: membersOf(group).map(peerOf), forcedOut: forcedOutOf(group) };
   }
 
-  /** Says that this site was removed, if it knew that when this node last read the group. */
+  /** A sentence that says that this site was removed, or undefined if it was a member at this node's last read. */
   get removal(): string | undefined {
     const group = this.#records.latest?.group;
     return group && selfOf(group).isRemoved === true ? 'this site was removed from its group' : undefined;
@@ -169,7 +171,7 @@ export class Group {
     return group && describeGroup(group, { ...facts, contactWith: (site) => this.#greetings.judge(site) });
   }
 
-  /** Greets the other sites, so that `status` shows one that has just stopped. It does not wait for slow answers. */
+  /** Greets the other sites, so that `status` shows a site that has just stopped. It does not wait for slow answers. */
   async probe(options: CallOptions = {}): Promise<void> {
     const group = (await this.#records.read(options))?.record;
     if (group === undefined) return;
@@ -295,7 +297,7 @@ export class Group {
     if (group === undefined) return;
     const greet = async (site: SiteEntry) => {
       await this.#greetings.greet(site, { mustCopy: true });
-      // The answer may have named a new home, even one that this site did not know.
+      // The answer may have named a new home, which this site may not even have known.
       const now = this.#records.latest?.group;
       if (now && now.home !== group.home && !isHome(now)) await this.#greetings.greetAgain(homeOf(now), {});
     };

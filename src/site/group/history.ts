@@ -1,8 +1,11 @@
 /**
  * The home counts its changes of the site list and of the access keys, so that another site can tell from one small
- * message whether it must copy them. The home also keeps a record of each recent change. If a site has a change that
- * is not among them, that change is from another home, or the home was restored from an old copy.
+ * message whether it must copy them. The home also keeps a record of each recent change. If a site has a change that is
+ * not among those records, either another home has made it, or this home was restored from an old copy and has
+ * forgotten it.
  */
+
+import { assert } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { fromUtf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
@@ -24,7 +27,7 @@ import { absent, asRead, collectRecords, maxAttempts, readRecord, type Stored } 
 import { type Commit, type Kv, type Put, withCommit } from '../../kv/kv.ts';
 import { latestStamps } from './merge-keys.ts';
 import type { GroupParts } from './parts.ts';
-import { requireHome } from './site-list.ts';
+import { isHome, requireHome } from './site-list.ts';
 
 type HistoryParts = Pick<GroupParts, 'kv' | 'clock' | 'random'>;
 
@@ -44,7 +47,7 @@ type NewChange = {
   readonly accessKeyIds?: readonly string[];
   /** The id and the position of another site whose changes this home has taken. */
   readonly taken?: GroupPosition & { readonly site: string };
-  /** The time that the written keys have in their stamps. */
+  /** The time in the stamps of the keys that the commit writes. It is missing if the change stamps no key. */
   readonly atMs?: number | undefined;
 };
 
@@ -53,7 +56,10 @@ export function isOfTerm({ home, epoch }: GroupRecord, change: GroupChange): boo
   return change.home === home && change.epoch === epoch;
 }
 
-/** Returns a stamp that is later than all stamps and changes of this home in the positions. */
+/**
+ * Returns the stamp for this site's next change. It is later than every stamp and change of this site that the
+ * positions mention, even if the clock was set back.
+ */
 export function nextStamp(
   { clock }: HistoryParts,
   { self }: GroupRecord,
@@ -64,16 +70,22 @@ export function nextStamp(
   return { home: self, atMs: Math.max(Math.ceil(clock.wallMs()), ...own.map(({ atMs }) => atMs + 1)) };
 }
 
-/** Returns the commit with the operations that count it as the home's next change. */
+/**
+ * Adds the operations that make `commit` the home's next change: it updates the position, records the change in the
+ * history, and deletes the oldest record.
+ */
 export function countChange(parts: HistoryParts, commit: Commit, change: NewChange): Commit {
   const { group, position, accessKeyIds, taken } = change;
   const before = position?.record;
   const { home, epoch } = group;
+  // A taken change from this home's own term is one that it has forgotten in a restore. The counter continues after it.
   const recovered = taken && isOfTerm(group, taken.latest) ? taken.latest : undefined;
   const counter = Math.max(before?.latest.counter ?? 0, recovered?.counter ?? 0) + 1;
   const { atMs = nextStamp(parts, group, [before, taken]).atMs } = change;
   const latest = { counter, nonce: newId(parts.random), atMs, home, epoch };
-  // A restored home claims to have seen all its earlier keys once it has a new stamp, so only keys make it take one.
+  assert(!isHome(group) || isAfterOwnStamp(before, { home, atMs }), "a home's next change is later than its own stamp");
+  // A new stamp in `seen` claims that this site has all earlier changes of this home, which is false after a restore.
+  // The stamp is therefore added only when a change of keys needs it, and not for a change of the site list.
   const stamps = change.atMs === undefined ? [] : [{ home, atMs }];
   const merged = before?.merged?.filter(({ site }) => site !== taken?.site) ?? [];
   const next = {
@@ -95,7 +107,11 @@ export function countChange(parts: HistoryParts, commit: Commit, change: NewChan
   };
 }
 
-/** Whether the home's state includes the latest change of the site with this id. */
+function isAfterOwnStamp(position: GroupPosition | undefined, { home, atMs }: KeyStamp): boolean {
+  return (position?.seen ?? []).every((stamp) => stamp.home !== home || stamp.atMs < atMs);
+}
+
+/** Whether the home's state includes `change`, which is the latest change that the site with the id `site` has. */
 export async function includesChange(
   { kv, group, site }: { readonly kv: Kv; readonly group: GroupRecord; readonly site: string },
   change: GroupChange,
@@ -103,11 +119,15 @@ export async function includesChange(
 ): Promise<boolean> {
   const { counter, nonce } = change;
   const position = (await readPosition(kv, options))?.record;
+  // The home has the changes of another term only if it has merged them from this very site.
   if (!isOfTerm(group, change))
     return (position?.merged ?? []).some((each) => each.site === site && each.nonce === nonce);
   const kept = await readRecord(kv, groupChangeCodec, groupChangeKey(group.id, counter), options);
   if (kept?.record.nonce === nonce) return true;
-  return counter <= Math.max(position?.recoveredTo ?? 0, (position?.latest.counter ?? 0) - keptChanges);
+  // The history has no record of changes that were taken back after a restore, nor of very old changes.
+  const wasTakenBack = counter <= (position?.recoveredTo ?? 0);
+  const isOlderThanHistory = counter <= (position?.latest.counter ?? 0) - keptChanges;
+  return wasTakenBack || isOlderThanHistory;
 }
 
 /** Returns the time of the last change of each access key that the recent changes mention. */
@@ -141,6 +161,7 @@ export function keyCatalog(parts: HistoryParts): Kv {
   const commit: Kv['commit'] = async (change, options = {}) => {
     for (let tries = 0; tries < maxAttempts; tries++) {
       const result = await kv.commit(await counted(change, options), options);
+      // Only a failure of an expectation that `counted` has added is retried here. The caller handles its own.
       if (result.committed || result.failed < (change.expect?.length ?? 0)) return result;
     }
     throw new CopysetError('conflict', `${maxAttempts} attempts conflicted with other changes of access keys`);

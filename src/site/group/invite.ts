@@ -116,7 +116,7 @@ async function found({ parts }: GroupRecords, group: GroupRecord, options: CallO
   throw new CopysetError('conflict', 'Another command has just made this site part of a group. Try again');
 }
 
-/** Answers a site that calls with an invitation. Every step can be repeated by the same site. */
+/** Answers a site that calls with an invitation. The same site can repeat the call if its join was interrupted. */
 export async function answerJoin(
   records: GroupRecords,
   request: JoinRequest,

@@ -73,7 +73,10 @@ export async function join(
   await storeGroup(records, { groupId: invitation.groupId, siteId, siteSecret, welcome }, options);
 }
 
-/** Leaves out the keys that came from a group, because that group may have revoked them since. */
+/**
+ * Returns the keys that this site brings into the group. Keys that it has copied from an earlier group are left out,
+ * because that group may have revoked them since.
+ */
 async function readOwnKeys({ parts, box }: GroupRecords, options: CallOptions): Promise<SharedKey[]> {
   const own = (await listAccessKeys(parts.kv, options)).filter(({ isCopy }) => isCopy !== true);
   const keys = own.flatMap((record) => shareKey(box, record) ?? []);

@@ -77,7 +77,7 @@ export const greeting = {
 };
 
 const pageRequestFields = {
-  /** The latest change that the caller has a part of. */
+  /** The latest change of which the caller may have copied anything. */
   latest: required(1, recordField(groupChangeCodec)),
   /** The page begins after this access key id. */
   after: required(2, textField),
@@ -124,7 +124,7 @@ const joinFields = {
   /** If this flag is set, the home checks the request and answers it, but changes nothing. */
   onlyChecks: optional(4, flagField),
   publicKey: required(5, bytesField),
-  /** Earlier versions lack this flag, and could not talk to a group whose root key has been replaced. */
+  /** Earlier releases lack this flag, and could not talk to a group whose root key has been replaced. */
   canBindToRootKey: optional(6, flagField),
   /** The highest format level that all nodes of the joining site support. */
   formatLevel: optional(20, uintField),

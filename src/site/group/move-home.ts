@@ -1,6 +1,7 @@
 /**
- * Moves the group's home. A *term* is the time of one home, and is named by an epoch and that home's id. Every greeting
- * carries the sender's term, and a site that hears of a later one adopts it. That fences an old home.
+ * Moves the group's home. A *term* is the time during which one site is the home, and is named by an epoch and that
+ * site's id. Every greeting carries the sender's term, and a site that hears of a later term adopts it. That fences an
+ * old home.
  *
  * 1. The site that takes over greets all others, so that it knows the latest term and has the home's latest change.
  * 2. If the home answers, it adopts the next term, on the condition that it has made no further change.
@@ -68,7 +69,7 @@ export async function takeOver(parts: MoveParts, input: TakeOverInput, options: 
   );
 }
 
-/** Does nothing unless this site is the home. */
+/** Records or clears the site to which `copyset failback` returns the home. It does nothing unless this is the home. */
 export function noteFormerHome(records: GroupRecords, formerHome: string | undefined, options: CallOptions) {
   return records.change(({ group }) => (isHome(group) ? { ...group, formerHome } : group), options);
 }

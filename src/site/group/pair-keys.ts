@@ -23,7 +23,9 @@ import { isHome, membersOf, peersOf, selfOf } from './site-list.ts';
 /** The group's record with its decrypted secrets. */
 export type OpenGroup = { readonly group: GroupRecord; readonly secrets: GroupSecrets };
 
-/** A key is looked up many times during each call, and an agreement takes a fraction of a millisecond. */
+/**
+ * Caches the X25519 agreements. Each takes a fraction of a millisecond, and a key is needed many times in each call.
+ */
 const agreedKeys = new WeakMap<GroupSecrets, Map<string, Uint8Array>>();
 
 export function invitationIdentity(groupId: string, invitationId: string): string {
@@ -46,8 +48,9 @@ export function findRoute(open: OpenGroup, name: string): Route | undefined {
 }
 
 /**
- * A caller that is no member appears as a peer with the number 0, whose name is the id in its identity. A removed site
- * may greet every site, so that it learns of its removal wherever the home is now.
+ * Returns the key and the rights of the caller with this TLS identity. A caller that is not a member appears as a peer
+ * with the number 0, whose name is the id in its identity. A removed site may still greet every site, so that it learns
+ * of its removal wherever the home is now.
  */
 export function findCaller(open: OpenGroup, identity: string): Caller | undefined {
   const { group } = open;

@@ -23,7 +23,7 @@ export type SiteAddresses = { readonly listen: Address; readonly address: Addres
 
 /** The callers of the listener that do not belong to the group. The listener is open while there are any. */
 export type OtherCallers = {
-  /** Reads them from the catalog, and resolves with whether there are any. */
+  /** Reads these callers from the catalog, and resolves with whether there are any. */
   refresh(options: CallOptions): Promise<boolean>;
   findCaller(identity: string): Caller | undefined;
 };
@@ -37,7 +37,7 @@ export type GroupParts = {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  /** Undefined if the root key cannot decrypt it. */
+  /** This site's data key, or undefined if the root key cannot decrypt it. */
   readonly dataKey: Uint8Array | undefined;
   readonly account: RunningAccount;
   /** The name of this node. Undefined for a store on one machine. */

@@ -34,7 +34,7 @@ export function peersOf(group: GroupRecord): SiteEntry[] {
   return selfOf(group).isRemoved === true ? [] : membersOf(group).filter(({ id }) => id !== group.self);
 }
 
-/** Returns the names whose latest site was removed with `--force`. */
+/** Returns the names of the sites that were removed with `--force`, unless a newer site has the same name. */
 export function forcedOutOf({ sites }: GroupRecord): string[] {
   const latest = new Map(sites.map((site) => [site.name, site]));
   return [...latest.values()].filter(({ isForcedOut }) => isForcedOut === true).map(({ name }) => name);
@@ -68,8 +68,8 @@ export function removedError(group: GroupRecord): CopysetError {
 }
 
 /**
- * The founder counts upwards. A later home cannot know which numbers a home that it has lost contact with gives out, so
- * it draws one from the upper half.
+ * Returns the number for a new site. The first home takes the lowest free number. A later home cannot know which
+ * numbers an earlier home gives out while they have no contact, so it draws a random number from the upper half.
  */
 export function nextNumber({ sites, epoch }: GroupRecord, random: Random): number {
   const all = Array.from({ length: maxSiteNumber }, (_, at) => at + 1);
@@ -96,9 +96,10 @@ export function withoutSite(
 /**
  * Merges the list of a home with entries that it lacks. A site that is removed in either list stays removed. If two
  * sites have the same number or name, one of them is removed:
- * - With `own`, the site that is not in the first list. The current home prevails over an earlier one.
+ * - With `own`, the site that is not in the first list. The current home prevails over an earlier home.
  * - With `by-time`, the number stays with the site that joined first, and the name goes to the site that joined last,
- *   as if it had replaced the other. That is for a restored home, which may have given either away again.
+ *   as if it had replaced the other. That is for a restored home, which may have given out a forgotten number or name
+ *   again.
  */
 export function mergeSites(
   own: readonly SiteEntry[],

@@ -6,6 +6,7 @@ import { transact, unchanged } from '../../catalog/stored.ts';
 import type { Commit } from '../../kv/kv.ts';
 import type { GroupRecords, GroupState } from './group-records.ts';
 import { countChange } from './history.ts';
+import { assertGroupChange } from './invariants.ts';
 import type { Term } from './messages.ts';
 import { homeOf, isHome, mergeSites } from './site-list.ts';
 
@@ -13,7 +14,9 @@ export function termOf(group: GroupRecord): Term {
   return { epoch: group.epoch, home: homeOf(group) };
 }
 
-/** Two sites that take over at the same time choose the same epoch. Their ids then decide. */
+/**
+ * Whether `term` is later than `other`. Two sites that take over at once choose the same epoch, and the higher id wins.
+ */
 export function isLater(term: Term, other: Term): boolean {
   return term.epoch === other.epoch ? term.home.id > other.home.id : term.epoch > other.epoch;
 }
@@ -41,11 +44,15 @@ export async function adoptTerm(
   return true;
 }
 
-/** The commit always changes the position, which makes running changes of access keys and running copies fail. */
+/**
+ * Returns the commit that adopts the term. It always changes the position, so that running changes of access keys and
+ * running copies fail.
+ */
 function commitOf({ parts }: GroupRecords, { group: before, stored, position }: GroupState, term: Term): Commit {
   const isKnown = before.sites.some(({ id }) => id === term.home.id);
   const sites = isKnown ? before.sites : mergeSites([term.home], before.sites, 'own');
   const group = { ...before, sites, home: term.home.id, epoch: term.epoch, invitations: [], formerHome: undefined };
+  assertGroupChange(before, group);
   const expect = [unchanged(stored)];
   const put = [{ key: groupKey, value: groupCodec.encode(group) }];
   const { latest, copied, seen } = position.record;
