@@ -53,14 +53,17 @@ async function trySetRoles(
     guaranteesLost(name, own && { ...own, replicas: own.replicas.filter((site) => isMember(group, site)) }, next);
   const planned = plan(record);
   const added = planned.replicas.filter((site) => record.sites?.replicas.includes(site) !== true);
-  // An earlier replica gets the offer too, in case an earlier call was interrupted. It need not be reachable, unless it
-  // would then go on serving stale reads.
+  // Existing replicas get the offer too, in case an earlier call was interrupted. They need not be reachable, unless
+  // the change turns on `readsLatest`: a replica that missed that would go on serving stale reads.
   const needsAll = planned.readsLatest === true && record.sites?.readsLatest !== true && force !== true;
-  // A command that was forced in order to drop a standby must not also overrule a copy that it does not name.
+  // `force` overrules an independent copy only if the command lists the sites. An operator who forces the removal of a
+  // standby does not mean to give up such a copy.
   const overrulesCopies = force === true && change.sites !== undefined;
   const offerTo = (site: string, bucket: BucketRecord, onlyChecks: boolean) =>
     ask({ peers, site }, offerBucket, { bucket, onlyChecks, force: overrulesCopies }, options).catch(
       (error: unknown) => {
+        // A new replica must accept. An existing replica may be unreachable, and its refusal counts only if the command
+        // names it.
         const isNeeded = needsAll || added.includes(site);
         const isNamed = change.sites !== undefined || site === change.standby;
         if (isNeeded || !isCopysetError(error) || (isNamed && error.code !== 'site.unreachable')) throw error;
@@ -81,12 +84,13 @@ async function trySetRoles(
   const transition = async (bucket: BucketRecord) => {
     const sites = plan(bucket);
     if (bucket.sites !== undefined && haveSameRoles(bucket.sites, sites)) return undefined;
+    // Object lock was turned on meanwhile, so the command must begin again and raise the levels of the new sites.
     if (removesOnlyAtHome(bucket) && !removesOnlyAtHome(record)) throw rolesChanged(bucket.name);
     // A site may have become a writer since the bucket was read, and its writes have not been collected.
     const isCollected = drained !== undefined && hasSameSiteRole(drained, bucket.sites);
     const hasUncollected = !isCollected && leavingWriters(bucket, sites).length > 0;
     if (force !== true && (hasUncollected || lossesOf(bucket, sites).length > 0)) throw rolesChanged(bucket.name);
-    // A suspension is one step of many in a failover, so it never overrules the arbiter.
+    // A suspension is one step of many in a failover, so its `force` does not extend to the arbiter.
     const overrulesArbiter = force === true && change.suspendsStandby !== true;
     if (isReplicated(bucket)) await releaseStandby(parts, bucket, sites, { ...options, force: overrulesArbiter });
     return { sites };
@@ -111,9 +115,9 @@ function leavingWriters(bucket: BucketRecord, next: BucketSites): string[] {
 }
 
 /**
- * Makes the other writers stop, and catches up with those that lose their role. If that fails, all write again, unless
- * `force` gives up the missing writes. Resolves with the roles under which the writers have stopped, or with undefined
- * if no writer loses its role.
+ * Makes the other writers stop, and catches up with those that lose their role. If that fails, all writers resume,
+ * unless `force` gives up the missing writes. Resolves with the roles under which the writers have stopped, or with
+ * undefined if no writer loses its role.
  */
 export async function collectWrites(
   parts: SiteParts,
@@ -158,7 +162,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
   if (offered.sites?.home !== from || !offered.sites.replicas.includes(self.name))
     throw new CopysetError('site.refused', `Site ${from} offered a bucket that it does not replicate to ${self.name}`);
   const roles = onlyRoles(offered.sites);
-  // If the roles list this site as a writer, that was its predecessor, whose log is gone.
+  // If the roles list this site as a writer, the ticket belongs to an earlier copy, whose log is gone.
   const spentTicket = ticketOf(roles, self.name);
   const sites = { ...roles, self: self.name, selfNumber: self.number, spentTicket, isIncomplete: true };
   const key = bucketKey(name);

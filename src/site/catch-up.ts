@@ -31,7 +31,8 @@ const pollMs = { first: 5, max: 100 };
 
 /**
  * Resolves when this site has everything that the partner committed before the call. It waits as long as the link
- * works, also through a scan. The result is the partner's position in this site's log, unless it is scanning.
+ * works, also through a scan. The result is the partner's position in this site's log, or undefined if the partner has
+ * none or is scanning.
  */
 export async function catchUpWith(partner: Partner, options: CallOptions & { readonly coversAllWriters?: boolean }) {
   const { parts, bucket, site } = partner;
@@ -43,7 +44,10 @@ export async function catchUpWith(partner: Partner, options: CallOptions & { rea
   return applied;
 }
 
-/** Resolves when the partner has everything that this site committed before the call. The result covers all that. */
+/**
+ * Resolves when the partner has everything that this site committed before the call. The result is a position in this
+ * site's log that covers those commits.
+ */
 export async function confirmAt(partner: Partner, options: CallOptions): Promise<LogPosition> {
   const { parts, bucket, site } = partner;
   const { writer, context } = parts;
@@ -54,6 +58,7 @@ export async function confirmAt(partner: Partner, options: CallOptions): Promise
     const { applied } = await askAbout(partner, awaitPosition, { sequence: end.sequence }, call);
     if (applied === undefined) continue;
     if (applied.nonce === end.nonce) return end;
+    // The partner is at another position. Either the log has grown meanwhile, or this site was restored.
     const head = (await writer.open(bucket.id, options)).head.record;
     await checkPosition(parts, { bucket, head, position: applied }, options);
     return end;
@@ -73,7 +78,10 @@ export function serveConfirmations(parts: SiteParts): PeerMethod {
   });
 }
 
-/** Waits for one round. Resolves with the link's position if it has reached `sequence`. Throws if the link is stuck. */
+/**
+ * Waits for up to `roundMs` until the link from the partner has reached `sequence`, and resolves with its position.
+ * Resolves with undefined if the link works but needs more time. Throws if it has stopped or has lost contact.
+ */
 async function waitForLink({ parts, bucket, site }: Partner, sequence: number, options: CallOptions) {
   const { kv, clock } = parts.context;
   const endMs = clock.monotonicMs() + roundMs;
@@ -93,7 +101,7 @@ async function waitForLink({ parts, bucket, site }: Partner, sequence: number, o
   }
 }
 
-/** The waits of client requests. Requests that wait for the same thing share their calls. */
+/** Lets client requests wait for other sites. Requests that wait for the same thing share their calls. */
 export class CatchUp {
   readonly #parts: SiteParts;
   readonly #calls = new SharedCalls();
@@ -112,7 +120,7 @@ export class CatchUp {
     return this.#with(bucket, { site, coversAllWriters: false }, options);
   }
 
-  /** Does nothing unless this site is the home, and writes wait for a standby. */
+  /** Has the standby confirm. It does nothing unless this site is the home and the standby is `arming` or `ready`. */
   async waitForStandby(bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
     const { standby, home, self } = bucket.sites;
     if (home === self && standby !== undefined && standby.state !== 'behind')

@@ -2,14 +2,16 @@
  * A tombstone keeps a removed version from returning, so it may be dropped only when no site can send that version.
  *
  * 1. Every site that reads this site's log has reported that it has the tombstone.
- * 2. A writer then catches up with every other writer, and so consumes all older entries of their logs.
- * 3. It records how far each had read as its *floor*. A writer that later has read less was restored from an old copy,
- *    and may have the version again. It must start over (roles/detect-restore.ts).
- * 4. Any site but the home waits until the home has dropped the tombstone. The site may become the home, and only the
- *    home knows what its replicas lack.
+ * 2. A writer then catches up with every other writer. Their logs may still contain the version, and the writer must
+ *    read past those entries while it has the tombstone.
+ * 3. For each other writer, it records how far that site had read its log, as the *floor*. A site that is later found
+ *    below the floor was restored from an old copy, and may have the version again. That site must start over
+ *    (roles/detect-restore.ts).
+ * 4. Any site but the home waits until the home has dropped the tombstone. Only the home knows whether its replicas
+ *    still need the tombstone, and this site must be able to send it to them if it becomes the home.
  *
- * A replica that accepts no writes is not waited for if it lacks more removals than a log may hold. If it needs a
- * dropped tombstone, it notices that in its scan, and stops.
+ * Step 1 does not wait for a replica that only follows and lacks more removals than a log may hold. If that replica
+ * needs a dropped tombstone, its scan finds a version that the home does not know, and its link stops.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline } from '../base/clock.ts';
@@ -45,12 +47,14 @@ type Reports = ReadonlyMap<string, Stored<LinkReport>>;
 export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
   const { kv } = parts.context;
   const { sites } = bucket;
-  // The replay of a scan may bring versions that only their tombstones keep out, and so may the writers to come.
+  // The replay of a scan may bring versions that only their tombstones keep out. So may the logs of other writers,
+  // which a home with a hold or a site that waits to become a writer may have yet to read.
   if (sites.isIncomplete === true || sites.hold !== undefined) return;
   if (waitsToWrite(sites)) return;
   const reports = await readLinkReports(kv, bucket, options);
   const upTo = await receivedByAll(parts, bucket, reports, options);
   const maxRemovedMs = parts.context.stamps.passedMs() - parts.limits.keepTombstonesMs;
+  // Only a writer needs steps 2 and 3. It runs them once, when it finds the first tombstone to drop.
   let isAgreed = !isWriter(sites);
   const drop = async (candidates: readonly Tombstone[]) => {
     const tombstones = await droppedByHome(parts, bucket, candidates, options);
@@ -68,6 +72,7 @@ export async function dropTombstones(parts: SiteParts, bucket: ReplicatedBucket,
   if (old.length > 0) await drop(old);
 }
 
+/** Runs step 1. Resolves with the revision of this site's catalog up to which the readers have every change. */
 async function receivedByAll(
   { context: { kv }, limits }: SiteParts,
   { id, sites }: ReplicatedBucket,
@@ -76,14 +81,16 @@ async function receivedByAll(
 ): Promise<Revision> {
   const { revision } = await kv.status(options);
   const removals = (await readRecord(kv, logHeadCodec, logHeadKey(id), options))?.record.end.removals ?? 0;
-  const isWaitedFor = (site: string) =>
-    ticketOf(sites, site) !== undefined ||
-    removals - (reports.get(site)?.record.applied?.removals ?? 0) <= limits.maxLogChanges;
+  const isWaitedFor = (site: string) => {
+    const isListedWriter = ticketOf(sites, site) !== undefined;
+    const missingRemovals = removals - (reports.get(site)?.record.applied?.removals ?? 0);
+    return isListedWriter || missingRemovals <= limits.maxLogChanges;
+  };
   const waitedFor = readersOf(sites).filter(isWaitedFor);
   return Math.min(revision, ...waitedFor.map((site) => reports.get(site)?.record.revision ?? 0));
 }
 
-/** Runs step 4. */
+/** Runs step 4. Resolves with those of the tombstones that the home has dropped, or with all of them in the home. */
 async function droppedByHome(
   parts: SiteParts,
   bucket: ReplicatedBucket,
@@ -97,7 +104,7 @@ async function droppedByHome(
   return tombstones.filter((_, at) => states[at] === 'unknown');
 }
 
-/** Runs steps 2 and 3. Resolves with false if a writer no longer has what it has reported. */
+/** Runs steps 2 and 3. Resolves with false if a writer is scanning, or no longer has what it has reported. */
 async function agreeWithWriters(parts: SiteParts, bucket: ReplicatedBucket, reports: Reports, options: CallOptions) {
   const { kv, clock } = parts.context;
   const { self, selfNumber } = bucket.sites;

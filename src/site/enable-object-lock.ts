@@ -5,7 +5,8 @@
  * 1. Every site raises its format level, which proves that it is present and that its release enforces locks.
  * 2. The home marks the bucket as prepared. A writer that has the mark leaves the removal of versions to the home.
  * 3. Every site confirms the mark. The home then catches up with the writers, and so has all their removals.
- * 4. The home turns object lock on, unless the mark or the roles have changed, and waits until every site has that.
+ * 4. The home turns object lock on, unless the mark or the roles have changed, and waits until every site has the
+ *    setting.
  *
  * If step 3 fails, the home removes the mark. After a crash the mark stays until the request is repeated.
  */

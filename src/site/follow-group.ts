@@ -2,8 +2,8 @@
  * What a site's departure from the group means for the replicated buckets. A departure never creates a second home:
  *
  * - The site that is gone keeps read-only copies.
- * - Its buckets keep their other sites, and accept no writes until one of those takes over.
- * - Other buckets drop it. If it was the standby, they do so only after a removal with `--force`.
+ * - The buckets whose home it was keep their roles, and have no working home until another site takes over.
+ * - The other buckets drop the site from their replicas. A standby is dropped only if it was removed with `--force`.
  */
 import { nameBuckets } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
@@ -24,7 +24,10 @@ import { surveyGroup } from './roles/survey-group.ts';
 
 const maxCollectMs = 10_000;
 
-/** The group is read after the buckets, so that a site which has just joined does not look like a removed one. */
+/**
+ * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
+ * which has just joined is not mistaken for a removed site.
+ */
 export async function followGroup(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
   const group = await parts.readGroup(options);
   for (const bucket of buckets) {
@@ -83,7 +86,10 @@ export async function lossesWithout(parts: SiteParts, group: GroupView, site: st
   return losses.filter((loss) => loss !== false);
 }
 
-/** Waits a moment until the writes that `site` has made as a writer are in another site. Returns the late buckets. */
+/**
+ * Waits a moment until the writes that `site` has made as a writer are in another site. Returns the buckets in which
+ * some of them are not.
+ */
 async function findUncollected(parts: SiteParts, site: string, options: CallOptions): Promise<BucketRecord[]> {
   const buckets = (await listBuckets(parts.context.kv, options)).filter(isReplicated);
   using limit = deadline(parts.context.clock, maxCollectMs, `catching up with site ${site}`, options);

@@ -1,6 +1,6 @@
 /**
- * Carries S3 requests from a replica to the bucket's home, as one call with an upload. In a multi-primary bucket,
- * the requests of a multipart upload travel in the same way to the writer that has the upload.
+ * Carries S3 requests from a replica to the bucket's home, as one call with an upload. In a multi-primary bucket, the
+ * requests of a multipart upload travel in the same way to the writer that has the upload.
  *
  * 1. The replica sends the head of the request. The body follows at once, or when the home asks for it.
  * 2. While the home works, it sends a byte every few seconds, so that a long upload does not look like a stall.
@@ -45,7 +45,10 @@ const headOffset = 5;
 const workingEveryMs = 5000;
 /** The home confirms a call at once. Without that confirmation, the client soon learns that the home is unreachable. */
 const reachMs = 5000;
-/** The number of requests that one process forwards at a time. One key or address can use only half of them. */
+/**
+ * The number of requests that one process forwards at a time. One access key or client address can use only half of
+ * them.
+ */
 const maxRequests = 1024;
 
 export type ForwarderOptions = {
@@ -124,7 +127,10 @@ async function readHead(answer: AsyncIterator<Uint8Array>, site: string, onWante
 
 type Answer = Pick<ForwardedReply, 'status' | 'changedKeys'> & { readonly site: string };
 
-/** A failed condition also tells the client the state of the object, and the client usually reads that next. */
+/**
+ * Makes sure that clients of this site will see the result of a forwarded write (step 4). That includes a failed
+ * condition, because it reveals the state of the object, and the client usually reads the object next.
+ */
 async function awaitResult(parts: ForwarderOptions, answer: Answer, options: ForwardOptions): Promise<void> {
   const { site, status, changedKeys = [] } = answer;
   const { changes: bucket, changedKey, signal } = options;
@@ -133,7 +139,10 @@ async function awaitResult(parts: ForwarderOptions, answer: Answer, options: For
   await parts.awaitForwarded({ bucket, site, keys: changedKey === undefined ? changedKeys : [changedKey] }, { signal });
 }
 
-/** Releases `held` when the iteration ends. A generator could not do that if it is ended before its first piece. */
+/**
+ * Returns a body that releases `held` when the iteration ends. A generator would not do, because its `finally` does not
+ * run if it is ended before its first piece.
+ */
 function replyBody(pieces: AsyncIterator<Uint8Array>, held: DisposableStack): ForwardedReply['body'] {
   const end = async () => {
     held.dispose();

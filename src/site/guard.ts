@@ -3,7 +3,7 @@
  *
  * - A site that has just started first hears from the other sites, because it may have been replaced or restored.
  * - A write waits while the home moves.
- * - No request is served from a copy that is known to be wrong: one that was restored, is being scanned, or lacks a
+ * - No request is served from a copy that is known to be wrong: a copy that was restored, is being scanned, or lacks a
  *   write that this site has forwarded (unseen-writes.ts).
  * - After a write, the standby confirms it. That includes a write that has changed nothing or has failed its condition,
  *   because its answer reveals a state that the standby may lack.
@@ -48,7 +48,7 @@ const unseenPollMs = 100;
 const maxWriteDelayMs = 2_000;
 
 export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
-  // The buckets of a site that is in no group are not read an additional time before each request.
+  // A site that is in no group skips the guard, which saves a read of the bucket's record in each request.
   const read = <T>(target: Read, { signal }: CallOptions = {}, work: () => Promise<T>) =>
     parts.exchange.isAlone ? work() : guardRead(parts, target, work, { signal });
   const write = <T>(target: ObjectPath, { signal, condition }: WriteOptions = {}, work: () => Promise<T>) =>
@@ -87,7 +87,7 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
   };
 }
 
-/** Turning object lock on needs the other sites. */
+/** Changes the bucket's settings. Turning object lock on in a replicated bucket needs all its sites. */
 async function changeBucket(
   parts: GuardParts,
   store: ObjectStore,
@@ -109,7 +109,7 @@ async function findReplicated({ context }: SiteParts, name: string, options: Cal
   return bucket !== undefined && isReplicated(bucket) ? bucket : undefined;
 }
 
-/** The source of a copy cannot be read at the home instead, because the copy may go to another bucket. */
+/** `isForCopy` marks the source of a copy. That read cannot be forwarded, because the copy may go to another bucket. */
 type Read = Keys & { readonly bucket: string; readonly isForCopy?: boolean };
 
 async function guardRead<T>(parts: GuardParts, read: Read, work: () => Promise<T>, options: CallOptions) {
@@ -134,14 +134,17 @@ async function admitRead(parts: GuardParts, read: Read, options: CallOptions) {
   const onlyFollows = isReplica(bucket) && !isWriter(bucket.sites);
   if (!onlyFollows && (await parts.exchange.waitForSites(bucket, { needsAnswers: false }, options)))
     bucket = await findReplicated(parts, read.bucket, options);
-  // The home has every write of a replica that only follows, so the error makes the S3 API forward the read.
+  // A replica that only follows has no writes of its own, so the home can answer a read of a key with an unseen write.
+  // `requireHome` throws the error that makes the S3 API forward the read.
   if (onlyFollows && read.isForCopy !== true && bucket && findUnseenWrite(bucket, read)) requireHome(bucket);
   bucket = await waitUntilSeen(parts, bucket, read, options);
   if (bucket !== undefined) requireTrustedCopy(bucket);
   return bucket;
 }
 
-/** A copy that was restored or is being scanned may have deleted objects, and may lack acknowledged ones. */
+/**
+ * Throws if this copy was restored or is being scanned. It may then have deleted objects, or lack acknowledged ones.
+ */
 function requireTrustedCopy(bucket: ReplicatedBucket): void {
   if (bucket.sites.isIncomplete === true || bucket.sites.hold === 'restored') requireHome(bucket);
 }
@@ -162,6 +165,7 @@ async function waitUntilSeen(parts: GuardParts, found: ReplicatedBucket | undefi
   return undefined;
 }
 
+/** `decides` is true for a write that only the home may make, such as a conditional write. */
 type Write = { readonly bucket: string; readonly key?: string; readonly decides: boolean };
 
 export async function guardWrite<T>(parts: GuardParts, write: Write, work: () => Promise<T>, options: CallOptions) {
@@ -170,7 +174,10 @@ export async function guardWrite<T>(parts: GuardParts, write: Write, work: () =>
   return await settled(parts, { name: write.bucket, before }, work, options);
 }
 
-/** Resolves with the bucket if it is replicated. The store itself refuses a write that this site may not make. */
+/**
+ * Waits until the write may begin, and resolves with the bucket if it is replicated. The store itself refuses a write
+ * that this site may not make.
+ */
 async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, options: CallOptions) {
   const { clock } = parts.context;
   let bucket = parts.exchange.isAlone ? undefined : await findReplicated(parts, name, options);
@@ -189,8 +196,8 @@ async function admit(parts: GuardParts, { bucket: name, key, decides }: Write, o
 }
 
 /**
- * A client that has written in another site expects its next write to replace that one. So a writer catches up first,
- * but only with the sites that it can reach, because it must accept writes during a partition.
+ * A client that has written in another site expects its next write to replace the earlier write. So a writer catches up
+ * first, but only with the sites that it can reach, because it must accept writes during a partition.
  */
 export async function seeEarlierWrites(
   parts: GuardParts,
@@ -222,7 +229,10 @@ async function settled<T>(parts: GuardParts, request: Request, work: () => Promi
   return result;
 }
 
-/** The roles are read after the work, because the bucket may have got a standby while a long upload was running. */
+/**
+ * Waits until the standby has the result, and throws if this site's copy was replaced or restored during the request.
+ * The roles are read after the work, because the bucket may have got a standby while a long upload was running.
+ */
 async function confirm(parts: GuardParts, { name, before }: Request, options: CallOptions): Promise<void> {
   // A site that is still in no group reads nothing more, so a failing catalog cannot fail a write that is durable.
   if (before === undefined && (parts.exchange.isAlone || !(await findReplicated(parts, name, options)))) return;

@@ -13,8 +13,8 @@ import type { Expectation, Kv } from '../kv/kv.ts';
 import { deleteRange } from './log/trim-log.ts';
 
 /**
- * Each of these records has the id of its bucket at the start of its key. The commit that changes a bucket's roles
- * deletes the links and reports that end with them.
+ * The kinds of records to clean up, each with a test of whether a bucket still uses them. Their keys begin with the id
+ * of the bucket. While a bucket stays replicated, its outdated links and reports are deleted by store-roles.ts instead.
  */
 const recordUsers: readonly (readonly [RecordKind, (bucket: BucketRecord) => boolean])[] = [
   ['link', isReplicated],
@@ -52,7 +52,8 @@ type Use = { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => b
 
 /**
  * Reads the buckets again, because the bucket may have been created or replicated since they were listed. Resolves with
- * undefined if it uses its records, and otherwise with the expectation that it has not changed.
+ * undefined if the bucket uses its records. Otherwise the result has the expectations that make the deletion fail if
+ * that changes.
  */
 async function planFence(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
   const name = (await listBuckets(kv, options)).find((bucket) => bucket.id === id)?.name;

@@ -1,6 +1,6 @@
 /**
  * Keeps the jobs of replicated buckets running: a keeper of the roles for each bucket, and on the coordinator a link
- * from each of its sources. All jobs of a bucket are restarted when this site's part in it changes.
+ * from each of its sources. All jobs of a bucket are restarted when this site's role in it changes.
  */
 import type { Issue } from '../admin/issues.ts';
 import { hex } from '../base/bytes.ts';
@@ -24,7 +24,7 @@ type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper | Backgr
 
 export class Links {
   readonly #parts: SiteParts;
-  /** The jobs, by a text that changes when they must be restarted. */
+  /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
   readonly #running = new Map<string, Job>();
   readonly #inbound = new Map<string, Inbound>();
   readonly #storing: LinkParts['storing'] = new Map();

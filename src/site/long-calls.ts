@@ -20,7 +20,7 @@ const progressMs = 1_000;
 const progressFrameBytes = 9;
 const resultMark = 1;
 
-/** Works like `ask`. */
+/** Works like `ask`, for a long call. */
 export async function askSiteLong<Q, A>(
   { peers, site }: { readonly peers: Peers; readonly site: string },
   question: Question<Q, A>,
@@ -37,7 +37,7 @@ export async function askSiteLong<Q, A>(
   return decodeMessage(question.answer, rest.subarray(1), { site, method: question.name });
 }
 
-/** Works like `askAbout`. */
+/** Works like `askAbout`, for a long call. */
 export async function askLong<Q, A>(
   partner: Partner,
   question: Question<Q, A>,
@@ -58,7 +58,7 @@ export function isUnknownCall(error: unknown): boolean {
   return isCopysetError(error, 'site.refused') && error.message.includes('does not know the call');
 }
 
-/** Works like `answering`. */
+/** Works like `answering`, for a long call. */
 export function answeringLong<Q, A>(
   clock: Clock,
   question: Question<Q, A>,

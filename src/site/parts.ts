@@ -9,6 +9,6 @@ export type SiteParts = ReplicationOptions & {
   /** The signal aborts when the process stops. */
   readonly stopping: AbortSignal;
   readonly signals: LinkSignals;
-  /** Makes the jobs of this process look at the buckets now, because the roles of one have changed. */
+  /** Makes the jobs of this process read the buckets now, because a bucket's roles have changed. */
   readonly onNewRoles: () => void;
 };

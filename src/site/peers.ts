@@ -50,7 +50,7 @@ type CallerAddress = { readonly address?: string | undefined };
 export type PeerMethod = {
   /** The name of the method is unique among all methods, and is valid as one segment of a URL path. */
   readonly name: string;
-  /** Whether the answer counts against the bandwidth limit. Other answers never wait behind those that do. */
+  /** Whether the answer counts against the bandwidth limit. Other answers never wait behind bulk answers. */
   readonly isBulk?: boolean;
   /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
   answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload & CallerAddress): AsyncIterable<Uint8Array>;

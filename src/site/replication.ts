@@ -4,9 +4,9 @@
  * docs/decisions/sites.md and failover.md explain the design.
  *
  * Guarantees
- * - A replica that is not a writer has a state that the home once had, because changes arrive in commit order. During
- *   a scan, it is marked as incomplete instead. It sends no changes, so its loss costs the other sites nothing.
- * - Writers that have received the same changes are equal, and no version that was removed returns.
+ * - A replica that is not a writer has a state that the home once had, because changes arrive in commit order. During a
+ *   scan, it is marked as incomplete instead. It sends no changes, so its loss costs the other sites nothing.
+ * - Writers that have received the same changes are equal, and a version that was removed never returns.
  * - Only the home decides conditions, tags, ACLs and settings. A home that was replaced cannot change another site.
  * - With a standby that is ready, a write through `guard` succeeds only when the standby has it.
  * - A version appears in a replica only when its blocks are verified and durable there.
@@ -34,9 +34,9 @@ export type ReplicationLimits = {
   readonly keepTombstonesMs: number;
   /** How long a site keeps the versions that received deletes remove. It keeps at most `maxLogChanges` of a bucket. */
   readonly undoWindowMs: number;
-  /** A bucket that loses this part of its objects within an hour is reported. With 0, none is. */
+  /** A bucket that loses this percentage of its objects within an hour is reported. 0 turns the reports off. */
   readonly massDeletePercent: number;
-  /** A standby fetches the data of a version up to this size after the commit. Larger versions send theirs first. */
+  /** A standby fetches the data of a version up to this size after the commit. Larger data is sent before it. */
   readonly maxBytesAfterCommit: number;
 };
 
@@ -72,7 +72,7 @@ export type VerifyRequest = {
 
 export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
 
-/** After a move that `isTemporary`, as after a forced one, `copyset failback` returns the bucket. */
+/** With `isTemporary`, `copyset failback` can return the bucket, as it can after every forced failover. */
 export type TakeOverOptions = ForcedOptions & { readonly isTemporary?: boolean | undefined };
 
 /** A field that is missing stays as it is. */
@@ -149,7 +149,7 @@ export type Replication = {
   followGroup(options?: CallOptions): Promise<void>;
   /**
    * Makes this site's replica equal to the home's bucket, and resolves when that is done. If the call is aborted, the
-   * work continues. Rejects with `precondition_failed` if the bucket is no replica or if the link stops.
+   * work continues. Rejects with `precondition_failed` if this site's copy is not a replica or if the link stops.
    */
   rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
   /**

@@ -1,12 +1,21 @@
 /**
- * Lets many requests share one call to another site. A request never joins a call that has already begun, so the
- * result is always newer than the request. A few calls run at once, so that a request rarely waits for a free one.
+ * Lets many requests share one call to another site. A request never joins a call that has already begun, so the result
+ * is always newer than the request. A few calls run at once, so that a request rarely waits before its call begins.
  */
+
+import { assert } from '../base/assert.ts';
 import { type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { getOrCreate } from '../base/memoize.ts';
 
 type Work = () => Promise<void>;
-type Lane = { running: number; next?: (PromiseWithResolvers<void> & { readonly work: Work }) | undefined };
+
+/** The calls with one key. */
+type Lane = {
+  /** The number of calls in progress. Invariant: it is at most `maxCallsAtOnce`. */
+  running: number;
+  /** The call that new requests share. Invariant: it has not begun, and exists only while the lane is full. */
+  next?: (PromiseWithResolvers<void> & { readonly work: Work }) | undefined;
+};
 
 const maxCallsAtOnce = 4;
 
@@ -23,6 +32,7 @@ export class SharedCalls {
   }
 
   async #start(key: string, lane: Lane, work: Work): Promise<void> {
+    assert(lane.running < maxCallsAtOnce, 'a shared call begins only in a lane with room');
     lane.running += 1;
     try {
       await work();

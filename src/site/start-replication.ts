@@ -60,7 +60,7 @@ const logPauseMs = 100;
 const linksPauseMs = 1_000;
 const trimPauseMs = 2_000;
 const verifyPauseMs = { min: 1_000, max: 60_000 };
-/** Dropping tombstones reads all of them, so it runs a few times in their lifetime. */
+/** The job that drops tombstones reads all of them, so it runs only a few times in their lifetime. */
 const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
 
 type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
@@ -104,7 +104,8 @@ export function startReplication(options: ReplicationOptions): Replication {
     flush: (name, call = {}) => flush(parts, name, call),
     guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
     status: async (call = {}) => {
-      // The pending changes should include the latest writes. If the catalog refuses commits, older numbers must do.
+      // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
+      // numbers.
       await writer.catchUp(call).catch(throwIfBug);
       return readStatus(parts, parts.links.problems(), call);
     },
@@ -165,7 +166,7 @@ function startJobs(parts: Parts) {
   const { kv, clock } = context;
   const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
     new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
-  // A site that is in no group, and has cleaned up since it was, does not read its buckets.
+  // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
   const state = { mayHaveRecords: true, mayHaveKept: true };
   const keptMonitor = new KeptVersionsMonitor(parts);
   const whenInUse = (round: (call: CallOptions) => Promise<void>) => async (call: CallOptions) =>
@@ -233,8 +234,8 @@ async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
 }
 
 /**
- * A site that was rebuilt has another number, and has nothing of what its predecessor reported. The group is read after
- * the reports, so that the first report of the new site is not mistaken for an old one.
+ * Deletes the reports of sites that were rebuilt. Such a site has a new number, and has none of the changes that its
+ * predecessor reported. The group is read after the reports, so that the new site's first report is not deleted.
  */
 async function forgetReplacedSites(parts: Parts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
   const sites = (await parts.readGroup(call))?.sites ?? [];

@@ -42,6 +42,7 @@ export function stopReplicating(parts: SiteParts, name: string, { force, ...opti
   return withCurrentRoles(parts, name, attempt, options);
 }
 
+/** Whether this site is a home whose copy can be trusted. */
 function leads(bucket: BucketRecord): bucket is ReplicatedBucket {
   return isHome(bucket) && bucket.sites.hold !== 'restored';
 }
@@ -71,7 +72,10 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
   return losses.filter((loss) => loss !== false);
 }
 
-/** The answer is false only if the home has left the group, or says that it no longer has the bucket. */
+/**
+ * Whether the bucket may still have a home. It has none only if that site has left the group, or says that it no longer
+ * has the bucket.
+ */
 async function mayHaveHome(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
   const { home, lineage } = bucket.sites;
   const group = await parts.readGroup(options);

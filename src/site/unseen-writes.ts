@@ -26,7 +26,10 @@ import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
 const maxWaitMs = 10_000;
 const pauseMs = 250;
 
-/** Returns the site whose log has what `site` has committed: that site while it is a source, and otherwise the home. */
+/**
+ * Returns the source from which this site receives the writes of `site`: that site itself if this site reads its log,
+ * and otherwise the home. Returns undefined if this site is the home and does not read that log.
+ */
 export function sourceFor(bucket: ReplicatedBucket, site: string | undefined): string | undefined {
   if (site !== undefined && sourcesOf(bucket.sites).includes(site)) return site;
   return isReplica(bucket) ? bucket.sites.home : undefined;

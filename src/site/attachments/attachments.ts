@@ -38,15 +38,19 @@ export type Attachment = {
   readonly buckets: readonly string[];
   /** The site that copies to the target or serves the edge. */
   readonly site: string;
-  /** The site that had it before the first move. It is cleared when the attachment returns there. */
+  /**
+   * The site that owned the attachment before its first move. The field is cleared when the attachment returns there.
+   */
   readonly formerSite?: string | undefined;
 };
 
 /** What the `targets` module does for a target that comes from another site. Both calls reject with the obstacle. */
 export type TargetChecks = {
-  /** Checks that this site reaches the target's place, and that no other target is in the way. It writes nothing. */
+  /**
+   * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.
+   */
   check(target: TargetRecord, options: CallOptions): Promise<void>;
-  /** Prepares the place for the target's new id, which also shows that this site may write there. */
+  /** Prepares the destination for the target's new id, which also shows that this site may write there. */
   prepare(target: TargetRecord, options: CallOptions): Promise<void>;
 };
 
@@ -61,11 +65,13 @@ const pauseMs = 1_000;
 const startWaitMs = 3_000;
 /** An owner that has not answered within this time counts as down. */
 const ownerWaitMs = 5_000;
-/** Forced moves do not call an owner again that was down this recently, so that only the first of them waits. */
+/**
+ * A forced move does not call an owner that was found down this recently, so that only the first of many moves waits.
+ */
 const downForMs = 30_000;
 /** A refused call makes the client drop its idle connections, so a site of an older release is asked less often. */
 const olderReleasePauseMs = 30_000;
-/** The place of a target must answer within this time. */
+/** The destination of a target must answer within this time. */
 const placeWaitMs = 20_000;
 const maxAttempts = 5;
 
@@ -135,8 +141,8 @@ export class Attachments {
   }
 
   /**
-   * Says in a sentence, without its full stop, why this site cannot take the attachment. It calls no other site, but
-   * it does call the place of a target, for up to 20 seconds.
+   * Says in a sentence, without its full stop, why this site cannot take the attachment. It calls no other site, but it
+   * does call the destination of a target, for up to 20 seconds.
    */
   async whyNot(item: Attachment, options: CallOptions = {}): Promise<string | undefined> {
     const found = await this.#find(item, options);
@@ -226,7 +232,9 @@ export class Attachments {
     }
   }
 
-  /** If the owner is down, the call resolves with undefined with `force`, and rejects without it. */
+  /**
+   * Calls the owner. If the owner is down, the result is undefined with `force`, and the call rejects without `force`.
+   */
   async #callOwner<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
     const { clock } = this.#parts;
     const { kind, name, site } = item;
@@ -258,7 +266,10 @@ export class Attachments {
     return exchanges;
   }
 
-  /** Never rejects. The greetings of the group report the sites that do not answer. */
+  /**
+   * Learns what the site knows. It never rejects, because the group's greetings already report sites that do not
+   * answer.
+   */
   async #exchange(site: string): Promise<void> {
     const { clock, log } = this.#parts;
     const { signal } = this.#stopping;

@@ -48,7 +48,7 @@ const listing = {
 
 const handOverFields = {
   id: required(1, id),
-  /** The version that the caller has checked. The owner hands over no other one. */
+  /** The version that the caller has checked. The owner refuses to hand over any other version. */
   changedAtMs: required(2, uintField),
   targetId: required(3, id),
 };
@@ -135,7 +135,8 @@ async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, 
   try {
     await records.change(record.id, keepNewer, options);
   } catch (error) {
-    // A name that is taken must not hold up the other records. A later exchange stores this one when the name is free.
+    // A name that is taken must not hold up the other records. A later exchange stores this record when the name is
+    // free.
     if (isCopysetError(error, 'already_exists')) return;
     throw error;
   }
@@ -144,7 +145,7 @@ async function store(parts: ExchangeParts, { record: sent, secret = '' }: Sent, 
     log.info(`Another site has taken over this site's ${record.kind}.`, { [record.kind]: name });
 }
 
-/** An edge whose secret was encrypted with a lost root key cannot move. */
+/** Returns the record as it is sent. An edge is left out if its secret was encrypted with a root key that is lost. */
 function toSent(parts: ExchangeParts, record: AttachmentRecord): Sent[] {
   const { edge } = record;
   if (edge === undefined) return [{ record }];

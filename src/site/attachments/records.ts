@@ -33,7 +33,7 @@ import { type Definition, idOf, isRemoved, withOwnChanges } from './versions.ts'
 
 type Change = (current: AttachmentRecord | undefined) => AttachmentRecord | undefined;
 
-/** A site that misses more removals than these can bring the oldest of them back. */
+/** The number of removals that are remembered. A site that misses more than that can bring the oldest ones back. */
 const maxRemovals = 1_000;
 
 export class AttachmentRecords {
@@ -178,7 +178,10 @@ export class AttachmentRecords {
   }
 }
 
-/** A site that leaves the group takes its targets and edges with it. The removals that it has made stay in force. */
+/**
+ * Whether the record still concerns the group. A site that leaves takes its targets and edges with it, but the removals
+ * that it has made stay in force.
+ */
 export function belongsTo(group: GroupRecord, record: AttachmentRecord): boolean {
   return isRemoved(record) || membersOf(group).some(({ id }) => id === record.owner);
 }

@@ -13,7 +13,7 @@ import { defineRecord, optional, type RecordOf, required } from '../../catalog/c
 import { bucketCodec } from '../../catalog/records/bucket.ts';
 import { edgeReportCodec } from '../../catalog/records/edge.ts';
 
-/** An edge may call only methods with this prefix, which check its buckets. */
+/** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
 export const edgeMethodPrefix = 'edge-';
 
 /** The upstream stores an edge's report only this often, because that takes a commit. */
@@ -67,7 +67,7 @@ const answerFields = {
   position: optional(7, changePositionField),
   /** The changes after the edge's position are not known, so it must scan all buckets. */
   needsScan: required(8, flagField),
-  /** The changes do not reach up to the time of the call. */
+  /** More changes were committed before the call than fit into this answer. */
   hasMore: required(9, flagField),
   /** The addresses of the other sites that have the edge's buckets. They refuse the edge until they take it over. */
   otherSites: optional(10, listField(textField)),

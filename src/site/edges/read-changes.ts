@@ -1,6 +1,7 @@
 /**
  * Reads the versions that an edge may see: from the catalog's change log, and page by page for a scan. Nothing is
- * stored for the edge, so it cannot hold anything up. An edge that has fallen out of the change log scans.
+ * stored for the edge, so it cannot hold anything up. An edge scans if the change log no longer reaches back to its
+ * position.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { compareBytes, equalBytes, hex, utf8 } from '../../base/bytes.ts';
@@ -92,13 +93,16 @@ function withoutSecrets(value: Uint8Array): Uint8Array {
   return versionCodec.encode({ ...version, ...digests, blocks: [], manifest: undefined, encryption: blank });
 }
 
-/** A revision has no change if it belongs to another user of the same database. */
+/** Returns the digest of the change at a revision. A revision has no change if another user of the database made it. */
 async function digestAt(log: ChangeLog, revision: number, options: CallOptions): Promise<Uint8Array> {
   const [change] = await log.kv.changes(Math.max(0, revision - 1), 1, options);
   return change?.revision === revision ? digestOf(log, change) : digestOfRevision(log, revision);
 }
 
-/** Stands in for the digest of an unknown change. An edge must not make up a position, and read what was deleted. */
+/**
+ * Stands in for the digest of an unknown change. It is keyed, so that an edge cannot make up an earlier position and
+ * read versions that were deleted since.
+ */
 function digestOfRevision({ digestKey }: ChangeLog, revision: number): Uint8Array {
   return hmacSha256(digestKey, utf8(`revision ${revision}`));
 }

@@ -112,7 +112,9 @@ async function readGranted({ parts }: Upstream, edge: EdgeRecord, options: CallO
   return found.flatMap((stored) => (stored === undefined || stored.record.isRootOnly === true ? [] : [stored.record]));
 }
 
-/** The page is read before the changes, so the edge has the state of one revision when it has applied both. */
+/**
+ * Answers `edge-sync`. The page is read before the changes, so an edge that applies both has the state of one revision.
+ */
 async function sync(
   edges: Upstream,
   edge: EdgeRecord,
@@ -145,7 +147,7 @@ async function sync(
   return { ...changes, ...upstream, isRemoved: false, buckets, page: changes.hasMore ? undefined : page };
 }
 
-/** Returns the addresses of the sites that could take the edge over. The edge learns of no others. */
+/** Returns the addresses of the sites that could take the edge over. The edge learns of no other sites. */
 async function readOtherSites({ parts }: Upstream, granted: readonly BucketRecord[], options: CallOptions) {
   const group = (await readRecord(parts.context.kv, groupCodec, groupKey, options))?.record;
   const hasAll = (site: string) => granted.every((each) => isReplicated(each) && sitesOf(each.sites).includes(site));

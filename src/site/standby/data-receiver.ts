@@ -61,7 +61,9 @@ type Task = {
 class DataReceiver {
   readonly #parts: SiteParts;
   readonly #newDownloader: (options: CallOptions) => Downloader;
-  /** Small objects share their requests. A large one has its own, so that it gets its share of the link at once. */
+  /**
+   * Small objects share a downloader. Each large object has its own, so that it does not queue behind other objects.
+   */
   readonly #smallDownloader: Downloader;
   readonly #memory = {
     small: new Semaphore('small objects for a standby', 16 * MiB, Number.POSITIVE_INFINITY),

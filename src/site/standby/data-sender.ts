@@ -31,7 +31,7 @@ import { type DataRequest, forgetData, laneOf, storeData } from './messages.ts';
 
 type Data = Omit<DataRequest, keyof BucketRequest>;
 
-/** Each call needs a connection, and confirmations must always find a free one. */
+/** Each call needs a connection, and these limits leave enough connections for confirmations. */
 const maxCalls = { small: 128, large: 64 };
 /** A standby of an older release does not know the calls. It is asked again after this time. */
 const olderReleaseMs = 60_000;
@@ -58,7 +58,8 @@ export class DataSender {
 
   /**
    * Resolves when the standby has the data, or if the bucket has no standby. Rejects with `site.unreachable`. Once data
-   * of the write has crossed the link, an interruption is waited out; `hasProgress` says that some already has.
+   * of the write has crossed the link, the call is repeated after an interruption. `hasProgress` says that an earlier
+   * call has already sent data of this write.
    */
   async send(bucket: string, data: Data, options: CallOptions & { readonly hasProgress?: boolean }): Promise<void> {
     const { signal } = options;

@@ -32,7 +32,7 @@ export const storeData = question(
 
 export type DataRequest = ReturnType<typeof storeData.request.decode>;
 
-/** Deletes the early parts of a write that has ended, except for the one that has the whole content. */
+/** Deletes the early parts of a write that has ended, except for the part that has the whole content. */
 export const forgetData = question('forget-data', transferFields, {});
 
 /** Small objects have their own limits in both sites, so that they never queue behind large ones. */
@@ -40,5 +40,5 @@ export function laneOf({ isWhole, bytes }: Pick<DataRequest, 'isWhole' | 'bytes'
   return isWhole && bytes <= MiB ? 'small' : 'large';
 }
 
-/** One write has at most about this many bytes on their way. That fills a link with a long delay. */
+/** One write has at most about this many bytes on their way. That is enough to fill a link with a long delay. */
 export const windowBytes = 48 * MiB;

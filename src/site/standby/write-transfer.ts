@@ -11,7 +11,7 @@ import type { SiteParts } from '../parts.ts';
 import type { DataSender } from './data-sender.ts';
 import { windowBytes } from './messages.ts';
 
-/** The body may be ahead of the standby by what the link has carried in this time, on average. */
+/** The body is read ahead of the standby by at most the bytes that the link carries in this time, on average. */
 const maxLeadMs = 2_000;
 const partNumbers = 2 ** 16;
 
@@ -23,7 +23,7 @@ export class WriteTransfer implements StandbyTransfer, Disposable {
   readonly #sender: DataSender;
   readonly #path: ObjectPath;
   #id: UploadId | undefined;
-  /** It is created with the first early part, and cancels those that are on their way when the write ends. */
+  /** The field is set when the first early part is sent. `abort` cancels the unfinished parts when the write ends. */
   #running: { readonly abort: LinkedAbort; readonly sinceMs: number } | undefined;
   /** Short blocks wait here until they fill an early part together. */
   #gathered: PendingBlock[] = [];

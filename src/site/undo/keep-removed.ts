@@ -16,7 +16,10 @@ export type Effect = { readonly version: VersionRecord; readonly isRemoval: bool
 type Keeping = { readonly expect: readonly Expectation[]; readonly put: readonly Put[] };
 const nothing: Keeping = { expect: [], put: [] };
 
-/** The effects must be in the order of their changes. The result has two operations, and one for each removal. */
+/**
+ * Plans the records for these effects, which must be in the order of their changes. The result has at most two
+ * operations for the tally, and one for each removal.
+ */
 export async function planKeeping(run: LinkRun, effects: readonly Effect[]): Promise<Keeping> {
   if (effects.length === 0) return nothing;
   const { context, limits, isSpaceNeeded } = run.parts;
@@ -66,7 +69,7 @@ async function readHistories({ parts, bucket, call }: LinkRun, effects: readonly
   return new Map(await Promise.all([...Map.groupBy(effects, ({ version }) => version.key)].map(read)));
 }
 
-/** This is the order of the catalog's keys. */
+/** Sorts the versions of one key as the catalog does. */
 function newestFirst(left: VersionRecord, right: VersionRecord): number {
   return right.stamp - left.stamp || left.site - right.site;
 }
@@ -75,7 +78,10 @@ function objectOf([current]: readonly VersionRecord[]): VersionRecord | undefine
   return current?.isDeleteMarker === true ? undefined : current;
 }
 
-/** The successor of an overwritten version arrives before its tombstone, both in a log and in a scan. */
+/**
+ * Whether a newer `null` version has replaced this one. The newer version is already here, because it arrives before
+ * the tombstone both in a log and in a scan.
+ */
 function isOverwritten(version: VersionRecord, others: readonly VersionRecord[]): boolean {
   return version.isNull && others.some((each) => each.isNull && !each.isDeleteMarker && newestFirst(each, version) < 0);
 }

@@ -23,7 +23,9 @@ import type { SiteParts } from '../parts.ts';
 import { notableLoss, recentLosses } from './losses.ts';
 
 const deletesPerCommit = 64;
-/** Finding the expired versions reads all kept ones, so they may be this part of the window overdue. */
+/**
+ * Finding the expired versions reads all kept versions, so it waits until one is overdue by this part of the window.
+ */
 const overdueRatio = 1 / 24;
 /** A count of a bucket's objects is trusted for this long. */
 const countLastsMs = 10 * 60_000;
@@ -33,7 +35,7 @@ const visibleDecoder = versionCodec.only('key', 'isDeleteMarker');
 
 export class KeptVersionsMonitor {
   readonly #parts: SiteParts;
-  /** Up to this many lost objects are known to be too small a part of their bucket. */
+  /** For each bucket that was counted recently, the number of lost objects below which no new count is needed. */
   readonly #harmless = new Map<BucketId, { readonly objects: number; readonly untilMs: number }>();
 
   constructor(parts: SiteParts) {

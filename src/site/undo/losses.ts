@@ -9,12 +9,12 @@ import type { Loss, Tally } from '../../catalog/records/kept.ts';
 const entryMs = 60_000;
 const windowMs = 60 * 60_000;
 const maxPrefixLength = 200;
-/** Losses that reach neither of these are never a mass deletion. */
+/** A loss is never a mass deletion unless it reaches one of these two limits. */
 const minimum = { objects: 100, bytes: 10 * GiB };
 
 export type Deletion = { readonly key: string; readonly bytes: number; readonly sinceMs: number };
 
-/** During an alarm nothing expires, so the last entry takes all further deletes. */
+/** Adds a deleted object. During an alarm no entry expires, so the last entry takes all further deletes. */
 export function withDeletion(tally: Tally, { key, bytes, sinceMs }: Deletion, nowMs: number): Tally {
   const losses = recentLosses(tally, nowMs);
   const last = losses.at(-1);
@@ -23,7 +23,10 @@ export function withDeletion(tally: Tally, { key, bytes, sinceMs }: Deletion, no
   return { ...tally, losses: joins ? losses.with(-1, add(last, loss)) : [...losses, loss] };
 }
 
-/** An entry stays when all its objects are cancelled, because its deletes may be the first of many. */
+/**
+ * Cancels the latest `count` deletes. An entry stays even if it becomes empty, because it may mark the beginning of a
+ * mass deletion.
+ */
 export function withNewObjects(tally: Tally, count: number): Tally {
   const at = tally.losses.findLastIndex(({ objects }) => objects > 0);
   const last = tally.losses[at];

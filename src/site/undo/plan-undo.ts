@@ -2,7 +2,7 @@
  * Decides which versions an undo writes, from this site's copy of the bucket and the versions that it keeps. The plan
  * needs no state of its own, because a restored version names its original. So an undo can be repeated.
  *
- * For each key, at most one version becomes current: the one that would be current without the deletes. In a bucket
+ * For each key, at most one version becomes current: the version that would be current without the deletes. In a bucket
  * with versioning, the other kept versions return to their places in the history.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -106,22 +106,26 @@ function chooseCurrent(
   return keepsHistory || current === undefined || current.isDeleteMarker ? top : undefined;
 }
 
+/** Whether the deleted version was above the stored version in the key's history, before it was deleted. */
 function wasAbove(deleted: VersionRecord, stored: VersionRecord): boolean {
   return deleted.stamp > stored.stamp && (stored.isDeleteMarker || wasThereBefore(stored, deleted));
 }
 
-/** Stamps cannot prove this, because a write after the delete may come from a site whose clock is behind. */
+/**
+ * Whether `current` already existed when `deleted` was written. Stamps alone cannot prove that, because a write after
+ * the delete may come from a site whose clock is behind.
+ */
 function wasThereBefore(current: VersionRecord, deleted: VersionRecord): boolean {
   if (current.undoOf !== undefined) return true;
   // Versions that are older than the replication name no parent, but all come from one site.
   if (siteNumberOf(deleted) === 0) return siteNumberOf(current) === 0 && current.modifiedAtMs <= deleted.modifiedAtMs;
   const { parentStamp = 0, parentSite } = deleted;
-  // The parent may have been deleted, too. A version before it is older still.
+  // `current` is either the parent of the deleted version, or is older than a parent that was deleted, too.
   if (parentStamp === current.stamp) return parentSite === current.site;
   return parentStamp > current.stamp && current.modifiedAtMs <= deleted.modifiedAtMs;
 }
 
-/** Identifies a version together with all that were restored from it. */
+/** Returns an id that a version shares with all versions that were restored from it. */
 export function originalOf(version: VersionRecord): string {
   return version.undoOf ?? realIdOf(version);
 }
@@ -164,8 +168,9 @@ async function newestKept(scope: Scope, key: string): Promise<(VersionRecord | u
 }
 
 /**
- * A write to a deleted key can have a lower stamp than the deleted version, because the stamps of a node run ahead
- * after a restart. A restored version has a new time, but may have been hidden by an older write.
+ * Whether `version` was written after `other`, although its stamp is lower. That can happen to a write to a deleted
+ * key, because the stamps of a node run ahead after a restart. A restored version never counts as later: it has a new
+ * time, but may have been hidden by an older write.
  */
 function cameLater(version: VersionRecord, other: VersionRecord): boolean {
   const wasRemovedEarlier = (version.removedAtMs ?? 0) < (other.removedAtMs ?? 0);

@@ -61,7 +61,10 @@ const answerCodec = defineRecord('restore answer', 1, {
   results: required(1, listField(recordField(defineRecord('result of a restoration', 1, resultFields)))),
 });
 
-/** While the home works, it sends zero bytes, so that the call does not count as stalled. No record begins with one. */
+/**
+ * While the home works, it sends zero bytes, so that the call does not count as stalled. No record begins with a zero
+ * byte.
+ */
 export const restoreAtHome = {
   name: 'restore',
   request: defineRecord('restore request', 1, {
@@ -83,7 +86,7 @@ export type Batch = {
   readonly bucket: BucketRecord;
   readonly restorations: readonly Restoration[];
   readonly keepsHistory: boolean;
-  /** The site that keeps the versions. By default it is this one. */
+  /** The site that keeps the versions. The default is this site. */
   readonly from?: string;
   /** Each restoration commits after the previous one. If one fails, all later ones have the outcome `changed`. */
   readonly isInOrder?: boolean;
@@ -147,7 +150,7 @@ export class Restorer {
           );
         return result;
       });
-      // No link brings these objects to this site, so nothing else takes them off its losses.
+      // A link takes new objects off the bucket's losses, but no link brings these objects to the home.
       const count = batch.restorations.filter((each, at) => each.becomesCurrent && results[at]?.outcome === 'restored');
       await changeTally(parts, bucket.id, { update: (tally) => withNewObjects(tally, count.length) }, options);
       return results;
@@ -185,7 +188,7 @@ export class Restorer {
   async #remove({ bucket, mayCommit }: Task, version: VersionName, options: CallOptions): Promise<Result> {
     const { kv, stamps } = this.#parts.context;
     if (!(await mayCommit)) return { outcome: 'changed' };
-    // A removal with a condition is refused outside the home.
+    // The empty condition makes the removal fail if this site is no longer the home.
     const removal = { ...options, stamps, versionId: realIdOf(version), condition: () => undefined };
     await removeVersion(kv, bucket, version.key, removal);
     return { outcome: 'restored' };
@@ -205,7 +208,7 @@ export class Restorer {
       stamps,
       found,
       version: restoredFrom(version, stamps.passedMs()),
-      // A write with a condition is refused outside the home.
+      // The empty condition makes the write fail if this site is no longer the home.
       condition: () => undefined,
       expect: [unchanged(bucket), ...stillCurrent(bucket.record, found)],
     };
@@ -221,8 +224,9 @@ export class Restorer {
       return placedAt(Math.min(version.stamp, current.stamp) - 1 - random.integer(stampsPerMs), { modifiedAtMs });
     }
     if ((current && idOf(current)) !== (after && idOf(after))) return undefined;
-    // Another writer may have a version that has not arrived yet. The restored one sorts right after its original, so
-    // that it cannot hide that one. The distance is random, because a version that is restored twice needs two ids.
+    // In a multi-primary bucket, another writer may have a newer version that has not arrived yet. The restored version
+    // sorts right after its original, so that it cannot hide that write. The distance is random, because a version that
+    // is restored twice needs two ids.
     const above = Math.max(version.stamp, current?.stamp ?? 0);
     const stamp = sites?.writers === undefined ? stamps.next(above).stamp : above + 1 + random.integer(stampsPerMs);
     if (version.isDeleteMarker) return placedAt(stamp, { modifiedAtMs });
@@ -276,7 +280,7 @@ function restoredFrom(version: VersionRecord, nowMs: number): NewVersion {
   };
 }
 
-/** These errors concern one version. All others end the undo. */
+/** Turns an error that concerns only one version into its result. Any other error ends the undo. */
 function asFailure(error: unknown): Result {
   if (!isCopysetError(error, 'block.unavailable', 'block.damaged', 'request.too_large', 'object.locked')) throw error;
   return { outcome: 'failed', reason: error.message };

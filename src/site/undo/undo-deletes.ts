@@ -4,7 +4,8 @@
  * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
  * 2. It counts what there is to restore. A dry run ends here.
  * 3. It sends the versions that become current to the home, in batches.
- * 4. It catches up again, and sends the older versions. Each then has a newer one above it, and is never current.
+ * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
+ *    appears as current.
  */
 import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../admin/undo-service.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
@@ -100,7 +101,10 @@ function outcomeOf(result: Result | undefined): Outcome {
   return { outcome: 'failed', reason: result?.reason ?? 'it changed during the undo; another run judges it again' };
 }
 
-/** Writers that do not answer are not waited for. The home's commits cannot hide their writes. */
+/**
+ * Catches up with the home, and with the other writers that answer. The rest need not be waited for, because a restored
+ * version cannot hide their writes.
+ */
 export function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
@@ -117,7 +121,7 @@ export function catchUpWithHome(parts: UndoParts, name: string, options: CallOpt
   return withCurrentRoles(parts, name, attempt, options);
 }
 
-/** Resolves with a warning if a site from which this one receives deletes does not answer. */
+/** Resolves with a warning if a site from which this site receives deletes does not answer. */
 async function catchUpWithAll(parts: UndoParts, name: string, options: CallOptions): Promise<string | undefined> {
   const attempt = async (bucket: BucketRecord) => {
     if (!isReplicated(bucket)) return;
@@ -165,7 +169,10 @@ async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: bo
   if (batch.length > 0) yield batch;
 }
 
-/** The home may have moved since the plan was made. Every restoration has its own condition, so that does no harm. */
+/**
+ * Has the home commit the restorations. The home may have moved since the plan was made, which does no harm, because
+ * every restoration has its own condition.
+ */
 export function sendToHome(
   parts: UndoParts,
   planned: BucketRecord,

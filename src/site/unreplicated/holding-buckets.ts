@@ -28,7 +28,10 @@ function cut(name: string, length: number): string {
   return name.slice(0, length).replace(/[.-]+$/, '');
 }
 
-/** Selects by the name of either bucket, or all without a name. Rejects with `not_found` for an unknown name. */
+/**
+ * Returns the holders of set-aside writes. `name` may be that of a holder or of its original bucket; without a name,
+ * all holders are returned. Rejects with `not_found` for an unknown name.
+ */
 export async function findHoldings(kv: Kv, name: string | undefined, options: CallOptions): Promise<Holding[]> {
   const buckets = await listBuckets(kv, options);
   const holders = buckets.filter(({ isRootOnly }) => isRootOnly === true);
@@ -41,7 +44,10 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
   return all.filter(({ holder, original }) => names.includes(holder.name) || original?.name === name);
 }
 
-/** Earlier releases stored no id and added no digest, so their holders can belong to several buckets. */
+/**
+ * Returns the bucket to which a holder belongs. Earlier releases stored no id and added no digest, so the name of such
+ * a holder can fit several buckets. The result is undefined then.
+ */
 function findOriginal({ name, setAsideFrom }: BucketRecord, buckets: readonly BucketRecord[]) {
   const fits = (bucket: BucketRecord) =>
     [setAsideBucketName(bucket.name), cut(bucket.name, maxStemLength) + setAsideSuffix].includes(name);
@@ -65,7 +71,7 @@ export function removeHeld(kv: Kv, holder: BucketRecord, held: Stored<VersionRec
   return transact(kv, attempt, options);
 }
 
-/** A rejoin that is still running creates the bucket again when it needs it. */
+/** Deletes the holder if it is empty. A rejoin that is still running creates it again when it needs it. */
 export async function removeIfEmpty(kv: Kv, { name }: BucketRecord, options: CallOptions): Promise<void> {
   await removeBucket(kv, name, options).catch((error: unknown) => {
     if (!isCopysetError(error, 'not_empty', 'not_found')) throw error;

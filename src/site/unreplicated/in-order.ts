@@ -10,7 +10,7 @@ type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf
 
 export const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDeleteMarker', 'undoOf');
 
-/** The catalog is sorted by key, so each scan can only keep the names of this many writes in memory. */
+/** The catalog is sorted by key, not by time. Each pass over it finds the next writes, up to this many. */
 const defaultWindow = 100_000;
 
 /** Whether the marker stands for the removal of the version whose id it has. A rejoin makes such markers. */
@@ -37,7 +37,7 @@ export async function* inOrder(
   }
 }
 
-/** Of two versions of a key with the same stamp, the one with the lower site is the newer. */
+/** Sorts writes oldest first. Of two versions with the same stamp, the version with the lower `site` is newer. */
 export function compare(left: Sorted, right: Sorted): number {
   const byKey = Number(left.key > right.key) - Number(left.key < right.key);
   const byKind = Number(isLostRemoval(left)) - Number(isLostRemoval(right));

@@ -28,16 +28,19 @@ export type Scope = CallOptions & {
   readonly force: boolean;
 };
 
-/** Either group is the folder of the commits of a Delta Lake, Hudi or Iceberg table. */
+/** Matches a key in the log of a Delta Lake, Hudi or Iceberg table. The group that matches is the log's folder. */
 const tableLog =
   /^((?:.*\/)?(?:_delta_log|\.hoodie))\/|^((?:.*\/)?metadata)\/(?:[^/]*\.metadata\.json(?:\.gz)?|version-hint\.text)$/s;
 const maxRemembered = 200_000;
 
 export class Judge {
   readonly #scope: Scope;
-  /** For keys with further writes, the original of the write that this run has restored last. */
+  /** For each key that has more writes to come, the original id of the write that this run has restored last. */
   readonly #restored = new Map<string, string>();
-  /** The folders below which a write has stayed behind, each with the key of its own last write once that is known. */
+  /**
+   * The folders below which a write was not restored. The value is the key of the last write directly in the folder,
+   * once that has been looked up.
+   */
   readonly #incomplete = new Map<string, string | undefined>();
 
   constructor(scope: Scope) {
@@ -97,7 +100,10 @@ export class Judge {
     return keepsVersions(original) ? undefined : (current ?? 'nothing');
   }
 
-  /** Readers take a checkpoint for complete when they see its last file. */
+  /**
+   * Whether the write is the last one in a folder that lacks an earlier write. Restoring it would be dangerous, because
+   * readers take a checkpoint for complete when they see its last file.
+   */
   async #completesFolder(write: VersionRecord): Promise<boolean> {
     const { context, holder } = this.#scope;
     const folder = folderOf(write.key);
@@ -124,8 +130,9 @@ export function isCopyOf(version: VersionRecord, write: VersionRecord): boolean 
 }
 
 /**
- * Whether the write was made on top of the current version, directly or not. No clock decides that alone: whatever was
- * written after a forced failover has a higher epoch than the writes that it has left behind.
+ * Whether the write was made on top of the current version, directly or not. Stamps alone cannot show that, so the
+ * epochs are compared too: whatever was written after a forced failover has a higher epoch than the writes that it has
+ * left behind.
  */
 function precedes(current: VersionRecord, write: VersionRecord, { sites }: BucketRecord): boolean {
   const { parentStamp: stamp, parentSite: site } = write;

@@ -3,7 +3,7 @@
  *
  * 1. The site catches up with the home, and judges the next writes against its own copy of the bucket.
  * 2. The home commits them one after the other, each only if its key is still as this site saw it. It stops at the
- *    first one that it cannot commit.
+ *    first write that it cannot commit.
  * 3. The site catches up again, and only then removes its held copies.
  *
  * A restored version names its original. So after an interruption, the next run recognizes it, and only does step 3.
@@ -57,8 +57,9 @@ export class Restore {
   readonly #parts: UndoParts;
   readonly #scope: Scope;
   readonly #judge: Judge;
-  /** The next writes, oldest first, and how often the first of them has been sent in vain. */
+  /** The next writes, oldest first. */
   readonly #queue: VersionName[] = [];
+  /** How often the first write of the queue has been sent in vain. */
   #attempts = 0;
 
   constructor(parts: UndoParts, scope: Scope) {

@@ -58,7 +58,8 @@ async function* restore(task: Task): AsyncGenerator<UnreplicatedWrite> {
   if (task.original === undefined) return yield* skipAll(task);
   if ((await context.kv.range({ ...versionsIn(holder.id, prefix), limit: 1 }, task)).entries.length === 0) return;
   const { id, name } = task.original;
-  // A rejoin sets writes aside in the order of their keys, so a part of them must not be restored.
+  // A running rejoin has set aside only some of the writes, in the order of their keys. Restoring those alone could
+  // bring back a checkpoint's last file without the others.
   if (mayLackVersions(task.original)) {
     const advice = 'Run the command again when `copyset status` shows that it is in sync';
     throw new CopysetError('precondition_failed', `This site's copy of bucket ${name} is not complete. ${advice}`);

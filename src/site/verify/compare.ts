@@ -1,11 +1,11 @@
 /**
  * Finds the differences between a replica and its home while clients keep writing. The replica does the work.
  *
- * 1. *Search*: it cuts its versions into ranges, and sends their digests. A range that differs at the home is cut
- *    into smaller ones, until the home lists it. The versions that differ there are *suspects*.
+ * 1. *Search*: it cuts its versions into ranges, and sends their digests. A range that differs at the home is cut into
+ *    smaller ones, until the home lists it. The versions that differ there are *suspects*.
  * 2. *Confirm*: most suspects are writes on their way. The replica reads a suspect in both sites, waits until each site
  *    has everything that the other had, and reads it again. If neither copy has changed, the log will never make them
- *    equal, so they differ. If one has changed and they are still unequal, the step is repeated.
+ *    equal, so they differ. If a copy has changed and they are still unequal, the step is repeated.
  */
 import { hex } from '../../base/bytes.ts';
 import { deadline } from '../../base/clock.ts';
@@ -50,7 +50,7 @@ export class Comparison {
     return new LocalCopy(this.run.parts, this.run.bucket.id, this.run.call);
   }
 
-  /** A short loss of the connection is waited out. */
+  /** Asks the home. If the connection is lost, the call is repeated for up to a minute. */
   ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>): Promise<A> {
     const { parts, call } = this.run;
     return patiently({ clock: parts.context.clock, ...call }, () => askToVerify(this.#home, question, request, call));
@@ -154,8 +154,9 @@ export class Comparison {
 }
 
 /**
- * If the tags or the lock of a version change all the time, the two sites never have the same record at one moment. The
- * replica is right if it has a record that the home had between the two reads.
+ * Whether the replica merely lags behind a version whose tags or lock change all the time. The two sites then never
+ * have the same record at one moment, so the replica counts as right if it has a record that the home had between the
+ * two reads.
  */
 function isFollowing(before: Pair, now: Pair): boolean {
   const first = before.home.record;

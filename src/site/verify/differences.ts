@@ -31,7 +31,9 @@ const fieldsOf = {
   retention: ['lock'],
 } as const;
 
-/** Tombstones are not compared, because each site drops them in its own time. */
+/**
+ * Returns the ways in which two copies differ. Tombstones are not compared, because sites drop them at different times.
+ */
 export function kindsOf({ own, home }: Pick<Pair, 'own' | 'home'>): DifferenceKind[] {
   const lost = [...(own.hasLostBlocks ? ['lost-in-replica'] : []), ...(home.hasLostBlocks ? ['lost-at-home'] : [])];
   return [...compareRecords(own.record, home.record), ...(lost as DifferenceKind[])];

@@ -55,7 +55,7 @@ export class LocalCopy {
       yield page;
       if (!more) return;
       from = successor((page.at(-1) as Listed).key);
-      left = left - page.length;
+      left -= page.length;
     }
   }
 
@@ -114,7 +114,7 @@ export class LocalCopy {
     return await blocks.read(block, { ...this.#call, skipsTiers: true }).then(() => true, falseIfUnavailable);
   }
 
-  /** Reads only those blocks that the site has a reason to doubt. */
+  /** Whether a block of the content is unreadable. Only the blocks that this site has a reason to doubt are read. */
   #hasLostBlocks(content: Content): Promise<boolean> {
     const { seemsIntact } = this.#parts;
     return this.#someBlock(content, async (block) => {
@@ -123,7 +123,9 @@ export class LocalCopy {
     });
   }
 
-  /** Also resolves with true if the volumes cannot supply a manifest. A copy in a cache tier does not count. */
+  /**
+   * Whether a block passes the test, or the volumes cannot supply the manifest. A copy in a cache tier does not count.
+   */
   async #someBlock(content: Content, test: (block: BlockLocation) => Promise<boolean>): Promise<boolean> {
     const { classId } = content;
     const { blocks } = this.#parts.context;
@@ -137,7 +139,7 @@ export class LocalCopy {
     }
   }
 
-  /** A damaged block is in the repair queue before any node knows that it has no good copy. */
+  /** Whether the block awaits repair. A damaged block is queued before any node knows that it has no good copy. */
   async #isQueued(block: BlockLocation): Promise<boolean> {
     const { kv } = this.#parts.context;
     this.#hasQueue ??= kv.range({ ...allRepairs, limit: 1 }, this.#call).then(({ entries }) => entries.length > 0);

@@ -44,7 +44,7 @@ const copyFields = {
 export type VersionCopy = RecordOf<typeof copyFields>;
 const copiesField = listField(recordField(defineRecord('copy of a version', 1, copyFields)));
 
-/** Returns the first versions within the bounds. An empty page ends them. */
+/** Returns the first versions within the bounds. An empty page means that there are no more. */
 export const listRange = question(
   'verify-list',
   { ...bucketFields, ...boundsFields },
@@ -101,7 +101,7 @@ export const runVerification = question('verify', { ...bucketFields, repair: req
 /** Tells the home how the caller's verification has ended. */
 export const reportVerification = question('verify-result', { ...bucketFields, ...countFields }, {});
 
-/** Makes one of these calls. */
+/** Makes one of the calls above. If the other site's release lacks the call, the error says so. */
 export const askToVerify: typeof askLong = (partner, question, request, options) =>
   askLong(partner, question, request, options).catch((error: unknown) => {
     if (!isUnknownCall(error)) throw error;

@@ -81,7 +81,9 @@ async function replaceContent(comparison: Comparison, { name, home }: Pair, own:
   return `${setAsideNote(run)}${home.record === undefined ? '' : ` The version was copied from site ${site}.`}`;
 }
 
-/** The version has the same content in both sites. It stays readable, because its record is replaced in one commit. */
+/**
+ * Repairs a version whose content is equal in both sites. It stays readable, because one commit replaces its record.
+ */
 async function replaceAttributes(comparison: Comparison, own: VersionRecord, home: VersionRecord): Promise<string> {
   const { run } = comparison;
   const taken = `The values of site ${run.parts.source} were copied.`;

@@ -16,7 +16,9 @@ const retryMs = 60 * 60_000;
 
 type Outcome = Pick<Verification, 'replica' | 'versions' | 'found' | 'repaired' | 'error'>;
 
-/** A failure keeps the last result, and never lowers the number of differences. */
+/**
+ * Stores the outcome of a verification. A failure keeps the last result, and never lowers the number of differences.
+ */
 export function storeResult(parts: SiteParts, bucket: ReplicatedBucket, outcome: Outcome, options: CallOptions) {
   const { kv } = parts.context;
   const { replica, versions, found, repaired, error } = outcome;

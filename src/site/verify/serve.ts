@@ -82,7 +82,9 @@ export function serveVerification(parts: SiteParts): PeerMethod[] {
   ];
 }
 
-/** Reads at most one version more than the caller has in the range. */
+/**
+ * Whether this site has the same versions in the range. It reads at most one version more than the caller has there.
+ */
 async function hasSame(local: LocalCopy, range: DigestedRange): Promise<boolean> {
   if (range.digest === undefined) return false;
   const [own] = await Array.fromAsync(local.ranges(range, Number.POSITIVE_INFINITY, range.versions + 1));

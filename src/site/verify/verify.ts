@@ -61,7 +61,7 @@ function stateOf({ found, repaired, error }: Outcome): Verification['state'] {
   return found === repaired ? 'repaired' : 'different';
 }
 
-/** Returns the replicas that must equal their homes for this site to equal the other ones. */
+/** Returns the replicas to verify. This site equals another site if each of them is the home or equals the home. */
 async function chooseReplicas({ context, readGroup }: SiteParts, { site, bucket }: VerifyRequest, call: CallOptions) {
   const { kv } = context;
   const { self, sites = [] } = (await readGroup(call)) ?? {};
@@ -138,7 +138,7 @@ async function verifySettings(comparison: Comparison, tally: Tally, repair: bool
   tally.add({ kinds: ['settings'], text, isRepaired: repair && (await comparison.confirmSettings()) === undefined });
 }
 
-/** A difference counts as repaired only if another comparison no longer finds it. */
+/** Repairs the differences. Each counts as repaired only if another comparison no longer finds it. */
 async function repairAll(comparison: Comparison, pairs: readonly Pair[]): Promise<Difference[]> {
   // Setting versions aside is not done in parallel, because those commits would conflict.
   const atOnce = pairs.every(({ own }) => own.record === undefined) ? copiesAtOnce : 1;

@@ -24,7 +24,7 @@ export function isGuest({ onlyMethods, isEdge }: Caller): boolean {
   return onlyMethods !== undefined && isEdge !== true;
 }
 
-/** This is far below the limit on a peer's connections, so that other calls always find room. */
+/** The most bulk answers to one peer. This is far below its limit of connections, so other calls always find room. */
 const maxBulkAnswers = 512;
 /** Messages up to this size are limited only by the number of connections. */
 const smallMessageBytes = 16 * KiB;
@@ -54,7 +54,7 @@ export type Answering = {
   readonly checkCaller: () => Caller;
 };
 
-/** Never rejects. An error is sent to the caller. */
+/** Answers the call. It never rejects, but sends any error to the caller. */
 export async function answerCall(request: IncomingMessage, response: ServerResponse, answering: Answering) {
   const gone = new AbortController();
   response.once('close', () => gone.abort(new CopysetError('request.aborted', 'The calling site has gone')));

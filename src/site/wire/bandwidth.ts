@@ -7,7 +7,7 @@ import { Semaphore } from '../../base/async/semaphore.ts';
 import type { Clock } from '../../base/clock.ts';
 
 const turnMs = 20;
-/** The size of the bucket. It makes up for timers that fire late. */
+/** The size of the token bucket. It makes up for timers that fire late. */
 const burstMs = 100;
 
 export class Bandwidth {

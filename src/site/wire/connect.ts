@@ -30,7 +30,7 @@ export type PeerClientOptions = {
   readonly log: Log;
   /** This site's limit for the bulk answers of a peer, in bytes per second. */
   readonly limitOf: (site: string) => number | undefined;
-  /** It is asked for every call. Returns undefined if the site is not in the group. */
+  /** Returns the route to a site, or undefined if the site is not in the group. It is called again for every call. */
   readonly findRoute: (site: string) => Route | undefined;
 };
 
@@ -40,7 +40,10 @@ export type PeerClient = Peers & {
 };
 
 const maxIdleConnections = 128;
-/** The listener waits twice as long, so it never closes a connection just as a call begins to use it. */
+/**
+ * An idle connection is closed after this many stall timeouts. The listener waits twice as long, so it never closes a
+ * connection just as a call begins to use it.
+ */
 const idleStalls = 2;
 
 /** Does not connect before the first call. */
@@ -75,7 +78,10 @@ function stopping(): CopysetError {
 
 type Settings = PeerClientOptions & { readonly secureContext: SecureContext };
 
-/** The connections to one site. They all lead to one of its nodes if possible, because each node limits on its own. */
+/**
+ * The connections to one site. They all lead to one of its nodes if possible, because each node applies the bandwidth
+ * limit separately.
+ */
 class Pool {
   readonly #site: string;
   readonly #settings: Settings;
@@ -168,7 +174,10 @@ class Pool {
     return new CopysetError('site.unreachable', `Cannot reach site ${this.#site} (${reason})`, { cause, details });
   }
 
-  /** After a failure, the idle connections are probably dead, too. The next call begins with the next address. */
+  /**
+   * Drops the idle connections after a failure, because they are probably dead too. The next call tries the next
+   * address.
+   */
   #avoid(failed: Agent): void {
     if (failed === this.#agent) this.#prefer(this.#addresses()[1] ?? this.#preferred);
   }

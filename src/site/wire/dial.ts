@@ -9,7 +9,10 @@ import { unlessStalled } from './stall.ts';
 export type Route = {
   /** Each address has the form `host:port`. Any of them may be down. */
   readonly addresses: readonly string[];
-  /** Those of the addresses that are expected to refuse the key, because they only stand in for the others. */
+  /**
+   * The addresses that belong to other sites, which may take over an edge. Until then they are expected to refuse the
+   * key.
+   */
   readonly fallbacks?: readonly string[] | undefined;
   readonly identity: string;
   readonly key: Uint8Array;
@@ -26,7 +29,9 @@ type Dialed = { readonly address: string; readonly socket: Socket };
 /** The next address is tried as well if the previous one has not answered within this time. */
 const headStartMs = 1000;
 
-/** Tries the addresses in their order. Rejects with `site.refused` if one refuses the key and none accepts it. */
+/**
+ * Tries the addresses in their order. Rejects with `site.refused` if an address refuses the key and none accepts it.
+ */
 export async function dial(site: string, route: Route, dialing: Dialing): Promise<Dialed> {
   const { clock } = dialing;
   using losers = new LinkedAbort(dialing.signal);

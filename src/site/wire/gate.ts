@@ -1,6 +1,7 @@
 /**
  * Turns accepted sockets into authenticated ones. Anyone can connect, so the number of handshakes and their duration
- * are limited. When there are too many, an old one is closed; otherwise idle connections could lock out the peers.
+ * are limited. When there are too many, the oldest handshake of the busiest address is closed; otherwise idle
+ * connections could lock out the peers.
  */
 import type { Socket } from 'node:net';
 import { TLSSocket, type TLSSocketOptions } from 'node:tls';

@@ -75,7 +75,7 @@ export async function listenForPeers(options: PeerListenerOptions): Promise<Peer
   return { address: { host, port }, close };
 }
 
-/** The connections of one identity, beginning with the one whose last request is oldest. */
+/** The connections of one identity. They are sorted by the time of their last request, oldest first. */
 type Account = { readonly sockets: Set<Socket>; readonly share: PeerShare };
 
 type Connection = { readonly proof: Proof; readonly account: Account; isBusy: boolean; stopIdleTimer: () => void };
@@ -110,7 +110,7 @@ class Connections {
       this.#connections.delete(socket);
       if (sockets.delete(socket) && sockets.size === 0) this.#accounts.delete(proof.identity);
     });
-    // A cut link leaves dead connections behind, so an old one gives way to the new one. Idle ones go first.
+    // A cut link leaves dead connections behind, so at the limit an old connection is closed, preferably an idle one.
     if (sockets.size > maxConnections[isGuest(caller) ? 'guest' : 'member']) {
       const [oldest = socket] = sockets;
       const idle = sockets.values().find((each) => each !== socket && this.#connections.get(each)?.isBusy === false);

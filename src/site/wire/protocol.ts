@@ -4,7 +4,7 @@
  *
  * 1. The caller sends `POST /METHOD` with the message as the body. Headers carry its protocol version and its limit.
  * 2. The other site answers with status 200 at once, and then sends the answer in chunks.
- * 3. A trailer says whether the answer is complete or which error ended it. An answer without one was cut off.
+ * 3. A trailer says whether the answer is complete or which error ended it. An answer without a trailer was cut off.
  */
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { CopysetError, fromWire, toWire, type WireError } from '../../base/errors.ts';
@@ -63,7 +63,7 @@ function parseError(text: string): Partial<WireError> | null {
   }
 }
 
-/** Returns the same memory as a plain array, whose `slice` copies. That of a Buffer does not. */
+/** Returns the same memory as a plain array, because `slice` copies an array but returns a view of a Buffer. */
 export function plainBytes(buffer: Uint8Array): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength);
 }
