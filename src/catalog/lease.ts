@@ -9,6 +9,7 @@
  *   not use what it reads, because the lease may have ended. The next successful heartbeat proves that it has not.
  */
 
+import { assert } from '../base/assert.ts';
 import { anySignal, type CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
@@ -155,10 +156,12 @@ export class Lease {
   readonly #renewing: Promise<void>;
   #alarm = new AbortController();
   #nextHeartbeat = Promise.withResolvers<boolean>();
+  /** The lease record that every commit expects. Invariant: it has this process and `token`. */
   #record: Uint8Array;
   #report: HeartbeatReport;
   /** The moment before the latest successful heartbeat was sent. */
   #renewed: Moment;
+  /** Why the lease has ended. Invariant: once it is set, it stays set, and no further commit is sent. */
   #reason: CopysetError | undefined;
 
   /** Use `takeLease`. */
@@ -197,7 +200,11 @@ export class Lease {
 
   /** Changes the lease record. No commit that was sent before can take effect afterwards, however late it arrives. */
   async rewrite(change: Partial<LeaseRecord>, options: CallOptions = {}): Promise<void> {
-    const value = leaseCodec.encode({ ...leaseCodec.decode(this.#record), ...change });
+    const before = leaseCodec.decode(this.#record);
+    const after = { ...before, ...change };
+    const isSameHolder = after.token === this.token && after.process === this.#options.process;
+    assert(isSameHolder && after.number === before.number, 'a holder keeps its token, its process and its number');
+    const value = leaseCodec.encode(after);
     await this.commit({ put: [{ key: this.#options.keys.lease, value }], isEssential: true }, options);
     this.#record = value;
   }

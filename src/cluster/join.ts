@@ -5,6 +5,8 @@
  * 2. It locks the catalog. That excludes a migration, a server of a release without nodes, and other joining nodes.
  * 3. It takes the lease of its name, with a number that no other node has, and unlocks the catalog.
  */
+
+import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -108,6 +110,8 @@ async function takeNodeLease(
     if (known?.isLive === true || isAnotherNode) return undefined;
     await options.whileLocked?.(locked, name);
     const number = known?.lease.number ?? unusedNumber(nodes);
+    const isUnique = nodes.every((node) => node === known || node.lease.number !== number);
+    assert(isUnique, 'no two nodes of a site have the same number');
     const free = known?.entries ?? { lease: undefined, heartbeat: undefined };
     const taking = { free, record: { endpoint, number }, report, through: locked };
     const lease = await takeLease({ ...holder, keys: nodeKeys(name) }, taking, call);

@@ -9,6 +9,7 @@
  * If the node returns, it takes its disks back (maintenance/take-back.ts).
  */
 import type { Absence } from '../admin/site-status.ts';
+import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { counted } from '../base/counted.ts';
 import { CopysetError } from '../base/errors.ts';
@@ -56,6 +57,7 @@ type Watched = { downMs: number; obstacle?: string | undefined; failedCheck?: { 
 export class LostNodes {
   readonly #parts: Parts;
   readonly #lostAfterMs: number;
+  /** The nodes that are down and whose disks still have partitions, each with the time for which it has been down. */
   #watched = new Map<string, Watched>();
   #lastRoundMs: number;
 
@@ -114,13 +116,16 @@ export class LostNodes {
     if (obstacle !== undefined) watched.failedCheck = { atMs: clock.monotonicMs(), obstacle };
   }
 
-  /** Returns the reason if the node must be kept. */
+  /**
+   * Marks the node's disks as lost, unless it has returned. Returns the reason if the site cannot do without the node.
+   */
   async #giveUp(
     node: string,
     { ids, classes }: { readonly ids: readonly VolumeId[]; readonly classes: ReadonlySet<number> },
     call: CallOptions,
   ): Promise<string | undefined> {
     const { storage, membership, log } = this.#parts;
+    assert(node !== membership.name, 'a node never gives up itself');
     if ((await planRemoval(storage, ids, call)).overfull.length > 0)
       return 'the other nodes lack the space for its data';
     const { nodes } = await membership.refresh(call);

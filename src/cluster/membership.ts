@@ -12,6 +12,7 @@
  * docs/decisions/nodes.md explains why this is safe.
  */
 
+import { assert } from '../base/assert.ts';
 import { anySignal, type CallOptions, raceAbort } from '../base/async/abort.ts';
 import { InFlight } from '../base/async/promises.ts';
 import { type Clock, deadline } from '../base/clock.ts';
@@ -53,11 +54,22 @@ export class Membership {
   readonly #settingsListeners: ((options: CallOptions) => Promise<void> | void)[] = [];
   readonly #roundListeners: (() => void)[] = [];
   #state: SiteState = { nodes: [], settings: undefined, barrier: 0 };
+  /**
+   * The owner of each volume, by the heartbeats in `#state`. Invariant: every owner is another node that holds a lease.
+   */
   #owners: ReadonlyMap<VolumeId, NodeState> = new Map();
+  /** The end of the latest round. Invariant: rounds never overlap, because each begins after this promise. */
   #lastRound: Promise<unknown> = Promise.resolve();
+  /** The round that has not begun yet, which new callers of `refresh` share. */
   #nextRound: Promise<SiteState> | undefined;
+  /**
+   * The revision of the settings that this node has applied. Invariant: it rises only after all listeners have applied
+   * them, and never falls.
+   */
   #seen: Revision = 0;
+  /** The latest barrier that this node has recorded in its lease. Invariant: it never falls. */
   #passed: Revision = 0;
+  /** Whether `#pass` is running. Invariant: this node passes only one barrier at a time. */
   #isPassing = false;
   #hasReportedClock = false;
   /** The writes that a barrier waits for. There are none before the node has opened its storage. */
@@ -187,6 +199,7 @@ export class Membership {
     const settings = state.settings?.revision ?? 0;
     if (settings > this.#seen) {
       for (const apply of this.#settingsListeners) await apply(call);
+      assert(settings > this.#seen, 'no other round has applied settings meanwhile');
       this.#seen = settings;
       void this.lease.report({ seen: settings });
     }
@@ -204,7 +217,8 @@ export class Membership {
     else log.info("This node's clock agrees with the site again.");
   }
 
-  async #expel({ name, entries }: NodeState, call: CallOptions): Promise<void> {
+  async #expel({ name, entries, isLive }: NodeState, call: CallOptions): Promise<void> {
+    assert(isLive && name !== this.name, 'a node expels only other nodes that hold a lease');
     const { committed } = await this.lease.commit(expulsion(nodeKeys(name), entries), call);
     if (!committed) return;
     this.#options.log.warn('A node has stopped answering. The site continues without it.', { node: name });
@@ -212,13 +226,17 @@ export class Membership {
     this.refresh().catch(throwIfBug);
   }
 
-  /** A write that is not in the snapshot begins after the barrier was read, so it sees the trash as of the barrier. */
+  /**
+   * Waits for the running writes, and then records the barrier in the lease. A write that is not in the snapshot begins
+   * after the barrier was read, so it sees the trash as of the barrier.
+   */
   async #pass(barrier: Revision): Promise<void> {
     const call = { signal: this.#stop.signal };
     this.#isPassing = true;
     try {
       await this.writes?.snapshot().ended(call);
       await this.lease.rewrite({ passed: barrier }, call);
+      assert(barrier > this.#passed, 'a node passes barriers in order');
       this.#passed = barrier;
     } catch (error) {
       throwIfBug(error); // The next round tries again.

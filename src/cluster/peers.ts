@@ -42,7 +42,10 @@ const maxFailedPings = 1;
 
 export class Peers {
   readonly #options: PeersOptions;
-  /** By process id, because a node that has restarted needs a new connection. */
+  /**
+   * The connections by process id, because a node that has restarted needs a new connection. Invariant: after each
+   * round of the membership, the map has exactly the other nodes that hold a lease.
+   */
   readonly #peers = new Map<string, Peer>();
   readonly #pinging: BackgroundJob;
   #reported = '';

@@ -7,6 +7,10 @@ const graceLeases = 2;
 
 export class SilenceDetector {
   readonly #leaseMs: number;
+  /**
+   * How long each node with a lease has been silent. The time is negative while a node has extra time to reconnect.
+   * Invariant: the time is never more than has really passed since the node's `entries` were first read.
+   */
   #watched = new Map<string, { readonly entries: LeaseEntries; readonly silentMs: number }>();
   /** When the previous read had returned. */
   #readAtMs: number | undefined;

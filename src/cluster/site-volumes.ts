@@ -8,6 +8,8 @@
  *
  * The heartbeats only say where to find a volume. What excludes a second owner is the volume's own lock.
  */
+
+import { assert } from '../base/assert.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { throwIfBug } from '../base/errors.ts';
 import type { VolumeId } from '../base/ids.ts';
@@ -26,9 +28,10 @@ export class SiteVolumes implements Duties {
   readonly node: string;
   readonly engines: EngineVolumes;
   readonly #parts: NodeParts;
-  /** The catalog's entries as they were last read. */
+  /** The catalog's entries as they were last read. Invariant: only one load at a time reads and replaces them. */
   #loaded = new Map<VolumeId, Scanned<VolumeEntry>>();
   #loading: Promise<void> = Promise.resolve();
+  /** The ids of the volumes that this node has last put into its heartbeat, joined with commas. */
   #reported = '';
   #isStopped = false;
   /** Called when a volume has a new owner or none, so that it should be checked. */
@@ -85,7 +88,10 @@ export class SiteVolumes implements Duties {
     return directory.hasOpened(id) || (!wasElsewhere && (wasHere || directory.local.some((known) => known.id === id)));
   }
 
-  /** Nodes of the first release with sites leave all repairs to the coordinator. */
+  /**
+   * Whether this node restores the missing copies on a volume. That is its owner's job, but owners of the first release
+   * with sites leave all repairs to the coordinator.
+   */
   fills(id: VolumeId): boolean {
     const owner = this.#parts.membership.ownerOf(id);
     return owner === undefined || (owner.heartbeat.sharesRepair !== true && this.isCoordinator());
@@ -109,9 +115,13 @@ export class SiteVolumes implements Duties {
     return this.#parts.directory.local.some((known) => nodeOf(known.id) === nodeOf(id));
   }
 
-  /** Announces the volume, and then reads the other heartbeats. Of two nodes that do so, at least one gives way. */
+  /**
+   * Lists the volume in this node's heartbeat, and then reads the other heartbeats. Resolves with true if no other node
+   * lists it. If two nodes do this at the same time, at least one of them sees the other and does not open the volume.
+   */
   async #reserve(id: VolumeId): Promise<boolean> {
     const { membership, directory } = this.#parts;
+    assert(directory.held.includes(id), 'a node announces a volume before it opens it');
     this.#reported = directory.held.join();
     if (!(await membership.lease.report({ volumes: directory.held }))) return false;
     const state = await membership.refresh().catch(throwIfBug);
@@ -129,8 +139,9 @@ export class SiteVolumes implements Duties {
   async #load(call: CallOptions): Promise<void> {
     const { database, storage, directory } = this.#parts;
     const { registry, layouts } = storage;
-    const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
     const before = this.#loaded;
+    const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
+    assert(this.#loaded === before, 'loads of the volume registry never overlap');
     this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
     for (const { record, revision } of entries.toSorted((left, right) => byAge(left.record, right.record))) {
       const old = before.get(record.id);
@@ -152,6 +163,7 @@ export class SiteVolumes implements Duties {
   async #release(id: VolumeId): Promise<void> {
     const { directory, log } = this.#parts;
     const closing = directory.release(id);
+    assert(directory.volume(id) === undefined, 'a node lets go of a volume before it tells the other nodes');
     this.#update();
     await closing.catch((error: unknown) => log.warn('Volume could not be closed.', { volume: id, error }));
   }

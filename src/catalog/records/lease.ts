@@ -9,7 +9,10 @@ import { keyOf, rangeOf } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
 const leaseFields = {
-  /** The fencing token, which increases with every new holder. */
+  /**
+   * The fencing token, which increases with every new holder. Invariant: a holder never changes `token`, `process` or
+   * `number` when it rewrites its record.
+   */
   token: required(1, uintField),
   process: required(2, idField<ProcessId>()),
   /** The address at which the holder serves the S3 API, or the command that it runs. Only operators read it. */
@@ -18,7 +21,7 @@ const leaseFields = {
   isReleased: optional(4, flagField),
   /** Only in the catalog's lock: the catalog to which this one was moved. This one must no longer be used. */
   movedTo: optional(5, textField),
-  /** Only for nodes: a number from 0 to 255 that no other node of the site has. */
+  /** Only for nodes: a number from 0 to 255. Invariant: no other node of the site has the same number. */
   number: optional(6, uintField),
   /** Only for nodes: the revision of the latest barrier that the node has passed. */
   passed: optional(7, uintField),
