@@ -57,6 +57,11 @@ const linkFields = {
    * number is 0 if the link has no position, and during a scan until the replay.
    */
   appliedOfNext: required(3, uintField),
+  /**
+   * The end of that batch, while `appliedOfNext` is above 0. A source that was restored to the position `applied` writes
+   * another batch after it, and only this position reveals that.
+   */
+  endOfNext: optional(6, logPositionField),
   /** The running scan. Invariant: a link that scans has a position. */
   scan: optional(4, recordField(defineRecord('scan', 1, scanFields))),
   /** The running or the last rejoin. */

@@ -90,7 +90,11 @@ export function withoutSite(
   id: string,
   { force }: { readonly force?: boolean | undefined } = {},
 ): GroupRecord {
-  return withSite(group, id, { isRemoved: true, addresses: [], ...(force === true && { isForcedOut: true }) });
+  return withSite(group, id, removal(force === true));
+}
+
+function removal(isForced: boolean): Partial<SiteEntry> {
+  return { isRemoved: true, addresses: [], ...(isForced && { isForcedOut: true }) };
 }
 
 /**
@@ -119,5 +123,7 @@ export function mergeSites(
       removed.add(site.id);
   for (const [at, { id, name }] of forName.entries())
     if (forName.slice(0, at).some((rival) => rival.name === name && !removed.has(rival.id))) removed.add(id);
-  return sites.map((site) => (removed.has(site.id) ? { ...site, isRemoved: true, addresses: [] } : site));
+  const isForcedOut = (id: string) => all.some((site) => site.id === id && site.isForcedOut === true);
+  const asRemoved = (site: SiteEntry) => ({ ...site, ...removal(isForcedOut(site.id)) });
+  return sites.map((site) => (removed.has(site.id) ? asRemoved(site) : site));
 }

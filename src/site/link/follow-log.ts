@@ -55,12 +55,13 @@ async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
 
 /** Yields the changes after the link's position. It ends only if the log was trimmed, or if a replay is complete. */
 async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
-  const seen = run.link.scan?.seen;
-  const until = seen?.sequence ?? Number.POSITIVE_INFINITY;
+  const { scan } = run.link;
+  const until = scan?.seen.sequence ?? Number.POSITIVE_INFINITY;
   let after = present(run.link.applied, 'the position of the link');
   let skipped = run.link.appliedOfNext;
   // The first call does not wait for new changes, so that a link which has recovered soon clears its problem.
   for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
+    const seen = scan?.seen ?? (skipped > 0 ? run.link.endOfNext : undefined);
     const { isTrimmed, batches } = await run.ask(readLog, { after, seen, waitMs }, call);
     outcome.isTrimmed = isTrimmed;
     if (isTrimmed) return;
@@ -84,6 +85,7 @@ async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: 
 function stepsOf({ changes, end }: LogBatch, start: LogPosition): Step[] {
   return changes.map((change, at) => {
     const isLast = at === changes.length - 1;
-    return { change, link: isLast ? { applied: end, appliedOfNext: 0 } : { applied: start, appliedOfNext: at + 1 } };
+    if (isLast) return { change, link: { applied: end, appliedOfNext: 0, endOfNext: undefined } };
+    return { change, link: { applied: start, appliedOfNext: at + 1, endOfNext: end } };
   });
 }

@@ -52,15 +52,15 @@ const deletesPerCommit = 64;
 /** Runs step 1. It replaces any scan that is running. */
 export async function beginScan(run: LinkRun): Promise<void> {
   const { context, bucket, source } = run.parts;
-  const { scan: earlier, applied } = run.link;
+  const { scan: earlier, applied, endOfNext } = run.link;
   const floor = (await readOwnReport(context.kv, bucket, source, run.call))?.record.floor;
-  const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? applied, floor });
+  const head = await run.ask(readHead, { beginsScan: true, seen: earlier?.seen ?? endOfNext ?? applied, floor });
   // A restore shows as a position below the source's floor. The scan is about to replace that position, so this is the
   // last chance to notice one.
   await checkFloor(run.parts, { bucket, site: source, floor: head.floor }, run.call);
   const scan = { phase: 'check', seen: head.seen, leftVersions: 0, leftBytes: 0 } as const;
   await run.transact(() => ({
-    link: { applied: head.seen, appliedOfNext: 0, scan },
+    link: { applied: head.seen, appliedOfNext: 0, endOfNext: undefined, scan },
     bucket: {
       ...withSettings(run, head.bucket),
       sites: { ...run.bucket.sites, isIncomplete: run.merges ? undefined : true },

@@ -16,6 +16,7 @@ export async function findUnsettled(group: Group): Promise<string | undefined> {
     const own = group.rolesIn(site);
     if (own === undefined || !isDeepStrictEqual(rolesCodec.encode(own), rolesCodec.encode(roles)))
       return `site ${site} has other roles than the home`;
+    if (!group.membership.has(site) || own.selfNumber !== world.site(site).number) return `site ${site} was removed`;
     if (own.hold !== undefined || own.isIncomplete === true) return `site ${site} is ${own.hold ?? 'incomplete'}`;
     if (own.writers?.some(({ ticket }) => ticket === own.ticket) === false) return `site ${site} is no writer`;
   }

@@ -15,7 +15,7 @@ test('the home says that a replica has become independent, and takes it back onl
     await sites.home.start();
     await sites.until('the link has stopped', async () => (await sites.link('a')).state === 'stopped');
     expect((await sites.link('a')).problem).toContain('Site b has an independent bucket runs');
-    await expect(sites.replication().replicate(bucket, { sites: ['b', 'c'] })).rejects.toThrow('add --force');
+    await expect(sites.replication().replicate(bucket, { sites: ['b', 'c'] })).rejects.toThrow('with --force');
     expect((await sites.store('b').headBucket(bucket)).replicaOf).toBeUndefined();
     expect(await sites.store('c').listBuckets()).toEqual([]);
     await sites.replication().replicate(bucket, { sites: ['b'] }, { force: true });
