@@ -2,10 +2,8 @@
 import type { Credential } from '../access/credentials.ts';
 import type { CredentialFinder } from '../access/temporary-credentials.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { equalBytes, utf8 } from '../base/bytes.ts';
 import { isCopysetError } from '../base/errors.ts';
-import { sha256 } from '../base/hash.ts';
-import { claimOf, makeToken, type TokenClaim, tokenPrefix } from '../hub-format/tokens.ts';
+import { claimOf, isGenuine, makeToken, type TokenClaim, tokenPrefix } from '../hub-format/tokens.ts';
 import type { HeaderFields } from '../s3/request.ts';
 import { hubError } from './errors.ts';
 import type { ScopedToken } from './route.ts';
@@ -37,7 +35,7 @@ export async function authenticate(
   if (token === undefined) return undefined;
   const claim = claimOf(token);
   const credential = claim && (await finder.find(claim, options).catch(refuseSession));
-  if (!claim || !credential || !isSame(token, makeToken(claim, credential.secretAccessKey, bucket))) {
+  if (!claim || !credential || !isGenuine(token, credential.secretAccessKey, bucket)) {
     const problem = `The token is not valid for bucket ${bucket}, or its access key was disabled or removed`;
     throw hubError('InvalidToken', `${problem}. ${tokenAdvice}`);
   }
@@ -70,9 +68,4 @@ type Scope = { readonly bucket: string; readonly scope: string; readonly expires
 export function scopedToken({ claim, credential }: TokenHolder, { bucket, scope, ...wanted }: Scope): ScopedToken {
   const expiresAtMs = Math.floor(Math.min(wanted.expiresAtMs, claim.expiresAtMs ?? Number.POSITIVE_INFINITY));
   return { token: makeToken({ ...claim, scope, expiresAtMs }, credential.secretAccessKey, bucket), expiresAtMs };
-}
-
-/** Compares hashes, so that the time reveals nothing about the right token. */
-function isSame(left: string, right: string): boolean {
-  return equalBytes(sha256(utf8(left)), sha256(utf8(right)));
 }

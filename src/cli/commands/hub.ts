@@ -6,6 +6,7 @@ import { shellWord } from '../../base/shell-word.ts';
 import { type Call, type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import { presenceOf, printName } from '../../hub-format/browse.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
+import { maxPortableLength } from '../../hub-format/tokens.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
 import { revisionForm } from '../hub/hub-location.ts';
@@ -22,6 +23,8 @@ const token = defineCommand({
     const { expiresMs } = call.options;
     const expiresAtMs = expiresMs === undefined ? undefined : Math.floor(systemClock.wallMs() + expiresMs);
     const { endpoint, token } = await hubAccessOf(call, context, parseBucket(call.args[0] ?? ''), expiresAtMs);
+    if (token.length > maxPortableLength)
+      context.output.note('warning: this token is too long for llama.cpp; a permanent access key gives a shorter one');
     const text = call.options.export ? `export HF_ENDPOINT=${shellWord(endpoint)} HF_TOKEN=${token}` : token;
     printForShell(text, { endpoint, token }, call, context);
     return exitCodes.ok;
