@@ -9,15 +9,16 @@ import {
   parseCommit,
   parseRepository,
   type RepositoryDocument,
+  resolveRevision,
 } from './documents.ts';
 import {
   commitKey,
+  commitsPrefix,
   isRepositoryId,
   noOwner,
   type RepositoryName,
   type RepositoryPlace,
   repositoryKey,
-  repositoryPrefix,
   repositoryTypes,
   revisionPrefix,
 } from './layout.ts';
@@ -95,19 +96,30 @@ export async function readCommit(reader: BucketReader, place: RepositoryPlace, i
   return text === undefined ? undefined : parseCommit(text, key);
 }
 
-/** Returns the ids of all stored commits, newest first. The commits of a mirror have no parents that lead to them. */
-export async function listCommits(reader: BucketReader, repository: StoredRepository): Promise<string[]> {
-  const pages = await Array.fromAsync(reader.list(`${repositoryPrefix(repository)}.hub/commits/`, false));
+/**
+ * Returns the ids of the stored commits that begin with `digits`, newest first. The commits of a mirror have no parents
+ * that lead to them.
+ */
+export async function listCommits(reader: BucketReader, repository: StoredRepository, digits = ''): Promise<string[]> {
+  const pages = await Array.fromAsync(reader.list(commitsPrefix(repository) + digits, false));
   return newestFirst(pages.flatMap(({ objects }) => objects))
     .map(({ key }) => key.slice(key.lastIndexOf('/') + 1, -'.json'.length))
     .filter((id) => commitOfRevision(repository.document, id) === id);
 }
 
 /** Returns the id of the commit to show by default. A mirror has no `main` if clients have asked only for commits. */
-export async function defaultCommit(reader: BucketReader, repository: StoredRepository): Promise<string | undefined> {
+async function defaultCommit(reader: BucketReader, repository: StoredRepository): Promise<string | undefined> {
   const { branches, tags } = repository.document;
   const ref = branches.find(({ name }) => name === 'main') ?? branches[0] ?? tags[0];
   return ref?.commit ?? (await listCommits(reader, repository))[0];
+}
+
+/** Reads the commit that a branch, a tag or the beginning of an id names, or else the default commit. */
+export async function readRevision(reader: BucketReader, repository: StoredRepository, revision?: string) {
+  const id = revision
+    ? await resolveRevision(repository.document, revision, (digits) => listCommits(reader, repository, digits))
+    : await defaultCommit(reader, repository);
+  return id === undefined ? undefined : await readCommit(reader, repository, id);
 }
 
 export function totalBytes(files: readonly HubFile[]): number {

@@ -5,7 +5,7 @@
 import * as v from 'valibot';
 import { CopysetError } from '../base/errors.ts';
 import { type JsonLimits, parseJsonWithin } from '../base/json.ts';
-import { isCommitId, isFilePath, isRepositoryId } from './layout.ts';
+import { isCommitId, isFilePath, isRepositoryId, isShortCommitId } from './layout.ts';
 
 /** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
 export const maxFiles = 100_000;
@@ -90,6 +90,22 @@ export function commitOfRevision(document: RepositoryDocument, revision: string)
   const find = (refs: RepositoryDocument['tags'], folder: string) =>
     refs.find(({ name }) => name === revision || `refs/${folder}/${name}` === revision)?.commit;
   return find(branches, 'heads') ?? find(tags, 'tags');
+}
+
+/**
+ * Works like `commitOfRevision`, and also accepts the beginning of a commit id. `idsWith` returns the ids of the stored
+ * commits that begin with some digits. A commit wins over a ref of the same name, so that nobody can redirect a job
+ * that has pinned it. Rejects with `request.invalid` if several commits match.
+ */
+export async function resolveRevision(
+  document: RepositoryDocument,
+  revision: string,
+  idsWith: (digits: string) => Promise<readonly string[]>,
+): Promise<string | undefined> {
+  const stored = isShortCommitId(revision) ? await idsWith(revision) : [];
+  const ids = stored.filter((id) => commitOfRevision(document, id) === id);
+  if (ids.length > 1) throw new CopysetError('request.invalid', `Several commits begin with ${revision}; use more digits`);
+  return ids[0] ?? commitOfRevision(document, revision);
 }
 
 /** Throws `format.damaged` with the `key` in its message if the text is not such a document. */

@@ -31,6 +31,11 @@ export function isCommitId(revision: string): boolean {
   return /^[0-9a-f]{40}$/.test(revision);
 }
 
+/** Whether the revision may be the beginning of a commit id. Git and transformers abbreviate ids to seven digits. */
+export function isShortCommitId(revision: string): boolean {
+  return /^[0-9a-f]{7,39}$/.test(revision);
+}
+
 /** Clients join these paths to a local folder, so a path must not be able to leave that folder. */
 export function isFilePath(path: string): boolean {
   if (!path.isWellFormed() || /[\p{Cc}\\]/u.test(path)) return false;

@@ -43,10 +43,10 @@ export async function* uploadsBelow({ store, name, options }: HubBucket, prefix:
   } while (after !== undefined);
 }
 
-/** Yields the ids of all commits that have a document, in no useful order. */
-export async function* commitIds(bucket: HubBucket, place: RepositoryPlace): AsyncGenerator<string> {
+/** Yields the ids that begin with `digits`, of all commits that have a document, in no useful order. */
+export async function* commitIds(bucket: HubBucket, place: RepositoryPlace, digits = ''): AsyncGenerator<string> {
   const prefix = commitsPrefix(place);
-  for await (const { key } of objectsBelow(bucket, prefix)) {
+  for await (const { key } of objectsBelow(bucket, prefix + digits)) {
     const id = key.slice(prefix.length, -'.json'.length);
     if (isCommitId(id)) yield id;
   }

@@ -1,11 +1,12 @@
 /** Finds the repository and the revision that a request names, and checks that its sender may read them. */
 import type { CopysetError } from '../base/errors.ts';
 import { memoize } from '../base/memoize.ts';
-import { type Commit, commitOfRevision, type HubFile } from '../hub-format/documents.ts';
+import { type Commit, type HubFile, resolveRevision } from '../hub-format/documents.ts';
 import { isRepositoryId, type RepositoryName, type RepositoryType, repositoryKey } from '../hub-format/layout.ts';
 import { tokenAdvice } from './authenticate.ts';
 import { hubError } from './errors.ts';
-import type { Repository } from './hub-bucket.ts';
+import type { HubBucket, Repository } from './hub-bucket.ts';
+import { commitIds } from './listings.ts';
 import type { HubCall } from './route.ts';
 
 export type Revision = { readonly repository: Repository; readonly commit: Commit };
@@ -63,10 +64,16 @@ export async function mayRead(call: HubCall, repository: Repository): Promise<bo
 export async function findRevision(call: HubCall): Promise<Revision> {
   const { revision = 'main' } = call.params;
   const repository = await findRepository(call);
-  const id = commitOfRevision(repository.document, revision);
-  const commit = id === undefined ? undefined : await call.bucket.readCommit(repository, id);
+  const commit = await readRevision(call.bucket, repository, revision);
   if (commit === undefined) throw hubError('RevisionNotFound', `${repository.id} has no revision ${revision}`);
   return { repository, commit };
+}
+
+/** Reads the commit that a branch, a tag, or a whole or short commit id names. */
+export async function readRevision(bucket: HubBucket, repository: Repository, revision: string) {
+  const idsWith = (digits: string) => Array.fromAsync(commitIds(bucket, repository, digits));
+  const id = await resolveRevision(repository.document, revision, idsWith);
+  return id === undefined ? undefined : await bucket.readCommit(repository, id);
 }
 
 const filesByPath = memoize((commit: Commit) => new Map(commit.files.map((file) => [file.path, file])));

@@ -58,6 +58,7 @@ test('hub ls and hub path describe what the bucket holds and the key may read', 
     out: `s3://bucket/private/models/team/model/${id}/\n`,
     err: '',
   });
+  expect((await path(`team/model@${id.slice(0, 8)}`)).out).toContain(id);
   expect(await path('team/model@v9')).toMatchObject({
     code: 2,
     out: '',

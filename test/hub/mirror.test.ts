@@ -220,6 +220,15 @@ test('other names of a repository share its files, and a local repository wins',
   expect(relay.requests.filter(({ path }) => path.includes('local'))).toEqual([]);
 });
 
+test('a short commit id is resolved by the upstream once, and is not stored as a branch', async () => {
+  const path = `acme/pinned/resolve/${(await upstream.add('acme/pinned', { a: '1' })).slice(0, 7)}/a`;
+  expect(await reader.text(path)).toBe('1');
+  relay.failure = 'reset';
+  expect(await reader.text(path)).toBe('1');
+  const { Body } = await s3.getObject({ Bucket, Key: 'models/acme/pinned/.hub/repository.json' });
+  expect(JSON.parse((await Body?.transformToString()) ?? '')).toMatchObject({ branches: [] });
+});
+
 test('a private repository is fetched for and served to only those who may read it', async () => {
   const commit = await upstream.add('acme/secret', { a: '1' }, true);
   const tryAnonymously = () => Promise.all(['main', 'v9'].map((at) => anonymous.text(`acme/secret/resolve/${at}/a`)));

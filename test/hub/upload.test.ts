@@ -209,3 +209,23 @@ test('a large file that is stored long after its last byte, as with a standby, k
   confirmed.resolve();
   expect(await response.text()).toMatch(/^ +\{\}$/);
 });
+
+test('a commit is known by its first seven digits, which no tag can take over', async () => {
+  await using hub = await startWithModel();
+  const first = (await hub.commit([lines.file('a', '1')])).body.commitOid;
+  const second = (await hub.commit([lines.file('a', '2')])).body.commitOid;
+  const short = first.slice(0, 7);
+  expect(await hub.read(short)).toEqual({ commit: first, files: { a: '1' } });
+  expect(await (await hub.fetch(`/team/model/resolve/${first.slice(0, 8)}/a`)).text()).toBe('1');
+  expect(await hub.read(first.slice(0, 6))).toBeUndefined();
+  await hub.send('POST', 'branch/old', { startingPoint: short });
+  expect((await hub.read('old'))?.commit).toBe(first);
+
+  expect((await hub.send('POST', 'tag/main', { tag: short })).body.error).toContain('beginning of a commit id');
+  await hub.changeDocument({ tags: [short, '20240101'].map((name) => ({ name, commit: second })) });
+  expect([(await hub.read(short))?.commit, (await hub.read('20240101'))?.commit]).toEqual([first, second]);
+
+  const [from, to] = [commitKey(model, first), commitKey(model, short.padEnd(40, '0'))];
+  await hub.store.copy({ bucket: 'bucket', key: from }, { bucket: 'bucket', key: to });
+  expect((await hub.send('GET', `revision/${short}`)).body.error).toContain('use more digits');
+});

@@ -2,12 +2,12 @@
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import {
   type BucketReader,
-  defaultCommit,
   findPlaces,
   listCommits,
   presenceOf,
   readCommit,
   readRepository,
+  readRevision,
   repositoryRoots,
   type StoredRepository,
 } from '../../../src/hub-format/browse.ts';
@@ -81,8 +81,7 @@ async function requireListing(bucket: string, prefixes: readonly string[]): Prom
 export function useSummary(bucket: string, place: RepositoryPlace) {
   return useHub(bucket, ['summary', repositoryPrefix(place)], async (reader) => {
     const repository = await readRepository(reader, place);
-    const id = repository && (await defaultCommit(reader, repository));
-    return { repository, commit: id === undefined ? undefined : await readCommit(reader, place, id) };
+    return { repository, commit: repository && (await readRevision(reader, repository)) };
   });
 }
 

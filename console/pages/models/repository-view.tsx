@@ -6,15 +6,13 @@ import { counted } from '../../../src/base/counted.ts';
 import { printBytes, printLine } from '../../../src/command/print.ts';
 import {
   type BucketReader,
-  defaultCommit,
   findRepository,
   parseName,
   printName,
-  readCommit,
+  readRevision,
   refsTo,
   totalBytes,
 } from '../../../src/hub-format/browse.ts';
-import { commitOfRevision } from '../../../src/hub-format/documents.ts';
 import { repositoryPrefix, revisionPrefix } from '../../../src/hub-format/layout.ts';
 import { useBucket } from '../../api/buckets.ts';
 import { useSession } from '../../api/session.ts';
@@ -39,8 +37,7 @@ async function load(reader: BucketReader, { name, revision }: Props) {
   const parsed = parseName(name);
   const repository = parsed && (await findRepository(reader, parsed));
   if (repository === undefined) return {};
-  const id = revision ? commitOfRevision(repository.document, revision) : await defaultCommit(reader, repository);
-  return { repository, commit: id === undefined ? undefined : await readCommit(reader, repository, id) };
+  return { repository, commit: await readRevision(reader, repository, revision) };
 }
 
 export function RepositoryView(props: Props) {

@@ -5,12 +5,11 @@ import { isCopysetError } from '../../base/errors.ts';
 import { type Column, type Output, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import {
   type BucketReader,
-  defaultCommit,
   findPlaces,
   presenceOf,
   printName,
-  readCommit,
   readRepository,
+  readRevision,
   repositoryRoots,
   type StoredRepository,
   totalBytes,
@@ -61,8 +60,7 @@ export async function listRepositories(reader: BucketReader, owner: string, outp
   const rowsOf = async (place: RepositoryPlace) => {
     const repository = await readRepository(reader, place);
     if (repository === undefined || repository.document.aliasOf !== undefined) return [];
-    const id = await defaultCommit(reader, repository);
-    return [(await summarize(reader, repository, id ? await readCommit(reader, place, id) : undefined)).summary];
+    return [(await summarize(reader, repository, await readRevision(reader, repository))).summary];
   };
   // One damaged document must not hide the other repositories.
   const unlessDamaged = (error: unknown) => {

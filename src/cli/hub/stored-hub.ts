@@ -1,7 +1,7 @@
 /** Reads the repositories of a bucket through the S3 API. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type BucketReader, defaultCommit, findRepository, printName, readCommit } from '../../hub-format/browse.ts';
-import { type Commit, commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
+import { type BucketReader, findRepository, printName, readRevision } from '../../hub-format/browse.ts';
+import { maxDocumentBytes } from '../../hub-format/documents.ts';
 import type { RepositoryName } from '../../hub-format/layout.ts';
 import type { S3Client } from '../../s3-client/client.ts';
 import { unlessDenied } from '../../transfer/denied.ts';
@@ -37,8 +37,7 @@ export async function requireRepository(reader: BucketReader, name: RepositoryNa
 export async function requireRevision(reader: BucketReader, text: string) {
   const { revision, ...name } = parseRevisionName(text);
   const repository = await requireRepository(reader, name);
-  const id = revision ? commitOfRevision(repository.document, revision) : await defaultCommit(reader, repository);
-  const commit: Commit | undefined = id === undefined ? undefined : await readCommit(reader, repository, id);
+  const commit = await readRevision(reader, repository, revision);
   return {
     repository,
     commit: commit ?? missing(`the bucket has no revision ${revision ?? 'main'} of ${repository.id}`),

@@ -2,6 +2,7 @@
 import { commitOfRevision } from '../../hub-format/documents.ts';
 import { isCommitId, type RepositoryPlace, repositoryKey } from '../../hub-format/layout.ts';
 import { hubError } from '../errors.ts';
+import { readRevision } from '../lookup.ts';
 import { changeRepository, refuseMirror, type Writer } from './repository.ts';
 
 export type Ref = { readonly kind: 'branch' | 'tag'; readonly name: string };
@@ -31,9 +32,10 @@ export async function createRef(writer: Writer, place: RepositoryPlace, { kind, 
     if (commitOfRevision(document, name) !== undefined)
       throw hubError('BadRequest', `A branch and a tag cannot both be named ${name}. Choose another name`);
     if (refs.length >= maxRefs) throw hubError('TooLarge', `${id} has ${maxRefs} ${lists[kind]}. Delete some first`);
-    const commit = commitOfRevision(document, revision);
-    if (commit === undefined || (await writer.bucket.readCommit(place, commit)) === undefined)
-      throw hubError('RevisionNotFound', `${id} has no revision ${revision}`);
+    if ((await readRevision(writer.bucket, repository, name)) !== undefined)
+      throw hubError('BadRequest', `${name} is the beginning of a commit id. Choose another name`);
+    const commit = (await readRevision(writer.bucket, repository, revision))?.id;
+    if (commit === undefined) throw hubError('RevisionNotFound', `${id} has no revision ${revision}`);
     return { [lists[kind]]: [...refs, { name, commit }] };
   });
 }

@@ -3,12 +3,11 @@
  * finds it in the bucket like any other. A sender causes only fetches of what it may read. at-replica.ts serves the
  * other sites.
  */
-import { commitOfRevision } from '../../hub-format/documents.ts';
-import { isCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
+import { isCommitId, isShortCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
-import { followAlias, mayRead, nameOf, readEither, unreadable } from '../lookup.ts';
+import { followAlias, mayRead, nameOf, readEither, readRevision, unreadable } from '../lookup.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
@@ -28,12 +27,13 @@ export class MirroredReads {
   async serve(call: HubCall, route: Route, askHome: AskHome): Promise<Reply> {
     const name = route.isWrite || call.bucket.name !== this.#settings.bucket ? undefined : repositoryOf(call);
     if (name === undefined) return await route.handle(call);
-    const { revision = 'main' } = call.params;
     const repository = await followAlias(call, await readEither(call, name, call));
     const { type, id } = repository ?? name;
+    if (!(await this.#mayFetch(call, { type, id }, repository))) return await route.handle(call);
+    const { revision: asked = 'main' } = call.params;
+    const commit = repository && (await readRevision(call.bucket, repository, asked))?.id;
+    const revision = isShortCommitId(asked) && commit?.startsWith(asked) ? commit : asked;
     const wanted = { name: { type, id }, revision };
-    if (!(await this.#mayFetch(call, wanted.name, repository))) return await route.handle(call);
-    const commit = repository && (await storedCommit(call, repository, revision));
     if (call.sites.replicaOf !== undefined)
       return await this.#atReplica.serve(call, route, { ...wanted, commit, askHome });
     // A commit never changes. The upstream is still asked, because the repository may have become gated.
@@ -86,9 +86,4 @@ export class MirroredReads {
 function repositoryOf(call: HubCall): RepositoryName | undefined {
   if (call.path.startsWith('/xet/read/')) return xetRepository(call);
   return call.params.id === undefined ? undefined : nameOf(call);
-}
-
-async function storedCommit({ bucket }: HubCall, repository: Repository, revision: string) {
-  const id = commitOfRevision(repository.document, revision);
-  return id === undefined ? undefined : (await bucket.readCommit(repository, id))?.id;
 }

@@ -2,7 +2,7 @@
 import { CopysetError } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import type { RepositoryDocument } from '../../hub-format/documents.ts';
-import { isCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
+import { isCommitId, isShortCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
@@ -70,7 +70,8 @@ function withRef(document: RepositoryDocument, revision: string, commit: string)
   const list = revision.startsWith('refs/tags/') ? 'tags' : 'branches';
   const name = revision.replace(/^refs\/(?:heads|tags)\//, '');
   const refs = document[list];
-  if (isCommitId(revision) || refs.some((ref) => ref.name === name && ref.commit === commit)) return document;
+  const isId = isCommitId(revision) || (isShortCommitId(revision) && commit.startsWith(revision));
+  if (isId || refs.some((ref) => ref.name === name && ref.commit === commit)) return document;
   const others = refs.filter((ref) => ref.name !== name);
   if (others.length >= maxRefs) others.splice(others[0]?.name === 'main' ? 1 : 0, 1);
   return { ...document, [list]: [...others, { name, commit }] };
