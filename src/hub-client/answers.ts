@@ -1,6 +1,7 @@
 /** Reads the JSON answers of a hub. Their paths become keys and file names, so nothing in them is trusted. */
 import * as v from 'valibot';
 import { MiB } from '../base/units.ts';
+import { printDetails } from '../hub-format/details.ts';
 import type { HubFile } from '../hub-format/documents.ts';
 import { isCommitId, isFilePath, isRepositoryId } from '../hub-format/layout.ts';
 import { refusal, unreachable } from './failure.ts';
@@ -15,12 +16,14 @@ export type RevisionInfo = {
   readonly isPrivate: boolean;
   readonly isGated: boolean;
   readonly modifiedAtMs: number | undefined;
+  /** The task, the tags and similar fields, as hub-format/details.ts prints them. */
+  readonly details: string;
 };
 
 const gitId = v.pipe(v.string(), v.check(isCommitId));
 const size = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 
-const revisionSchema = v.object({
+const revisionSchema = v.looseObject({
   id: v.pipe(v.string(), v.check(isRepositoryId)),
   sha: gitId,
   private: v.nullish(v.boolean()),
@@ -56,7 +59,8 @@ export async function readText(body: AsyncIterable<Uint8Array>, what: string): P
 export function parseRevision(text: string, what: string): RevisionInfo {
   const { id, sha, gated, lastModified, ...rest } = parse(revisionSchema, text, what);
   const modifiedAtMs = Date.parse(lastModified ?? '') || undefined;
-  return { id, commit: sha, isPrivate: rest.private === true, isGated: Boolean(gated), modifiedAtMs };
+  const access = { isPrivate: rest.private === true, isGated: Boolean(gated) };
+  return { id, commit: sha, ...access, modifiedAtMs, details: printDetails(rest) };
 }
 
 /** Returns the files on one page of a tree. */

@@ -5,6 +5,7 @@
 import * as v from 'valibot';
 import { CopysetError } from '../base/errors.ts';
 import { type JsonLimits, parseJsonWithin } from '../base/json.ts';
+import { maxDetailsLength } from './details.ts';
 import { isCommitId, isFilePath, isRepositoryId, isShortCommitId } from './layout.ts';
 
 /** Each commit has its own copy of the record of every file, so this limit also bounds the work of one commit. */
@@ -42,6 +43,8 @@ const commitSchema = v.looseObject({
   createdAt: time,
   /** A digest of the request that made the commit. It identifies a repetition of that request. */
   request: v.optional(v.string()),
+  /** What the upstream of a mirror says about the revision. See details.ts. */
+  details: v.optional(text(maxDetailsLength)),
   /** Sorted by path. */
   files: v.pipe(v.array(fileSchema), v.maxLength(maxFiles)),
 });
@@ -104,7 +107,8 @@ export async function resolveRevision(
 ): Promise<string | undefined> {
   const stored = isShortCommitId(revision) ? await idsWith(revision) : [];
   const ids = stored.filter((id) => commitOfRevision(document, id) === id);
-  if (ids.length > 1) throw new CopysetError('request.invalid', `Several commits begin with ${revision}; use more digits`);
+  if (ids.length > 1)
+    throw new CopysetError('request.invalid', `Several commits begin with ${revision}; use more digits`);
   return ids[0] ?? commitOfRevision(document, revision);
 }
 

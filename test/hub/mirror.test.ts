@@ -229,6 +229,24 @@ test('a short commit id is resolved by the upstream once, and is not stored as a
   expect(JSON.parse((await Body?.transformToString()) ?? '')).toMatchObject({ branches: [] });
 });
 
+test("the upstream's details are passed on and kept, also for a commit of an earlier version", async () => {
+  const Key = `models/acme/detailed/.hub/commits/${await upstream.add('acme/detailed', { a: '1' })}.json`;
+  const details = {
+    pipeline_tag: 'fill-mask',
+    library_name: 'transformers',
+    tags: ['en'],
+    cardData: { license: 'mit' },
+  };
+  relay.description = { ...details, likes: 7, widgetData: ['x'.repeat(200_000)] };
+  const describe = async () => JSON.parse(await reader.text('api/models/acme/detailed')) as object;
+  expect(await describe()).toMatchObject({ ...details, likes: 0 });
+  const stored = JSON.parse((await (await s3.getObject({ Bucket, Key })).Body?.transformToString()) ?? '') as object;
+  await s3.putObject({ Bucket, Key, Body: JSON.stringify({ ...stored, details: undefined }) });
+  await expect.poll(describe, patiently).toMatchObject(details);
+  relay.failure = 'reset';
+  expect(await describe()).toMatchObject(details);
+});
+
 test('a private repository is fetched for and served to only those who may read it', async () => {
   const commit = await upstream.add('acme/secret', { a: '1' }, true);
   const tryAnonymously = () => Promise.all(['main', 'v9'].map((at) => anonymous.text(`acme/secret/resolve/${at}/a`)));

@@ -4,6 +4,7 @@ import { CopysetError } from '../../src/base/errors.ts';
 import { MiB } from '../../src/base/units.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';
 import { incomingKey, storeIncoming } from '../../src/hub/incoming.ts';
+import { commitKey } from '../../src/hub-format/layout.ts';
 import { startTestS3Api } from '../support/s3-api.ts';
 import { allow, model } from './read-requests.ts';
 import { bucketOf, leftoversIn } from './stored-state.ts';

@@ -1,5 +1,5 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import type { RepositoryDocument } from '../../hub-format/documents.ts';
 import { isCommitId, isShortCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
@@ -25,7 +25,7 @@ export async function storeRevision(context: MirrorContext, bucket: HubBucket, r
   const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
   const empty = emptyDocument(context, info);
   if (stored === undefined || isMirror(stored)) {
-    if ((await bucket.readCommit(place, info.commit)) === undefined) await storeCommit(context, bucket, place, info);
+    await storeCommit(context, bucket, place, info);
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
     await changeMirror(bucket, place, (document) => withRef(own(document), revision, info.commit));
   }
@@ -43,13 +43,18 @@ function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate 
   return { format: 1, createdAt, upstream: upstream.metadata.endpoint, ...gate, branches: [], tags: [] };
 }
 
+/** A stored commit only gets new details. It has none if an earlier version has stored it. */
 async function storeCommit(context: MirrorContext, bucket: HubBucket, place: RepositoryPlace, info: RevisionInfo) {
+  const { details } = info;
+  const stored = await bucket.readCommit(place, info.commit);
+  if (stored?.details === details) return;
+  if (stored !== undefined) return await bucket.writeCommit(place, { ...stored, details }).catch(throwIfBug);
   const { metadata } = context.upstream;
   const files = await metadata.listFiles(place, info.commit, { signal: bucket.options.signal });
   const nowMs = context.clock.wallMs();
   const createdAt = new Date(Math.max(0, Math.min(nowMs, info.modifiedAtMs ?? nowMs))).toISOString();
   const title = `Mirrored from ${metadata.endpoint}`;
-  await bucket.writeCommit(place, { format: 1, id: info.commit, title, createdAt, files });
+  await bucket.writeCommit(place, { format: 1, id: info.commit, title, createdAt, details, files });
 }
 
 type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;

@@ -137,7 +137,7 @@ async function commitFiles(call: HubCall): Promise<Reply> {
   return await slowJsonReply(call, work.then(describe), received.promise);
 }
 
-/** Clients ask this before they upload a README.md. Copyset does not interpret that file, so it accepts every one. */
+/** Clients ask this before they upload a README.md. Copyset accepts every card, and ignores an invalid one. */
 async function validateCard({ source, limits }: HubCall): Promise<Reply> {
   // No permission is needed, so nothing is kept. A client that is still sending would not read the reply.
   let bytes = 0;

@@ -2,6 +2,7 @@
 import * as v from 'valibot';
 import { type Commit, type HubFile, lfsPointer } from '../../hub-format/documents.ts';
 import type { Reply } from '../../s3/operation.ts';
+import { readDetails } from '../cards/read-details.ts';
 import { hasFolder } from '../changes/tree.ts';
 import { hubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
@@ -29,7 +30,14 @@ async function describeRevision(call: HubCall): Promise<Reply> {
   const fields = [...query.getAll('expand'), ...query.getAll('expand[]')];
   const describe = isTrue(query.get('blobs')) ? blobEntry : ({ path }: HubFile) => ({ rfilename: path });
   const siblings = fields.length === 0 || fields.includes('siblings') ? commit.files.map(describe) : undefined;
-  const entry = { ...repositoryEntry(repository), sha: commit.id, lastModified: commit.createdAt, siblings };
+  const details = await readDetails(call, { repository, commit });
+  const entry = {
+    ...repositoryEntry(repository),
+    ...details,
+    sha: commit.id,
+    lastModified: commit.createdAt,
+    siblings,
+  };
   return jsonReply(entry, { 'x-repo-commit': commit.id });
 }
 

@@ -1,0 +1,85 @@
+/**
+ * Derives the details of a revision from its files, as huggingface.co does: from the YAML at the top of README.md, which
+ * is called the card, and from the config.json of transformers. Anyone who may commit chooses these texts, so a text
+ * that is invalid or too costly only has fewer details.
+ */
+import * as v from 'valibot';
+import { parseDocument, visit } from 'yaml';
+import { parseJsonWithin } from '../../base/json.ts';
+import type { Details } from '../../hub-format/details.ts';
+
+/** The parser holds the thread, so it gets at most this many characters. */
+const maxYamlLength = 2 ** 13;
+const configLimits = { maxDepth: 32, maxValues: 100_000 };
+
+/** The task that the name of a model's class implies. */
+const tasks: readonly (readonly [RegExp, string])[] = [
+  [/(?:ForCausalLM|LMHeadModel)$/, 'text-generation'],
+  [/ForMaskedLM$/, 'fill-mask'],
+  [/ForSequenceClassification$/, 'text-classification'],
+  [/ForTokenClassification$/, 'token-classification'],
+  [/ForImageClassification$/, 'image-classification'],
+  [/ForObjectDetection$/, 'object-detection'],
+  [/ForAudioClassification$/, 'audio-classification'],
+  [/ForCTC$|^WhisperForConditionalGeneration$/, 'automatic-speech-recognition'],
+];
+
+/** Each value of these fields of a card becomes a tag, with this prefix. */
+const tagPrefixes = {
+  ...{ tags: '', language: '', license: 'license:', base_model: 'base_model:', datasets: 'dataset:' },
+  ...{ task_categories: 'task_categories:', size_categories: 'size_categories:' },
+};
+
+const configSchema = v.object({ model_type: v.string(), architectures: v.nullish(v.array(v.string()), []) });
+
+/** The texts are the beginnings of the two files. A file that does not exist is empty. */
+export function detailsOfFiles(readme: string, configJson: string): Details {
+  const [card, config] = [parseCard(readme), parseConfig(configJson)];
+  const [architecture = ''] = config?.architectures ?? [];
+  const task = textsOf(card?.pipeline_tag)[0] ?? tasks.find(([pattern]) => pattern.test(architecture))?.[1];
+  const library = textsOf(card?.library_name)[0] ?? (config && 'transformers');
+  const ofCard = Object.entries(tagPrefixes).flatMap(([field, prefix]) =>
+    textsOf(card?.[field]).map((text) => prefix + text),
+  );
+  const tags = [...new Set(textsOf([library, config?.model_type, task, ...ofCard]))];
+  return { pipeline_tag: task, library_name: library, tags, cardData: card, config };
+}
+
+/** Most fields of a card may be one text or a list of texts. */
+function textsOf(value: unknown): string[] {
+  return [value].flat().filter((each): each is string => typeof each === 'string' && each !== '');
+}
+
+function parseCard(readme: string): Details | undefined {
+  const yaml = /^\s*---\r?\n(.*?\n)---[ \t]*\r?(?:\n|$)/s.exec(readme)?.[1];
+  if (yaml === undefined) return undefined;
+  try {
+    const document = parseDocument(shortened(yaml), { uniqueKeys: false, stringKeys: true, prettyErrors: false });
+    if (document.errors.length > 0) return undefined;
+    // Each line of aliases can double the size of the result.
+    visit(document, { Alias: () => visit.REMOVE });
+    const card: unknown = document.toJS();
+    if (typeof card !== 'object' || card === null || Array.isArray(card)) return undefined;
+    // The Python client fails if `tags` is neither a text nor a list.
+    return 'tags' in card ? { ...card, tags: textsOf(card.tags) } : { ...card };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Leaves out the longest fields until the rest fits. The results of benchmarks are often very long. */
+function shortened(yaml: string): string {
+  if (yaml.length <= maxYamlLength) return yaml;
+  let kept = '';
+  for (const field of yaml.split(/^(?=\w)/m, 1000).sort((left, right) => left.length - right.length))
+    if (kept.length + field.length <= maxYamlLength) kept += field;
+  return kept;
+}
+
+function parseConfig(json: string): v.InferOutput<typeof configSchema> | undefined {
+  try {
+    return v.parse(configSchema, parseJsonWithin(json, configLimits), { abortEarly: true });
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,50 @@
+/** Finds the details of a revision. A card is read when a client asks, so the commits of earlier versions have them too. */
+import { throwIfBug } from '../../base/errors.ts';
+import { dropOldest } from '../../base/recent-ids.ts';
+import { MiB } from '../../base/units.ts';
+import { type Details, parseDetails, printDetails } from '../../hub-format/details.ts';
+import { hashOf } from '../../hub-format/documents.ts';
+import { revisionPrefix } from '../../hub-format/layout.ts';
+import { readBytes } from '../hub-bucket.ts';
+import { fileAt, type Revision } from '../lookup.ts';
+import type { HubCall } from '../route.ts';
+import { openFile } from '../routes/download.ts';
+
+const maxReadBytes = MiB / 2;
+const maxCached = 128;
+
+/** The printed details, by the keys and hashes of the files from which they come. */
+const cache = new Map<string, string>();
+
+/** Uses only the files that the sender may read, and never makes a mirror fetch one. */
+export async function readDetails(call: HubCall, revision: Revision): Promise<Details> {
+  const { repository, commit } = revision;
+  if (commit.details !== undefined) return parseDetails(commit.details);
+  const paths = repository.type === 'models' ? ['README.md', 'config.json'] : ['README.md'];
+  const files = await Promise.all(paths.map((path) => findReadable(call, revision, path)));
+  if (files.every((each) => each === undefined)) return {};
+  const name = JSON.stringify([call.bucket.name, ...files.map((each) => each && [each.key, hashOf(each.file)])]);
+  const cached = cache.get(name);
+  if (cached !== undefined) return parseDetails(cached);
+  // A file that cannot be read must not keep clients from the other files of the revision.
+  const texts = await Promise.all(files.map((each) => (each ? readBeginning(call, each).catch(throwIfBug) : '')));
+  const { detailsOfFiles } = await import('./card.ts');
+  const details = printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? ''));
+  if (texts.every((text) => text !== undefined)) dropOldest(cache.set(name, details), maxCached);
+  return parseDetails(details);
+}
+
+type Found = NonNullable<Awaited<ReturnType<typeof findReadable>>>;
+
+async function findReadable(call: HubCall, { repository, commit }: Revision, path: string) {
+  const [file, key] = [fileAt(commit, path), revisionPrefix(repository, commit.id) + path];
+  return file !== undefined && (await call.may('s3:GetObject', key)) ? { file, key } : undefined;
+}
+
+/** Resolves with undefined if the object is missing. */
+async function readBeginning(call: HubCall, found: Found): Promise<string | undefined> {
+  const range =
+    found.file.size > maxReadBytes ? ({ kind: 'from', first: 0, last: maxReadBytes - 1 } as const) : undefined;
+  const reader = await openFile(call, { ...found, range });
+  return reader && (await readBytes(reader.buffers, maxReadBytes, found.key)).toString();
+}
