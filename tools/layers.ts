@@ -152,6 +152,7 @@ export const modules = {
       's3',
       'storage',
       'maintenance',
+      'hub-format',
     ],
     purpose: ['Implements the admin API.', 'It authorizes calls, reports the status and does what operators ask for.'],
   },

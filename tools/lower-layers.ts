@@ -115,7 +115,7 @@ export const lowerModules = {
     ],
   },
   admin: {
-    imports: ['observe', 'sigv4'],
+    imports: ['observe', 'sigv4', 'hub-format'],
     purpose: [
       'The contract of the admin API, with its HTTP server and client.',
       '`admin-service` implements the operations.',

@@ -9,6 +9,7 @@ import { setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isReplicated, sitesOf } from '../catalog/replicated.ts';
+import { noOwners } from '../hub-format/owners.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { type PlacementRule, parseRule, printRule } from '../layout/layout.ts';
 import { startMove } from '../maintenance/move-buckets.ts';
@@ -63,6 +64,9 @@ export function bucketService(
       await setQuota(kv, bucket, bytes, { ...options, clock: { wallMs: () => stamps.nowMs() } });
       return read(bucket, options);
     },
+    listHubOwners: async ({ bucket }, options) => (await findBucket(kv, bucket, options)).record.hubOwners ?? noOwners,
+    setHubOwners: async ({ bucket, ...declare }, options) =>
+      (await store.changeBucket(bucket, { hubOwners: { declare } }, options)).hubOwners ?? noOwners,
     removeBucket: async ({ bucket }, options) => {
       const status = await read(bucket, options);
       await store.deleteBucket(bucket, options);

@@ -1,8 +1,9 @@
 /** The part of `status` about lifecycle rules, encryption, webhooks, the mirror of a hub, and cache tiers. */
 import { type CacheTierStatus, describeTierTrouble } from '../admin/cache-tiers.ts';
-import { type Issue, issue } from '../admin/issues.ts';
+import { type Issue, issue, type Offer } from '../admin/issues.ts';
 import type { MirrorStatus } from '../admin/mirror-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
+import { shellWord } from '../base/shell-word.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import type { NodeReport } from '../cluster/node-calls.ts';
@@ -29,6 +30,7 @@ export async function serviceHealth(parts: ServiceParts, { buckets, reports }: S
       ...events.issues,
       ...lifecycle.issues,
       ...mirrorWarnings(mirror, buckets),
+      ...buckets.filter(({ name }) => name === mirror?.bucket).flatMap(mixedOwnerWarnings),
       ...cacheTiers.flatMap(tierWarnings),
     ],
   };
@@ -47,6 +49,22 @@ function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { re
   if (lastRequest?.error === undefined) return [];
   const message = `The upstream hub has failed, so bucket ${bucket} serves only what it has. ${lastRequest.error}.`;
   return [issue('mirror.upstream_failed', about, message)];
+}
+
+/** One warning names this many owners. */
+const maxNamedOwners = 10;
+
+function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): Issue[] {
+  const mixed = hubOwners?.entries.filter(({ state }) => state === 'mixed').slice(0, maxNamedOwners) ?? [];
+  if (mixed.length === 0) return [];
+  const names = mixed.map(({ name }) => name);
+  const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(names.join())} --bucket ${bucket}`;
+  const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
+  const message = (offer: Offer) =>
+    `Bucket ${bucket} has both own and mirrored repositories of ${names.join(', ')}, so a job that asks for a missing ` +
+    `name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
+    `${offer(command('local'), place)}. If you trust its repositories there, run ${offer(command('upstream'), place)}.`;
+  return [issue('mirror.mixed_owner', { buckets: [bucket] }, message)];
 }
 
 async function tierStatus(tier: CacheTier): Promise<CacheTierStatus> {

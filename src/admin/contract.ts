@@ -22,6 +22,7 @@ import type { EarlyWarnings } from './early-warnings.ts';
 import type { EdgeService, EdgeStatus } from './edge-service.ts';
 import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
 import type { GroupService, GroupStatus } from './group-service.ts';
+import type { HubService } from './hub-service.ts';
 import type { Issue } from './issues.ts';
 import type { JobProgress } from './job-progress.ts';
 import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
@@ -225,7 +226,7 @@ export type NewBucket = BucketSettings & {
   readonly expireDays?: number | undefined;
 };
 
-export type BucketService = {
+export type BucketService = HubService & {
   /** Settings that are not given get the store's defaults. */
   createBucket(input: NewBucket, options?: CallOptions): Promise<BucketStatus>;
   /**

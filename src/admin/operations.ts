@@ -4,6 +4,7 @@
  */
 import * as v from 'valibot';
 import { hasPassword } from '../base/without-passwords.ts';
+import { ownerPattern } from '../hub-format/owners.ts';
 import type { AdminService } from './contract.ts';
 import { maxPageVersions } from './locality-service.ts';
 
@@ -65,6 +66,9 @@ const trust = {
   ...{ accessKeys: names, groups: names, subjects: names, issuer: maybeText, audiences: names },
   ...{ groupsClaim: maybeText, ca: maybeText, jwks: maybeText, maxSessionSeconds: whole(900, 43_200) },
 };
+const owners = v.optional(
+  v.pipe(v.array(v.pipe(text, v.regex(ownerPattern, 'must be an owner, with at most one *'))), v.maxLength(1000)),
+);
 const edgeGrant = { name: text, buckets: v.array(bucket) };
 const backupLocation = { url: v.optional(path), secret: maybeText };
 const snapshotChoice = { snapshot: maybeText, atMs: v.optional(v.number()) };
@@ -167,6 +171,12 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   },
   cutTensors: { ...job, summary: 'Cut older safetensors files so that they share equal tensors', input: { bucket } },
   setQuota: { ...change, summary: 'Set or remove the quota of a bucket', input: { bucket, bytes: whole(0) } },
+  listHubOwners: { ...read, summary: 'List which owners of a hub are local', input: { bucket } },
+  setHubOwners: {
+    ...change,
+    summary: 'Declare which owners of a hub are local, and whether users may add owners',
+    input: { bucket, local: owners, upstream: owners, forget: owners, isRestricted: flag, force: flag },
+  },
   explainLifecycle: {
     ...list,
     summary: 'List what lifecycle rules would delete',

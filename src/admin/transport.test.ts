@@ -88,6 +88,8 @@ function farEnd(): FarEnd {
     setBucket: refuse,
     placeBucket: jobs,
     setQuota: refuse,
+    listHubOwners: refuse,
+    setHubOwners: refuse,
     removeBucket: refuse,
     verifyCatalog: jobs,
     rebuildCatalog: async function* () {

@@ -112,6 +112,7 @@ export function sharedSettings(bucket: BucketRecord) {
     lockPreparedAt: bucket.lockPreparedAt,
     encryption: bucket.encryption,
     notifications: bucket.notifications,
+    hubOwners: bucket.hubOwners,
     settingsCount,
     lockTerm,
     unknownFields,

@@ -1,6 +1,8 @@
 /** The part of the table of options (options.ts) for the commands that work with the repositories of a hub. */
-import { option } from './option.ts';
-import { anyText, integer, switchValue } from './value.ts';
+import { option, optional } from './option.ts';
+import { anyText, integer, list, oneOf, switchValue } from './value.ts';
+
+const owners = list(anyText('OWNER'));
 
 export const hubCommandOptions = {
   repositoryBucket: { ...option(anyText('BUCKET'), 'hub', 'the bucket that holds the repositories'), flag: 'bucket' },
@@ -8,5 +10,15 @@ export const hubCommandOptions = {
     ...option(integer(0, 1_000_000), 10, 'number of newest commits to keep, besides those of branches and tags'),
     flag: 'keep',
   },
+  localOwners: {
+    ...optional(owners, 'owners whose names are never asked for upstream; each may have one `*`'),
+    flag: 'local',
+  },
+  upstreamOwners: {
+    ...optional(owners, 'owners that are mirrored, even if users create repositories for them'),
+    flag: 'upstream',
+  },
+  forgottenOwners: { ...optional(owners, 'entries to remove, so that the repositories decide again'), flag: 'forget' },
+  newOwners: optional(oneOf('allow', 'refuse'), 'with `refuse`, users can create repositories only for local owners'),
   export: option(switchValue, false, 'print a line for the shell that sets HF_ENDPOINT and HF_TOKEN'),
 } as const;

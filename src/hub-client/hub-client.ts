@@ -5,6 +5,7 @@
  *     for (const file of await client.listFiles({ type: 'models', id }, commit))
  *       await save(file.path, verified(file, client.download({ type: 'models', id }, commit, file)));
  */
+import { unescape as decodePath } from 'node:querystring';
 import type { Dispatcher } from 'undici';
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import { pauseAfter, type RetryPolicy, retry } from '../base/async/retry.ts';
@@ -12,7 +13,7 @@ import type { Clock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import { type HubFile, maxDocumentBytes, maxFiles } from '../hub-format/documents.ts';
-import { isCommitId, type RepositoryName } from '../hub-format/layout.ts';
+import { isCommitId, type RepositoryName, repositoryTypes } from '../hub-format/layout.ts';
 import { parseRevision, parseTree, type RevisionInfo, readText } from './answers.ts';
 import { headerOf, isTransient, refusal, type Subject, unreachable } from './failure.ts';
 import { nextUrl, Requests } from './requests.ts';
@@ -28,6 +29,11 @@ export type HubClientOptions = {
   readonly silenceMs?: number | undefined;
   /** Makes the connections instead of the default agent, for example with other TLS settings. `close` destroys it. */
   readonly agent?: Dispatcher | undefined;
+  /**
+   * Is called before each request with the owner that its URL names, in lower case. That includes retries and
+   * redirects. If it rejects, the request is not sent.
+   */
+  readonly checkOwner?: ((owner: string, options: CallOptions) => Promise<void>) | undefined;
   /** Is called after each attempt, with its error if it has failed. */
   readonly onAttempt?: ((error: unknown) => void) | undefined;
 };
@@ -36,6 +42,19 @@ const defaultRetries: RetryPolicy = { maxAttempts: 5, firstPauseMs: 500, maxPaus
 
 /** The Hub has 1,000 entries on a page. The limit leaves room for folders, and for smaller pages. */
 const maxPages = 5000;
+
+const types = repositoryTypes.join('|');
+/** The paths of the API, and those of files. The paths of a CDN name no owner. */
+const ownerPaths = [
+  new RegExp(`^/api/(?:resolve-cache/)?(?:${types}|organizations)/([^/]+)`),
+  new RegExp(`^(?:/(?:${types}))?/([^/]+)(?:/[^/]+)?/resolve/`),
+];
+
+function ownerInUrl({ pathname }: URL, endpoint: string): string | undefined {
+  const prefix = new URL(endpoint).pathname.replace(/\/$/, '');
+  const path = decodePath(pathname.startsWith(`${prefix}/`) ? pathname.slice(prefix.length) : pathname);
+  return ownerPaths.map((pattern) => pattern.exec(path)?.[1]?.toLowerCase()).find(Boolean);
+}
 
 export class HubClient {
   readonly endpoint: string;
@@ -49,7 +68,11 @@ export class HubClient {
       throw new CopysetError('request.invalid', `${endpoint} is not the URL of a hub, such as https://huggingface.co`);
     this.endpoint = url.origin + url.pathname.replace(/\/+$/, '');
     this.#options = options;
-    this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs }, options.agent);
+    const check = async (target: URL, call: CallOptions) => {
+      const owner = ownerInUrl(target, this.endpoint);
+      if (owner !== undefined) await options.checkOwner?.(owner, call);
+    };
+    this.#requests = new Requests({ origin: url.origin, token: token || undefined, silenceMs, check }, options.agent);
   }
 
   /** Resolves a branch, a tag or a commit id. */

@@ -14,7 +14,13 @@ export type Response = {
 
 type Request = Subject & CallOptions & { readonly headers?: Readonly<Record<string, string>> };
 
-type Settings = { readonly origin: string; readonly token: string | undefined; readonly silenceMs: number };
+type Settings = {
+  readonly origin: string;
+  readonly token: string | undefined;
+  readonly silenceMs: number;
+  /** Rejects if the URL must not be requested. */
+  readonly check: (url: URL, options: CallOptions) => Promise<void>;
+};
 
 const maxRedirects = 8;
 
@@ -32,6 +38,7 @@ export class Requests {
   async get(first: URL, request: Request): Promise<Response> {
     let url = first;
     for (let redirects = 0; redirects <= maxRedirects; redirects++) {
+      await this.#settings.check(url, request);
       const { statusCode: status, headers, body } = await this.#send(url, request);
       if (status < 300) return { url, status, headers, body: readBody(body, request) };
       await body.dump();

@@ -140,6 +140,12 @@ export function orMissing<T>(work: Promise<T>): Promise<T | undefined> {
   return work.catch((error: unknown) => (isMissing(error) ? undefined : Promise.reject(error)));
 }
 
+/** Catches the error for a damaged document, which then counts as missing. */
+export function unlessDamaged(error: unknown): undefined {
+  if (!isCopysetError(error, 'format.damaged')) throw error;
+  return undefined;
+}
+
 export function bodyOf(bytes: Uint8Array): Body {
   async function* buffers() {
     yield { bytes, release: () => undefined };

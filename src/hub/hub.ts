@@ -9,6 +9,7 @@ import { CopysetError, isCopysetError, toCopysetError } from '../base/errors.ts'
 import { plainAddress } from '../base/ip-range.ts';
 import { systemRandom } from '../base/random.ts';
 import { hubEndpoint } from '../hub-format/layout.ts';
+import { noOwners } from '../hub-format/owners.ts';
 import { checkBucketName } from '../object/names.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { BucketInfo } from '../object/store.ts';
@@ -96,6 +97,7 @@ export class Hub implements HubApi {
       const call: HubCall = {
         isWrite: route.isWrite === true,
         ...{ method, path, headers, params, query, identity, sites, clock, limits },
+        ...{ owners: sites.hubOwners ?? noOwners, isMirroring: this.#mirror?.bucket === name },
         ...{ source, signal, outcome, stopCountingAsLoad, forwardToHome },
         may: (action, ...keys) => permissions.may(action, keys),
         require: (action, ...keys) => permissions.require(action, keys),

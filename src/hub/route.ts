@@ -7,6 +7,7 @@ import type { StepBudget } from '../access/step-budget.ts';
 import type { BodyMemory } from '../base/async/memory-budget.ts';
 import type { Clock } from '../base/clock.ts';
 import type { Random } from '../base/random.ts';
+import type { HubOwners } from '../hub-format/owners.ts';
 import type { BucketSitesInfo } from '../object/replication-info.ts';
 import type { SideCall } from '../s3/hub-api.ts';
 import type { S3Limits } from '../s3/limits.ts';
@@ -51,6 +52,10 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   readonly identity: Identity;
   readonly bucket: HubBucket;
   readonly sites: BucketSitesInfo;
+  /** The list of owners when the request arrived. */
+  readonly owners: HubOwners;
+  /** Whether this server has an upstream for the bucket. */
+  readonly isMirroring: boolean;
   readonly clock: Clock;
   readonly random: Random;
   /** The sender's share of the memory for lists of files. */

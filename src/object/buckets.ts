@@ -17,6 +17,7 @@ import type { UploadRecord } from '../catalog/records/upload.ts';
 import type { VersionRecord } from '../catalog/records/version.ts';
 import { isReplicated, requireHome } from '../catalog/replicated.ts';
 import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
+import { changedOwners, noOwners } from '../hub-format/owners.ts';
 import type { ObjectContext } from './context.ts';
 import { wrapContentKey } from './encryption/content-keys.ts';
 import type { BucketEncryption } from './encryption/encryption.ts';
@@ -75,15 +76,16 @@ export async function changeBucket(
   name: string,
   request: BucketChangeOptions & { readonly change: BucketChange },
 ): Promise<BucketInfo> {
-  const { options: set, ...rest } = request.change;
+  const { options: set, hubOwners, ...rest } = request.change;
   checkDocuments(rest);
   checkLifecycleSize(rest);
   if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
   if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
   if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
   const change = (bucket: BucketRecord) => {
-    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set });
-    const isShared = Object.keys(rest).length > 0 || changed.md5Etags !== bucket.md5Etags;
+    const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
+    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners });
+    const isShared = Object.keys({ ...rest, ...owners }).length > 0 || changed.md5Etags !== bucket.md5Etags;
     if (isShared) requireHome(bucket);
     checkOptions(context, changed);
     return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;

@@ -42,6 +42,7 @@ import type { UploadId } from '../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { HubOwners, OwnersChange } from '../hub-format/owners.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
@@ -101,6 +102,7 @@ export type BucketInfo = BucketSitesInfo & {
   /** Whether only the bucket's home may delete versions by their ids, because of object lock. */
   readonly removesOnlyAtHome?: boolean | undefined;
   readonly notifications?: readonly NotificationRule[] | undefined;
+  readonly hubOwners?: HubOwners | undefined;
 };
 
 /** Each document has at most 64 KiB of UTF-8. */
@@ -134,6 +136,7 @@ export type BucketChange = WithLifecycle & {
   readonly objectLock?: ObjectLockSetting;
   readonly encryption?: BucketEncryption | undefined;
   readonly notifications?: readonly NotificationRule[] | undefined;
+  readonly hubOwners?: OwnersChange;
   readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
 };
 

@@ -4,6 +4,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { AccessKey } from '../../src/access/credentials.ts';
+import { parseRevisionName } from '../../src/cli/hub/hub-location.ts';
 import { makeToken } from '../../src/hub-format/tokens.ts';
 import { startTestS3Api } from '../support/s3-api.ts';
 import { storeRepository } from './stored-repository.ts';
@@ -28,9 +29,9 @@ export async function startUpstream() {
     uploader,
     /** The settings of a mirror of this upstream. */
     settings: { hubUpstream: relay.url, hubTokenFile },
-    /** Creates a model, and resolves with the id of its commit. */
-    add: async (id: string, files: Readonly<Record<string, string | Uint8Array>>, isPrivate = false) =>
-      (await storeRepository(api.storage.store, { type: 'models', id, isPrivate }, files)).id,
+    /** Creates a repository such as `acme/model` or `datasets/acme/texts`, and resolves with the id of its commit. */
+    add: async (name: string, files: Readonly<Record<string, string | Uint8Array>>, isPrivate = false) =>
+      (await storeRepository(api.storage.store, { ...parseRevisionName(name), isPrivate }, files)).id,
     [Symbol.asyncDispose]: () => running.disposeAsync(),
   };
 }

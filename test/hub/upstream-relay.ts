@@ -17,6 +17,8 @@ export class UpstreamRelay implements Disposable {
   corrupts = false;
   /** Is added to each description of a revision. */
   description: object = {};
+  /** The next answer waits for this promise. */
+  delay: Promise<void> | undefined;
   /** Maps old names of repositories to their current ones. */
   readonly renamed = new Map<string, string>();
   readonly #target: string;
@@ -61,6 +63,9 @@ export class UpstreamRelay implements Disposable {
   async #relay({ url: path = '', headers }: IncomingMessage, response: ServerResponse): Promise<void> {
     const { range, authorization } = headers;
     this.requests.push({ path, range, token: authorization?.replace('Bearer ', '') });
+    const { delay } = this;
+    this.delay = undefined;
+    await delay;
     if (this.failure === 'hang') return;
     if (this.failure === 'reset') return void response.destroy();
     if (this.failure !== undefined) return void response.writeHead(this.failure).end();

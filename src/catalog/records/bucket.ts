@@ -62,6 +62,18 @@ const unseenWriteFields = {
 
 export type UnseenWrite = RecordOf<typeof unseenWriteFields>;
 
+/** hub-format/owners.ts explains these fields. */
+const hubOwnerFields = {
+  name: required(1, textField),
+  state: required(2, enumField(['local', 'upstream', 'mixed'])),
+  by: optional(3, textField),
+};
+
+const hubOwnersFields = {
+  entries: required(1, listField(recordField(defineRecord('owner in a hub', 1, hubOwnerFields)))),
+  isRestricted: optional(2, flagField),
+};
+
 const fields = {
   id: required(1, idField<BucketId>()),
   name: required(2, textField),
@@ -117,6 +129,8 @@ const fields = {
   notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
   /** The forwarded writes that this site's copy may still lack. See catalog/unseen-writes.ts. */
   unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
+  /** Which owners of repositories are local. */
+  hubOwners: optional(55, recordField(defineRecord('owners of a hub', 1, hubOwnersFields))),
 };
 
 export type BucketRecord = RecordOf<typeof fields>;

@@ -1,4 +1,4 @@
-/** The commands for a bucket that is used as a Hugging Face Hub. They need the same access key as the S3 commands. */
+/** The commands for a bucket that is used as a Hugging Face Hub. Most need the same access key as the S3 commands. */
 
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
@@ -11,6 +11,7 @@ import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
 import { revisionForm } from '../hub/hub-location.ts';
 import { listRepositories, listRevision } from '../hub/list-repositories.ts';
+import { ownersCommand } from '../hub/owners.ts';
 import { readerOf, requireRevision } from '../hub/stored-hub.ts';
 import { parseBucket, printS3Location } from '../s3-location.ts';
 
@@ -103,4 +104,4 @@ function printForShell(text: string, value: object, { options }: Call<'json'>, {
   terminal.out(`${options.json ? JSON.stringify(value) : text}\n`);
 }
 
-export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm];
+export const hubCommands: readonly Command[] = [token, ls, path, pull, prune, rm, ownersCommand];

@@ -8,8 +8,8 @@ import { parseDocument, visit } from 'yaml';
 import { parseJsonWithin } from '../../base/json.ts';
 import type { Details } from '../../hub-format/details.ts';
 
-/** The parser holds the thread, so it gets at most this many characters. */
-const maxYamlLength = 2 ** 13;
+/** The parser holds the thread, so it gets at most this many tokens. */
+const maxTokens = 2000;
 const configLimits = { maxDepth: 32, maxValues: 100_000 };
 
 /** The task that the name of a model's class implies. */
@@ -67,13 +67,22 @@ function parseCard(readme: string): Details | undefined {
   }
 }
 
-/** Leaves out the longest fields until the rest fits. The results of benchmarks are often very long. */
+/** Leaves out the most costly fields until the rest fits. The results of benchmarks are often very long. */
 function shortened(yaml: string): string {
-  if (yaml.length <= maxYamlLength) return yaml;
-  let kept = '';
-  for (const field of yaml.split(/^(?=\w)/m, 1000).sort((left, right) => left.length - right.length))
-    if (kept.length + field.length <= maxYamlLength) kept += field;
-  return kept;
+  const fields = yaml.split(/^(?=\w)/m, maxTokens).map((text) => ({ text, tokens: countTokens(text) }));
+  const cheapestFirst = fields.toSorted((left, right) => left.tokens - right.tokens);
+  const kept = new Set<(typeof fields)[number]>();
+  let tokens = 0;
+  for (const field of cheapestFirst) {
+    tokens += field.tokens;
+    if (tokens <= maxTokens) kept.add(field);
+  }
+  return fields.map((field) => (kept.has(field) ? field.text : '')).join('');
+}
+
+/** Counts words, signs and lines. A long word or a long run of spaces counts several times. */
+function countTokens(text: string): number {
+  return text.match(/\w{1,32} ?| {1,32}|./gs)?.length ?? 0;
 }
 
 function parseConfig(json: string): v.InferOutput<typeof configSchema> | undefined {

@@ -18,8 +18,9 @@ import {
 } from '../../hub-format/layout.ts';
 import type { PruneResult } from '../../hub-format/prune.ts';
 import { isHubError } from '../errors.ts';
-import type { HubBucket, Repository } from '../hub-bucket.ts';
+import { type HubBucket, type Repository, unlessDamaged } from '../hub-bucket.ts';
 import { commitIds, foldersBelow, objectsBelow, uploadsBelow } from '../listings.ts';
+import { rememberOwner } from '../owners.ts';
 import { isQuotaError } from '../quota.ts';
 import { commit } from './commit.ts';
 import { abortUpload, deleteBelow, finishRemovals, purgeBelow, removeCommit } from './removal.ts';
@@ -68,6 +69,8 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace): 
   const { bucket } = writer;
   await writer.require('s3:PutObject', repositoryKey(place));
   await requireDeletion(writer, repositoryPrefix(place));
+  const stored = await bucket.readRepository(place).catch(unlessDamaged);
+  if (stored !== undefined && stored.document.upstream === undefined) await rememberOwner(bucket, place);
   const all = async ({ document: { unlisted = [] } }: Repository) => [
     ...new Set([...(await storedCommits(bucket, place)), ...unlisted.map((each) => each.commit)]),
   ];

@@ -1,31 +1,28 @@
 /**
  * Removes what interrupted uploads, commits and deletions have left in a bucket. Other applications may use the same
  * bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as unlisted,
- * and the open uploads of a mirror.
+ * and the open uploads of a mirror. On its way, it enters the owners of own repositories into the list of owners.
  */
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { repositoryRoots } from '../../hub-format/browse.ts';
 import {
   incomingPrefix,
   isRepositoryId,
   noOwner,
   type RepositoryPlace,
   repositoryPrefix,
-  repositoryTypes,
 } from '../../hub-format/layout.ts';
 import type { BucketInfo, ObjectStore } from '../../object/store.ts';
 import { DocumentCache } from '../document-cache.ts';
 import { HubBucket } from '../hub-bucket.ts';
 import { foldersBelow, uploadsBelow } from '../listings.ts';
+import { rememberOwner } from '../owners.ts';
 import { abortUpload, type Cleaner, finishRemovals, purgeBelow } from './removal.ts';
 import { changeRepository } from './repository.ts';
 
 /** An upload must be committed within this time. It is long enough for terabytes on a slow link, and for a weekend. */
 export const graceMs = 3 * 24 * 60 * 60 * 1000;
-
-const roots = [false, true].flatMap((isPrivate) =>
-  repositoryTypes.map((type) => ({ type, isPrivate, prefix: `${isPrivate ? 'private/' : ''}${type}/` })),
-);
 
 type Parts = Omit<Cleaner, 'bucket'> & {
   readonly store: ObjectStore;
@@ -65,7 +62,7 @@ export async function removeLeftovers({ store, clock, random, signal, progress, 
 }
 
 async function abortOldUploads(bucket: HubBucket, beforeMs: number): Promise<void> {
-  for (const { prefix } of roots) {
+  for (const { root: prefix } of repositoryRoots) {
     for await (const upload of uploadsBelow(bucket, prefix)) {
       const isIncoming = /^[^/]+\/[^/]+\/\.hub\/incoming\//.test(upload.key.slice(prefix.length));
       if (isIncoming && upload.startedAtMs < beforeMs) await abortUpload(bucket, upload);
@@ -74,7 +71,7 @@ async function abortOldUploads(bucket: HubBucket, beforeMs: number): Promise<voi
 }
 
 async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
-  for (const { type, isPrivate, prefix } of roots) {
+  for (const { type, isPrivate, root: prefix } of repositoryRoots) {
     for await (const owner of foldersBelow(bucket, prefix)) {
       if (owner !== noOwner && !isRepositoryId(owner)) continue;
       for await (const name of foldersBelow(bucket, `${prefix}${owner}/`)) {
@@ -87,7 +84,10 @@ async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
 
 async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeMs: number): Promise<void> {
   await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
-  const { unlisted = [], isDeleted, upstream } = (await cleaner.bucket.readRepository(place))?.document ?? {};
+  const repository = await cleaner.bucket.readRepository(place);
+  if (repository === undefined) return;
+  const { unlisted = [], isDeleted, upstream } = repository.document;
+  if (upstream === undefined) await rememberOwner(cleaner.bucket, place);
   if (upstream !== undefined) {
     for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
       if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);

@@ -12,6 +12,7 @@ import { hubError } from '../errors.ts';
 import { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
 import { Fetches } from './fetches.ts';
+import { LocalOwners } from './local-owners.ts';
 import { Revisions } from './revisions.ts';
 import { Upstream, type UpstreamOptions } from './upstream.ts';
 
@@ -35,9 +36,12 @@ export class Mirror {
     const { settings, clock, random } = options;
     this.settings = settings;
     this.#options = options;
-    this.#upstream = new Upstream(options);
+    const localOwners = new LocalOwners(clock);
+    this.#upstream = new Upstream(options, (owner, { signal = this.#stopping.signal }) =>
+      localOwners.refuse(this.#bucket({ signal }), owner),
+    );
     const holder = `hub mirror ${newId(random)}`;
-    const context = { settings, clock, holder, upstream: this.#upstream, run: this.#run.bind(this) };
+    const context = { settings, clock, holder, localOwners, upstream: this.#upstream, run: this.#run.bind(this) };
     this.#revisions = new Revisions(context);
     this.#fetches = new Fetches(context, this.#revisions);
   }
@@ -69,13 +73,19 @@ export class Mirror {
     await this.#upstream.close();
   }
 
+  #bucket(options: HubBucket['options']): HubBucket {
+    return new HubBucket(
+      { store: this.#options.store, name: this.settings.bucket, documents: this.#documents },
+      options,
+    );
+  }
+
   async #run<T>({ origin }: Cause, subject: string, work: (bucket: HubBucket) => Promise<T>): Promise<T> {
-    const { store, log } = this.#options;
+    const { log } = this.#options;
     // Each piece of work has its own signal, because Node.js warns about a signal that has many listeners.
     const signal = AbortSignal.any([this.#stopping.signal]);
-    const parts = { store, name: this.settings.bucket, documents: this.#documents };
     try {
-      return await this.#work.track(work(new HubBucket(parts, { signal, ...(origin && { origin }) })));
+      return await this.#work.track(work(this.#bucket({ signal, ...(origin && { origin }) })));
     } catch (thrown) {
       const error = toCopysetError(thrown);
       if (!signal.aborted && refusalOf(error) === undefined)

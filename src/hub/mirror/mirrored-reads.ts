@@ -4,10 +4,12 @@
  * other sites.
  */
 import { isCommitId, isShortCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
+import { ownerOf, stateOf } from '../../hub-format/owners.ts';
 import type { Reply } from '../../s3/operation.ts';
-import { isHubError } from '../errors.ts';
+import { hubError, isHubError } from '../errors.ts';
 import type { Repository } from '../hub-bucket.ts';
 import { followAlias, mayRead, nameOf, readEither, readRevision, unreadable } from '../lookup.ts';
+import { surveyOwner } from '../owners.ts';
 import type { HubCall, Route } from '../route.ts';
 import { xetRepository } from '../xet/tokens.ts';
 import { type AskHome, AtReplica } from './at-replica.ts';
@@ -23,13 +25,18 @@ export class MirroredReads {
     this.#atReplica = new AtReplica(settings);
   }
 
+  get bucket(): string {
+    return this.#settings.bucket;
+  }
+
   /** Any request may be given. One that has nothing to do with the mirror goes straight to its route. */
   async serve(call: HubCall, route: Route, askHome: AskHome): Promise<Reply> {
     const name = route.isWrite || call.bucket.name !== this.#settings.bucket ? undefined : repositoryOf(call);
     if (name === undefined) return await route.handle(call);
     const repository = await followAlias(call, await readEither(call, name, call));
     const { type, id } = repository ?? name;
-    if (!(await this.#mayFetch(call, { type, id }, repository))) return await route.handle(call);
+    const mayFetch = !staysLocal(call, name, repository) && (await this.#mayFetch(call, { type, id }, repository));
+    if (!mayFetch) return await route.handle(call);
     const { revision: asked = 'main' } = call.params;
     const commit = repository && (await readRevision(call.bucket, repository, asked))?.id;
     const revision = isShortCommitId(asked) && commit?.startsWith(asked) ? commit : asked;
@@ -70,7 +77,9 @@ export class MirroredReads {
         missing = error;
         return describe('main');
       })
-      .catch((error: unknown) => {
+      .catch(async (error: unknown) => {
+        if (isHubError(error, 'UpstreamFailed') && (await mayBeFirstUpload(call, name)))
+          throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${call.bucket.name}. ${error.message}`);
         throw isHubError(error, 'RepoNotFound', 'RevisionNotFound') ? unreadable(call, name, false) : error;
       });
     const isPrivate = info.isPrivate || info.isGated;
@@ -80,6 +89,27 @@ export class MirroredReads {
     if (missing !== undefined) throw missing;
     await askMirror(call.bucket, 'update', { name, revision, info, isStored: false });
   }
+}
+
+/**
+ * Whether only the bucket may answer, because the owner is local. A repository that was mirrored before is then served
+ * as it is. A replica still asks the home about a repository that it lacks, which may just have been created.
+ */
+function staysLocal({ owners, sites }: HubCall, name: RepositoryName, stored: Repository | undefined): boolean {
+  const isLocal = (each: RepositoryName) => stateOf(owners, ownerOf(each)) === 'local';
+  if (stored === undefined) return sites.replicaOf === undefined && isLocal(name);
+  return isLocal(stored) || (name.id.includes('/') && isLocal(name));
+}
+
+/**
+ * `Dataset.push_to_hub` asks for its repository, and creates it only if that request fails with status 404. This must
+ * work without the upstream if the repository would make its owner local. Downloads send other requests.
+ */
+async function mayBeFirstUpload(call: HubCall, name: RepositoryName): Promise<boolean> {
+  const { path, owners, bucket } = call;
+  if (path !== `/api/datasets/${name.id}` || owners.isRestricted || stateOf(owners, ownerOf(name))) return false;
+  const may = (isPrivate: boolean) => call.may('s3:PutObject', repositoryKey({ ...name, isPrivate }));
+  return ((await may(false)) || (await may(true))) && (await surveyOwner(bucket, ownerOf(name))) !== 'mirrored';
 }
 
 /** Returns the repository that the path names. Xet downloads have it in a single segment. */

@@ -7,6 +7,7 @@ import { deadline, settlesWithin } from '../../base/clock.ts';
 import { dropOldest } from '../../base/recent-ids.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
+import { ownerOf } from '../../hub-format/owners.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
@@ -42,7 +43,7 @@ export class Revisions {
     const question = this.#ask(
       this.#descriptions,
       { request, cause, keptMs: { ...keptMs, success: keptMs.refusal } },
-      (bucket) => this.#describe(request, bucket.options),
+      (bucket) => this.#describe(request, bucket),
     );
     return raceAbort(question.answer, signal);
   }
@@ -100,16 +101,18 @@ export class Revisions {
     return question;
   }
 
-  async #describe({ name, revision }: RevisionName, options: CallOptions): Promise<RevisionInfo> {
-    const { upstream, clock } = this.#context;
+  async #describe({ name, revision }: RevisionName, bucket: HubBucket): Promise<RevisionInfo> {
+    const { upstream, clock, localOwners } = this.#context;
+    // The answer for a local owner must not depend on the health of the upstream.
+    await localOwners.refuse(bucket, ownerOf(name));
     upstream.throwIfPaused();
-    using limit = deadline(clock, describeTimeoutMs, 'the request to the upstream hub', options);
+    using limit = deadline(clock, describeTimeoutMs, 'the request to the upstream hub', bucket.options);
     return await upstream.metadata.describe(name, revision, { signal: limit.signal });
   }
 
   async #update(request: Update, bucket: HubBucket): Promise<void> {
     try {
-      const info = request.info ?? (await this.#describe(request, bucket.options));
+      const info = request.info ?? (await this.#describe(request, bucket));
       await storeRevision(this.#context, bucket, { ...request, info });
     } catch (error) {
       if (refusalOf(error) === 'GatedRepo') await makePrivate(bucket, request.name, { isGated: true });

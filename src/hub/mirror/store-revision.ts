@@ -1,8 +1,9 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
-import type { RepositoryDocument } from '../../hub-format/documents.ts';
+import type { Commit, RepositoryDocument } from '../../hub-format/documents.ts';
 import { isCommitId, isShortCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
+import { ownerOf } from '../../hub-format/owners.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
@@ -20,12 +21,23 @@ export async function storeRevision(context: MirrorContext, bucket: HubBucket, r
   const named = await readEither({ bucket }, name);
   // A repository that is stored keeps its name after a rename, because S3 clients use its keys.
   const target = named === undefined || named.document.aliasOf !== undefined ? { ...name, id: info.id } : name;
+  // The upstream chooses `info.id`, and an owner may have become local while the upstream was answering.
+  const refuseLocal = async () => {
+    for (const owner of new Set([name, target].map(ownerOf))) await context.localOwners.refuse(bucket, owner);
+  };
+  await refuseLocal();
   if (info.isPrivate || info.isGated) await makePrivate(bucket, target, info);
   const stored = await readEither({ bucket }, target);
   const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
   const empty = emptyDocument(context, info);
   if (stored === undefined || isMirror(stored)) {
-    await storeCommit(context, bucket, place, info);
+    const known = await bucket.readCommit(place, info.commit);
+    const commit = known ?? (await listCommit(context, bucket, place, info));
+    await refuseLocal();
+    if (known === undefined) await bucket.writeCommit(place, commit);
+    // A commit of an earlier version has no details. It can be served without them, for example if the bucket is full.
+    else if (known.details !== info.details)
+      await bucket.writeCommit(place, { ...known, details: info.details }).catch(throwIfBug);
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
     await changeMirror(bucket, place, (document) => withRef(own(document), revision, info.commit));
   }
@@ -43,18 +55,18 @@ function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate 
   return { format: 1, createdAt, upstream: upstream.metadata.endpoint, ...gate, branches: [], tags: [] };
 }
 
-/** A stored commit only gets new details. It has none if an earlier version has stored it. */
-async function storeCommit(context: MirrorContext, bucket: HubBucket, place: RepositoryPlace, info: RevisionInfo) {
-  const { details } = info;
-  const stored = await bucket.readCommit(place, info.commit);
-  if (stored?.details === details) return;
-  if (stored !== undefined) return await bucket.writeCommit(place, { ...stored, details }).catch(throwIfBug);
+async function listCommit(
+  context: MirrorContext,
+  bucket: HubBucket,
+  place: RepositoryPlace,
+  info: RevisionInfo,
+): Promise<Commit> {
   const { metadata } = context.upstream;
   const files = await metadata.listFiles(place, info.commit, { signal: bucket.options.signal });
   const nowMs = context.clock.wallMs();
   const createdAt = new Date(Math.max(0, Math.min(nowMs, info.modifiedAtMs ?? nowMs))).toISOString();
   const title = `Mirrored from ${metadata.endpoint}`;
-  await bucket.writeCommit(place, { format: 1, id: info.commit, title, createdAt, details, files });
+  return { format: 1, id: info.commit, title, createdAt, details: info.details, files };
 }
 
 type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;

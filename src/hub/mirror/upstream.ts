@@ -3,8 +3,9 @@ import type { Clock } from '../../base/clock.ts';
 import { type CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { Random } from '../../base/random.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
-import { HubClient } from '../../hub-client/hub-client.ts';
+import { HubClient, type HubClientOptions } from '../../hub-client/hub-client.ts';
 import type { Counter } from '../../observe/metrics/metrics.ts';
+import { isLocalOwnerError } from './local-owners.ts';
 
 export type MirrorCounters = Readonly<Record<'requests' | 'fetchedBytes' | 'mismatches', Counter>>;
 
@@ -30,9 +31,12 @@ export class Upstream {
   readonly #clock: Clock;
   #pause: { readonly untilMs: number; readonly error: CopysetError } | undefined;
 
-  constructor({ url: endpoint, token, clock, random, counters }: UpstreamOptions) {
+  constructor(
+    { url: endpoint, token, clock, random, counters }: UpstreamOptions,
+    checkOwner: HubClientOptions['checkOwner'],
+  ) {
     this.#clock = clock;
-    const common = { endpoint, token, clock, random, onAttempt: (error: unknown) => this.#count(error) };
+    const common = { endpoint, token, clock, random, checkOwner, onAttempt: (error: unknown) => this.#count(error) };
     const retries = { maxAttempts: 2, firstPauseMs: 200, maxPauseMs: 2000 };
     this.metadata = new HubClient({ ...common, retries, silenceMs: 15_000 });
     this.files = new HubClient(common);
@@ -50,6 +54,7 @@ export class Upstream {
   }
 
   #count(thrown: unknown): void {
+    if (isLocalOwnerError(thrown)) return;
     const error = isCopysetError(thrown, 'hub.unreachable') ? thrown : undefined;
     const isRefused = refusalOf(thrown) !== undefined;
     // An aborted request says nothing about the upstream.

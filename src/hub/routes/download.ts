@@ -77,7 +77,10 @@ export async function readFile(call: HubCall, found: FoundFile, range: RangeRequ
     const target = { place: { type, id, isPrivate }, commit: commit.id, file };
     if (call.fetchFile !== undefined) return await call.fetchFile(target, resolveRange(range, file.size));
     const problem = `${file.path} of ${id} has not been fetched, and this server may not fetch it`;
-    throw hubError('FileDamaged', `${problem}. Its options hub-upstream and hub-repositories decide that`);
+    throw hubError(
+      'FileDamaged',
+      `${problem}. Its options hub-upstream and hub-repositories decide that, and whether the owner is local`,
+    );
   }
   if (reader === undefined) {
     const problem = `s3://${call.bucket.name}/${key} was deleted or replaced over S3`;

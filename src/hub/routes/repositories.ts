@@ -8,6 +8,7 @@ import { createRepository } from '../changes/repository.ts';
 import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
+import { admitOwner } from '../owners.ts';
 import { jsonReply } from '../replies.ts';
 import { readJson } from '../request-body.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -58,6 +59,7 @@ async function create(call: HubCall): Promise<Reply> {
   // Clients ignore status 409, and would go on to upload private files to the public repository.
   if (place.isPrivate && existing?.isPrivate === false)
     throw hubError('BadRequest', `${name.id} exists and is not private. Choose another name, or delete it first`);
+  if (existing === undefined) await admitOwner(call, name);
   if (existing === undefined && (await createRepository(call, place, userName(call.identity))))
     return jsonReply({ url, name: name.id, id: name.id });
   return { ...jsonReply({ error: `${name.id} already exists`, url }), status: 409 };

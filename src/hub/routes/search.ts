@@ -1,11 +1,11 @@
 /** Lists the repositories that the sender may list and read: first the public ones, and then the private ones. */
 import { afterTurn } from '../../base/clock.ts';
-import { isCopysetError } from '../../base/errors.ts';
 import { findPlaces, type ListedPage } from '../../hub-format/browse.ts';
 import { commitOfRevision, maxDocumentBytes } from '../../hub-format/documents.ts';
 import { type RepositoryPlace, repositoryKey, repositoryPrefix } from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { hubError } from '../errors.ts';
+import { unlessDamaged } from '../hub-bucket.ts';
 import { pagesOf } from '../listings.ts';
 import { pageReply, pageSize } from '../pages.ts';
 import type { HubCall, Route } from '../route.ts';
@@ -78,9 +78,7 @@ async function* candidates(call: HubCall): AsyncGenerator<RepositoryPlace> {
 async function describe(call: HubCall, place: RepositoryPlace): Promise<object | undefined> {
   if (!(await call.may('s3:ListBucket', repositoryPrefix(place)))) return undefined;
   if (!(await call.may('s3:GetObject', repositoryKey(place)))) return undefined;
-  const repository = await call.bucket
-    .readRepository(place)
-    .catch((error: unknown) => (isCopysetError(error, 'format.damaged') ? undefined : Promise.reject(error)));
+  const repository = await call.bucket.readRepository(place).catch(unlessDamaged);
   if (repository === undefined || repository.document.aliasOf !== undefined || repository.document.isDeleted)
     return undefined;
   const lastModified = new Date(repository.modifiedAtMs).toISOString();

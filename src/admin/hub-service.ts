@@ -1,0 +1,12 @@
+/** The part of the admin API (contract.ts) for the owners of a hub. hub-format/owners.ts explains the terms. */
+import type { CallOptions } from '../base/async/abort.ts';
+import type { Declaration, HubOwners } from '../hub-format/owners.ts';
+
+export type HubService = {
+  listHubOwners(input: { readonly bucket: string }, options?: CallOptions): Promise<HubOwners>;
+  /**
+   * Changes only the owners that are named, and returns the new list. In a replicated bucket, only the home accepts
+   * this. Rejects with `precondition_failed` if an owner would no longer be local, unless `force` is set.
+   */
+  setHubOwners(input: { readonly bucket: string } & Declaration, options?: CallOptions): Promise<HubOwners>;
+};
