@@ -73,7 +73,8 @@ test('eight clients cause one fetch of each file, and the model loads without th
   expect(new Set(hashes).size).toBe(1);
   const { Contents = [] } = await site.client().listObjectsV2({ Bucket: 'hub', Prefix: `models/${model}/` });
   const stored = Contents.filter(({ Key = '' }) => !Key.includes('/.hub/'));
-  expect(stored.map(({ Key = '' }) => Key.split('/').at(-1))).toEqual(files);
+  const large = stored.filter(({ Size = 0 }) => Size >= 2 ** 20).map(({ Key = '' }) => Key.split('/').at(-1));
+  expect(large).toEqual(['model.safetensors', 'tokenizer.json']);
   const metrics = await (await fetch(`${(await site.admin.status()).metrics}/metrics`)).text();
   const bytes = stored.reduce((sum, { Size = 0 }) => sum + Size, 0);
   expect(metrics).toContain(`copyset_hub_fetched_bytes_total ${bytes}\n`);

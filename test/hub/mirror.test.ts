@@ -18,6 +18,8 @@ vi.setConfig({ testTimeout: 90_000 });
 const Bucket = 'hub';
 const weights = randomBytes(9 * MiB);
 const digest = hash('sha256', weights);
+/** A file of this size is fetched only if a client asks for it. */
+const large = 'x'.repeat(MiB);
 const upstream = await startUpstream();
 const { relay } = upstream;
 const shared = await startMirror({ hubRefreshMs: 0 });
@@ -148,7 +150,7 @@ test('a branch follows the upstream, reuses unchanged files, and stays while the
   const first = (await upstream.uploader.commit([lines.file('same', 'kept'), lines.file('config', '1')])).body;
   const read = (path: string, revision = 'main') => reader.text(`team/model/resolve/${revision}/${path}`);
   expect([await read('same'), await read('config')]).toEqual(['kept', '1']);
-  await upstream.uploader.commit([lines.file('config', '2'), lines.file('moved', 'kept'), lines.file('new', '3')]);
+  await upstream.uploader.commit([lines.file('config', '2'), lines.file('moved', 'kept'), lines.file('new', large)]);
   await expect.poll(() => read('config'), patiently).toBe('2');
   expect([await read('same'), await read('moved')]).toEqual(['kept', 'kept']);
   expect(relay.downloads).toEqual(['same', 'config', 'config']);
@@ -167,7 +169,7 @@ test('a branch follows the upstream, reuses unchanged files, and stays while the
   }, patiently);
   await remedyByHand('mirror.upstream_failed', shared.directory, async () => {
     relay.failure = undefined;
-    await expect.poll(() => read('new'), patiently).toBe('3');
+    await expect.poll(async () => (await read('new')) === large, patiently).toBe(true);
   });
 });
 
@@ -247,6 +249,20 @@ test("the upstream's details are passed on and kept, also for a commit of an ear
   expect(await describe()).toMatchObject(details);
 });
 
+test("a revision's first file brings 100 of its small files along", async () => {
+  const many = Object.fromEntries(Array.from({ length: 120 }, (_, at) => [`Data/${at}`, String(at)]));
+  const files = { ...many, 'README.md': 'card', 'z.json': '{}', large, asked: weights };
+  const prefix = `models/acme/many/${await upstream.add('acme/many', files)}/`;
+  expect([(await reader.get('api/models/acme/many')).status, relay.downloads]).toEqual([200, []]);
+  expect(await reader.download('acme/many/resolve/main/asked').digest).toBe(digest);
+  await expect.poll(() => keysOf(s3, prefix), patiently).toHaveLength(101);
+  await expect.poll(async () => (await shared.admin.status()).mirror?.fetches, patiently).toBe(0);
+  expect([relay.downloads.length, relay.downloads.includes('large')]).toEqual([101, false]);
+  relay.failure = 'reset';
+  for (const path of ['README.md', 'z.json'] as const)
+    expect(await reader.text(`acme/many/resolve/main/${path}`)).toBe(files[path]);
+});
+
 test('a private repository is fetched for and served to only those who may read it', async () => {
   const commit = await upstream.add('acme/secret', { a: '1' }, true);
   const tryAnonymously = () => Promise.all(['main', 'v9'].map((at) => anonymous.text(`acme/secret/resolve/${at}/a`)));
@@ -284,7 +300,7 @@ test('the first request after a repository has become gated fetches no file for 
 });
 
 test('forged documents neither fetch a gated file for the public, nor change the private copy', async () => {
-  const commit = await upstream.add('acme/forged', { a: '1', b: '2' }, true);
+  const commit = await upstream.add('acme/forged', { a: '1', b: large }, true);
   expect(await reader.text('acme/forged/resolve/main/a')).toBe('1');
   const [open, closed] = ['models/acme/forged/', 'private/models/acme/forged/'];
   const copy = (path: string, [from, to] = [closed, open]) =>
@@ -296,7 +312,7 @@ test('forged documents neither fetch a gated file for the public, nor change the
   await reader.text('acme/forged/resolve/main/a');
   await expect.poll(() => keysOf(s3, open), patiently).toEqual([]);
   expect(await keysOf(s3, `${closed}${commit}/`)).toEqual([`${closed}${commit}/a`]);
-  expect(await reader.text('acme/forged/resolve/main/b')).toBe('2');
+  expect(await reader.download('acme/forged/resolve/main/b').digest).toBe(hash('sha256', large));
 
   await forge();
   await s3.deleteObject({ Bucket, Key: `${closed}.hub/repository.json` });
@@ -396,19 +412,19 @@ fullRunTest('clients hear from the mirror while the upstream is silent', async (
 test('a replica has its home fetch, keeps its branches current, and serves them while the home is down', async () => {
   await using own = await startUpstream();
   await own.uploader.create();
-  await own.uploader.commit([lines.file('same', 'kept'), lines.file('config', '1'), lines.file('unread', '')]);
+  await own.uploader.commit([lines.file('same', 'kept'), lines.file('config', '1'), lines.file('unread', large)]);
   await using sites = await startJoinedSites(['a', 'b'], { ...own.settings, hubRefreshMs: 0 });
   await sites.a.client().createBucket({ Bucket });
   await sites.a.admin.replicateBucket({ bucket: Bucket, sites: ['b'] });
   const read = (path: string, site = sites.b) => readerOf(site).text(`team/model/resolve/main/${path}`);
   const files = async () => (await keysOf(sites.b.client(), 'models/')).filter((key) => !key.includes('.hub/'));
   await expect.poll(() => read('config'), patiently).toBe('1');
-  await expect.poll(files, patiently).toHaveLength(1);
+  await expect.poll(files, patiently).toHaveLength(2);
   expect([await read('same'), await read('same', sites.a)]).toEqual(['kept', 'kept']);
 
   await own.uploader.commit([lines.file('config', '2')]);
   await expect.poll(() => read('config'), patiently).toBe('2');
-  await expect.poll(files, patiently).toHaveLength(3);
+  await expect.poll(files, patiently).toHaveLength(4);
   expect(own.relay.downloads).toEqual(['config', 'same', 'config']);
   // A replica forwards everything until its first copy of the bucket is complete.
   const { ETag } = await sites.a.client().putObject({ Bucket, Key: 'last', Body: 'x' });

@@ -13,6 +13,7 @@ import { HubBucket } from '../hub-bucket.ts';
 import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
 import { Fetches } from './fetches.ts';
 import { LocalOwners } from './local-owners.ts';
+import { Prefetches } from './prefetches.ts';
 import { Revisions } from './revisions.ts';
 import { Upstream, type UpstreamOptions } from './upstream.ts';
 
@@ -28,6 +29,7 @@ export class Mirror {
   readonly #upstream: Upstream;
   readonly #revisions: Revisions;
   readonly #fetches: Fetches;
+  readonly #prefetches: Prefetches;
   readonly #documents = new DocumentCache();
   readonly #work = new InFlight();
   readonly #stopping = new AbortController();
@@ -44,6 +46,7 @@ export class Mirror {
     const context = { settings, clock, holder, localOwners, upstream: this.#upstream, run: this.#run.bind(this) };
     this.#revisions = new Revisions(context);
     this.#fetches = new Fetches(context, this.#revisions);
+    this.#prefetches = new Prefetches(context, this.#fetches);
   }
 
   /** Implements `askMirror` of the object API. */
@@ -53,7 +56,9 @@ export class Mirror {
     try {
       if (verb === 'describe') return await this.#revisions.describe(request, cause, options);
       if (verb === 'update') return await this.#revisions.update(request, cause, options);
-      return await this.#fetches.follow(request, cause, options);
+      const state = await this.#fetches.follow(request, cause, options);
+      this.#prefetches.start(request, cause);
+      return state;
     } catch (error) {
       if (!isCopysetError(error, 'hub.unreachable', 'request.digest_mismatch')) throw error;
       throw hubError('UpstreamFailed', `The mirror lacks this, and cannot fetch it. ${error.message}`);
