@@ -12,8 +12,8 @@ const hubUrl: ValueType<string> = {
 
 const repositoryPattern: ValueType<string> = {
   form: 'OWNER/NAME',
-  advice: 'write OWNER/NAME for models and datasets/OWNER/NAME for data sets, where each part may have one *',
-  read: (text) => (/^(?!.*\*[^/]*\*)(?:datasets\/)?[\w.*-]+\/[\w.*-]+$/.test(text) ? text : undefined),
+  advice: 'write OWNER/NAME for models, datasets/OWNER/NAME or kernels/OWNER/NAME, where each part may have one *',
+  read: (text) => (/^(?!.*\*[^/]*\*)(?:datasets\/|kernels\/)?[\w.*-]+\/[\w.*-]+$/.test(text) ? text : undefined),
   print: String,
 };
 

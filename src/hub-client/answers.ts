@@ -44,6 +44,12 @@ const treeSchema = v.array(
   ]),
 );
 
+const branchesSchema = v.object({
+  branches: v.array(v.object({ name: v.pipe(v.string(), v.maxLength(1000)), targetCommit: gitId })),
+});
+
+const publisherSchema = v.object({ trustedKernelPublisher: v.nullish(v.boolean()) });
+
 export async function readText(body: AsyncIterable<Uint8Array>, what: string): Promise<string> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
@@ -61,6 +67,14 @@ export function parseRevision(text: string, what: string): RevisionInfo {
   const modifiedAtMs = Date.parse(lastModified ?? '') || undefined;
   const access = { isPrivate: rest.private === true, isGated: Boolean(gated) };
   return { id, commit: sha, ...access, modifiedAtMs, details: printDetails(rest) };
+}
+
+export function parseBranches(text: string, what: string): { name: string; commit: string }[] {
+  return parse(branchesSchema, text, what).branches.map(({ name, targetCommit }) => ({ name, commit: targetCommit }));
+}
+
+export function parseIsTrusted(text: string, what: string): boolean {
+  return parse(publisherSchema, text, what).trustedKernelPublisher === true;
 }
 
 /** Returns the files on one page of a tree. */

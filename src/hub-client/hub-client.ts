@@ -14,7 +14,7 @@ import { CopysetError } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 import { type HubFile, maxDocumentBytes, maxFiles } from '../hub-format/documents.ts';
 import { isCommitId, type RepositoryName, repositoryTypes } from '../hub-format/layout.ts';
-import { parseRevision, parseTree, type RevisionInfo, readText } from './answers.ts';
+import { parseBranches, parseIsTrusted, parseRevision, parseTree, type RevisionInfo, readText } from './answers.ts';
 import { headerOf, isTransient, refusal, type Subject, unreachable } from './failure.ts';
 import { nextUrl, Requests } from './requests.ts';
 
@@ -85,6 +85,19 @@ export class HubClient {
     const info = (await this.#getJson(url, { what, missing, ...options }, parseRevision)).value;
     if (isCommitId(revision) && info.commit !== revision) throw refusal('RevisionNotFound', what);
     return info;
+  }
+
+  async listBranches(name: RepositoryName, options: CallOptions = {}) {
+    const url = new URL(`${this.endpoint}/api/${name.type}/${name.id}/refs`);
+    const what = `the branches of ${name.id} at ${this.endpoint}`;
+    return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseBranches)).value;
+  }
+
+  /** Whether the hub trusts the kernels of an organization. Rejects with `RepoNotFound` for any other owner. */
+  async isTrustedPublisher(owner: string, options: CallOptions = {}): Promise<boolean> {
+    const url = new URL(`${this.endpoint}/api/organizations/${owner}/overview`);
+    const what = `the organization ${owner} at ${this.endpoint}`;
+    return (await this.#getJson(url, { what, missing: 'RepoNotFound', ...options }, parseIsTrusted)).value;
   }
 
   /** Lists all files of a commit, sorted by path. Rejects with `request.too_large` above `maxFiles`. */

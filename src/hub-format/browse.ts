@@ -37,18 +37,18 @@ export type BucketReader = {
 
 export type StoredRepository = RepositoryPlace & { readonly document: RepositoryDocument };
 
-/** Returns `OWNER/NAME` for a model and `datasets/OWNER/NAME` for a data set, as in the URLs of the Hub. */
+/** Returns `OWNER/NAME` for a model, and otherwise `TYPE/OWNER/NAME`, as in the URLs of the Hub. */
 export function printName({ type, id }: RepositoryName): string {
   return type === 'models' ? id : `${type}/${id}`;
 }
 
 /** Reverses `printName`. Returns undefined for an invalid name. */
 export function parseName(text: string): RepositoryName | undefined {
-  const [, type = 'models', id = ''] = /^(?:(datasets)\/)?(.*)$/s.exec(text) ?? [];
+  const [, type = 'models', id = ''] = /^(?:(datasets|kernels)\/)?(.*)$/s.exec(text) ?? [];
   return isRepositoryId(id) ? { type: type as RepositoryName['type'], id } : undefined;
 }
 
-/** The four folders that hold repositories. */
+/** The folders that hold repositories. */
 export const repositoryRoots = repositoryTypes.flatMap((type) =>
   [false, true].map((isPrivate) => ({ type, isPrivate, root: `${isPrivate ? 'private/' : ''}${type}/` })),
 );
@@ -155,7 +155,7 @@ function newestFirst(objects: readonly Listed[]): Listed[] {
 /** Returns the words that describe a repository, such as `model`, `mirror` and `gated`. */
 export function traitsOf({ type, isPrivate, document }: StoredRepository): string[] {
   return [
-    type === 'models' ? 'model' : 'data set',
+    { models: 'model', datasets: 'data set', kernels: 'kernel' }[type],
     ...(document.upstream === undefined ? [] : ['mirror']),
     ...(isPrivate ? [document.isGated === true ? 'gated' : 'private'] : []),
   ];

@@ -62,6 +62,10 @@ const repositorySchema = v.looseObject({
   isGated: v.optional(v.boolean()),
   /** Set while the objects of a mirror that has become private or gated are being moved here. */
   isMoving: v.optional(v.boolean()),
+  /** For a mirrored kernel: all branches of the upstream, because clients choose a version among them. */
+  upstreamBranches: v.optional(refsSchema),
+  /** For a mirrored kernel: whether the upstream trusts its owner. Clients refuse the kernels of other owners. */
+  isTrustedPublisher: v.optional(v.boolean()),
   branches: refsSchema,
   tags: refsSchema,
   /** Commits that are still being written, or that are discarded and being removed. No ref may name them. */

@@ -6,11 +6,11 @@
  *     models/OWNER/NAME/.hub/incoming/…              files that were uploaded, but not committed yet
  *     models/OWNER/NAME/COMMIT/config.json           the files of a commit, under their own names
  *
- * Data sets begin with `datasets/`. Private and gated repositories have `private/` in front of that, so that one
- * policy protects them for the Hub API and for the S3 API alike.
+ * Data sets begin with `datasets/`, and kernels with `kernels/`. Private and gated repositories have `private/` in
+ * front of that, so that one policy protects them for the Hub API and for the S3 API alike.
  */
 
-export const repositoryTypes = ['models', 'datasets'] as const;
+export const repositoryTypes = ['models', 'datasets', 'kernels'] as const;
 
 export type RepositoryType = (typeof repositoryTypes)[number];
 

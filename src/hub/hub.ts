@@ -97,7 +97,7 @@ export class Hub implements HubApi {
       const call: HubCall = {
         isWrite: route.isWrite === true,
         ...{ method, path, headers, params, query, identity, sites, clock, limits },
-        ...{ owners: sites.hubOwners ?? noOwners, isMirroring: this.#mirror?.bucket === name },
+        ...{ owners: sites.hubOwners ?? noOwners, mirror: this.#mirror?.settingsFor(name) },
         ...{ source, signal, outcome, stopCountingAsLoad, forwardToHome },
         may: (action, ...keys) => permissions.may(action, keys),
         require: (action, ...keys) => permissions.require(action, keys),

@@ -5,7 +5,7 @@
  */
 import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import { repositoryRoots } from '../hub-format/browse.ts';
-import { isRepositoryId, type RepositoryName } from '../hub-format/layout.ts';
+import { isRepositoryId, type RepositoryName, type RepositoryType } from '../hub-format/layout.ts';
 import { foundByServer, type HubOwners, noOwners, type OwnerState, ownerOf, stateOf } from '../hub-format/owners.ts';
 import { hubError } from './errors.ts';
 import { type HubBucket, type Repository, unlessDamaged } from './hub-bucket.ts';
@@ -32,9 +32,13 @@ async function* spellings(bucket: HubBucket, root: string, owner: string, start 
   for (const character of new Set([next, next.toUpperCase()])) yield* spellings(bucket, root, owner, start + character);
 }
 
-/** Yields the repositories of an owner, of all types and in any case. Damaged documents are skipped. */
-export async function* repositoriesOf(bucket: HubBucket, owner: string): AsyncGenerator<Repository> {
-  for (const { root, ...kind } of repositoryRoots) {
+/** Yields the repositories of an owner, in any case, and by default of all types. Damaged documents are skipped. */
+export async function* repositoriesOf(
+  bucket: HubBucket,
+  owner: string,
+  type?: RepositoryType,
+): AsyncGenerator<Repository> {
+  for (const { root, ...kind } of repositoryRoots.filter((each) => each.type === (type ?? each.type))) {
     for await (const spelling of spellings(bucket, root, owner)) {
       for await (const name of foldersBelow(bucket, `${root}${spelling}/`)) {
         const place = { ...kind, id: `${spelling}/${name}` };
@@ -78,7 +82,7 @@ export async function rememberOwner(bucket: HubBucket, name: RepositoryName): Pr
 }
 
 /** Rejects unless a repository may get this name, and enters its owner into the list. */
-export async function admitOwner({ bucket, identity, isMirroring }: HubCall, name: RepositoryName): Promise<void> {
+export async function admitOwner({ bucket, identity, mirror }: HubCall, name: RepositoryName): Promise<void> {
   const [owner, owners] = [ownerOf(name), await readOwners(bucket)];
   const state = stateOf(owners, owner);
   const found = state === undefined ? await surveyOwner(bucket, owner) : undefined;
@@ -96,7 +100,7 @@ export async function admitOwner({ bucket, identity, isMirroring }: HubCall, nam
   } catch (error) {
     if (!isFull(error)) throw error;
     // A bucket without an upstream needs no entry, and must not get a limit on its owners.
-    if (isMirroring) throw hubError('Forbidden', (error as Error).message);
+    if (mirror !== undefined) throw hubError('Forbidden', (error as Error).message);
   }
 }
 

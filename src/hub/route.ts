@@ -15,16 +15,16 @@ import type { BuffersBody, Reply } from '../s3/operation.ts';
 import type { HeaderFields } from '../s3/request.ts';
 import type { Hold } from '../s3/transfer-memory.ts';
 import type { HubBucket } from './hub-bucket.ts';
-import type { MirroredFile } from './mirror/contract.ts';
+import type { MirroredFile, MirrorSettings } from './mirror/contract.ts';
 
 export type Route = {
   /** The name of the operation in logs and metrics. It begins with `Hub`. */
   readonly name: string;
   readonly methods: readonly string[];
   /**
-   * The path below the endpoint. `:type` is `models` or `datasets`, and `:id` is the id of a repository. `:repo` is
-   * such an id, with `datasets/` in front of it for a data set. `:path` is the rest, and `/:path?` is optional. Any
-   * other parameter is one segment.
+   * The path below the endpoint. `:type` is `models`, `datasets` or `kernels`, and `:id` is the id of a repository.
+   * `:repo` is such an id, with its type in front of it unless it is a model. `:path` is the rest, and `/:path?` is
+   * optional. Any other parameter is one segment.
    */
   readonly path: string;
   /** Set if the request belongs to a change. A replica forwards such a request to the bucket's home. */
@@ -54,8 +54,8 @@ export type HubCall = Pick<SideCall, 'source' | 'signal' | 'stopCountingAsLoad' 
   readonly sites: BucketSitesInfo;
   /** The list of owners when the request arrived. */
   readonly owners: HubOwners;
-  /** Whether this server has an upstream for the bucket. */
-  readonly isMirroring: boolean;
+  /** Set if this server has an upstream for the bucket. */
+  readonly mirror: MirrorSettings | undefined;
   readonly clock: Clock;
   readonly random: Random;
   /** The sender's share of the memory for lists of files. */

@@ -7,6 +7,7 @@ import { downloadRoutes } from './routes/download.ts';
 import { historyRoutes } from './routes/history.ts';
 import { lfsRoutes } from './routes/lfs.ts';
 import { metadataRoutes } from './routes/metadata.ts';
+import { publisherRoute } from './routes/publisher.ts';
 import { repositoryRoutes } from './routes/repositories.ts';
 import { revisionRoutes } from './routes/revisions.ts';
 import { searchRoutes } from './routes/search.ts';
@@ -24,6 +25,7 @@ export const routes: readonly Route[] = [
   ...revisionRoutes,
   ...historyRoutes,
   ...searchRoutes,
+  publisherRoute,
   ...metadataRoutes,
   ...downloadRoutes,
 ];
@@ -31,9 +33,9 @@ export const routes: readonly Route[] = [
 const id = '(?<id>[^/]+(?:/[^/]+)?)';
 
 const parameters: Readonly<Record<string, string>> = {
-  '/:type': '/(?<type>models|datasets)',
+  '/:type': '/(?<type>models|datasets|kernels)',
   '/:id': `/${id}`,
-  '/:repo': `/(?!api/)(?:(?<type>datasets)/)?${id}`,
+  '/:repo': `/(?!api/)(?:(?<type>datasets|kernels)/)?${id}`,
   '/:path': '/(?<path>.+)',
   '/:path?': '(?:/(?<path>.*))?',
 };

@@ -29,9 +29,14 @@ export async function startUpstream() {
     uploader,
     /** The settings of a mirror of this upstream. */
     settings: { hubUpstream: relay.url, hubTokenFile },
-    /** Creates a repository such as `acme/model` or `datasets/acme/texts`, and resolves with the id of its commit. */
-    add: async (name: string, files: Readonly<Record<string, string | Uint8Array>>, isPrivate = false) =>
-      (await storeRepository(api.storage.store, { ...parseRevisionName(name), isPrivate }, files)).id,
+    /** Creates a repository such as `acme/model` or `kernels/acme/fast@BRANCH`. Resolves with its commit's id. */
+    add: async (name: string, files: Readonly<Record<string, string | Uint8Array>>, isPrivate = false) => {
+      const { revision, ...place } = { ...parseRevisionName(name), isPrivate };
+      const { id } = await storeRepository(api.storage.store, place, files);
+      const branch = `/api/${place.type}/${place.id}/branch/${revision}`;
+      if (revision !== undefined) await uploader.send('POST', branch);
+      return id;
+    },
     [Symbol.asyncDispose]: () => running.disposeAsync(),
   };
 }

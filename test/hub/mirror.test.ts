@@ -263,6 +263,29 @@ test("a revision's first file brings 100 of its small files along", async () => 
     expect(await reader.text(`acme/many/resolve/main/${path}`)).toBe(files[path]);
 });
 
+test('a kernel is mirrored with its versions, and with the trust in its owner', async () => {
+  const commit = await upstream.add('kernels/makers/fast@v1', { 'build/code.py': 'code' });
+  relay.publishers.add('makers');
+  const load = async () => [
+    JSON.parse(await reader.text('api/organizations/makers/overview')),
+    JSON.parse(await reader.text('api/kernels/makers/fast/refs')),
+    await reader.text(`kernels/makers/fast/resolve/${commit}/build/code.py`),
+  ];
+  const branches = ['main', 'v1'].map((name) => ({ name, targetCommit: commit }));
+  const expected = [{ trustedKernelPublisher: true }, { branches }, 'code'];
+  expect(await load()).toMatchObject(expected);
+  expect(await anonymous.text('api/organizations/makers/overview')).toBe('404 RepoNotFound');
+  expect((await runWithText(['hub', 'ls', 'kernels/', '--dir', shared.directory])).out).toContain('kernel, mirror');
+  relay.failure = 'reset';
+  expect(await load()).toMatchObject(expected);
+
+  relay.failure = undefined;
+  relay.publishers.clear();
+  const afterUse = () =>
+    reader.text('api/kernels/makers/fast').then(() => reader.text('api/organizations/makers/overview'));
+  await expect.poll(afterUse, patiently).toBe('404 RepoNotFound');
+});
+
 test('a private repository is fetched for and served to only those who may read it', async () => {
   const commit = await upstream.add('acme/secret', { a: '1' }, true);
   const tryAnonymously = () => Promise.all(['main', 'v9'].map((at) => anonymous.text(`acme/secret/resolve/${at}/a`)));

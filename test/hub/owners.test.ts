@@ -61,10 +61,11 @@ test('after its first repository, no request names an owner, also when its last 
   await upstream.add('team/next', { a: 'stranger' });
   await tenant.create('team/first');
   const paths = ['team/next', 'TEAM/next', 'te%61m/next', 'Team/First', 'team'].flatMap((id) => [
-    ...['', '/datasets'].flatMap((type) => [`${type}/${id}/resolve/main/a`, `${type}/${id}/raw/v1/a`]),
+    ...['', '/datasets', '/kernels'].flatMap((type) => [`${type}/${id}/resolve/main/a`, `${type}/${id}/raw/v1/a`]),
     ...['', '/refs', '/tree/main', '/commits/main', '/auth-check', '/xet-read-token/main'].map(
       (rest) => `/api/models/${id}${rest}`,
     ),
+    `/api/organizations/${id.split('/')[0]}/overview`,
     `/xet/read/models/${id.replace('/', '--')}/main/v1/reconstructions/${'0'.repeat(64)}`,
   ]);
   const answers = async () => new Set(await Promise.all(paths.map(tenant.text)));

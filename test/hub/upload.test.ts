@@ -62,7 +62,8 @@ test('requests that Copyset does not support say so', async () => {
   for (const [reply, message] of [
     [hub.send('POST', 'preupload/main?create_pr=1', { files: [] }), 'no pull requests'],
     [hub.commit([], { branch: 'v1' }), 'Only a branch'],
-    [hub.create({ type: 'space' }), 'model and dataset'],
+    [hub.create({ type: 'space' }), 'model, dataset and kernel'],
+    [hub.create({ type: 'kernel' }), 'only mirrors kernels'],
     [hub.create({ organization: 'datasets' }), 'reserved'],
     [hub.create({ name: 'a--b' }), 'not a valid name'],
     [hub.create({ visibility: 'private' }), 'is not private'],

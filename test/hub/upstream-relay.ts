@@ -19,6 +19,8 @@ export class UpstreamRelay implements Disposable {
   description: object = {};
   /** The next answer waits for this promise. */
   delay: Promise<void> | undefined;
+  /** The organizations whose kernels are trusted. */
+  readonly publishers = new Set<string>();
   /** Maps old names of repositories to their current ones. */
   readonly renamed = new Map<string, string>();
   readonly #target: string;
@@ -73,6 +75,8 @@ export class UpstreamRelay implements Disposable {
     for (const [old, current] of this.renamed)
       if (path.includes(`/models/${old}/`))
         return void response.writeHead(307, { location: path.replace(old, current) }).end();
+    if (this.publishers.has(/^\/api\/organizations\/(.+)\/overview$/.exec(path)?.[1] ?? ''))
+      return void response.end('{"trustedKernelPublisher":true}');
     const sent = { 'accept-encoding': 'identity', ...(range && { range }), ...(authorization && { authorization }) };
     const answer = await fetch(this.#target + path, { headers: sent });
     const kept = [...answer.headers].filter(([name]) => /^(?:content-range$|x-error-)/.test(name));

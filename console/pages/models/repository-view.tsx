@@ -145,11 +145,14 @@ function Usage({ bucket, repository, commit }: Revision) {
   const { id, type } = repository;
   const names = `"${id}", revision="${commit.id}"`;
   const snippets = {
-    Python:
-      type === 'models'
-        ? `from transformers import AutoModel\nmodel = AutoModel.from_pretrained(${names})`
-        : `from datasets import load_dataset\nrows = load_dataset(${names}, streaming=True)`,
-    'Command line': sh`hf download ${id} --revision ${commit.id}` + (type === 'models' ? '' : ' --repo-type dataset'),
+    Python: {
+      models: `from transformers import AutoModel\nmodel = AutoModel.from_pretrained(${names})`,
+      datasets: `from datasets import load_dataset\nrows = load_dataset(${names}, streaming=True)`,
+      kernels: `from kernels import get_kernel\nkernel = get_kernel(${names})`,
+    }[type],
+    ...(type !== 'kernels' && {
+      'Command line': sh`hf download ${id} --revision ${commit.id}` + (type === 'models' ? '' : ' --repo-type dataset'),
+    }),
     'S3 prefix': `s3://${bucket}/${revisionPrefix(repository, commit.id)}`,
   };
   return (

@@ -81,7 +81,7 @@ const pull = defineCommand({
   run: async (call, context) => (await import('../hub/pull.ts')).pullRevision(call, context),
 });
 
-const repositoryArgument = { name: 'repository', text: '[datasets/]OWNER/NAME' };
+const repositoryArgument = { name: 'repository', text: '[datasets/|kernels/]OWNER/NAME' };
 
 const prune = defineCommand({
   name: 'hub prune',

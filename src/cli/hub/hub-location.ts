@@ -5,14 +5,14 @@ import type { RepositoryName } from '../../hub-format/layout.ts';
 
 export type HubLocation = RepositoryName & { readonly revision: string | undefined; readonly path: string };
 
-export const revisionForm = '[datasets/]OWNER/NAME[@REVISION]';
+export const revisionForm = '[datasets/|kernels/]OWNER/NAME[@REVISION]';
 
 /**
  * The syntax is that of `HfFileSystem` in huggingface_hub: a slash in a revision is written as `%2F`, except in
  * `refs/pr/NUMBER` and `refs/convert/NAME`.
  */
 const pattern =
-  /^(?:hf:\/\/)?((?:datasets\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
+  /^(?:hf:\/\/)?((?:datasets\/|kernels\/)?[^/@]+(?:\/[^/@]+)?)(?:@(refs\/(?:pr|convert)\/[^/]+|[^/]+))?(?:\/(.*))?$/s;
 
 export function parseHubLocation(text: string): HubLocation {
   const [, repository = '', revision, path = ''] = pattern.exec(text) ?? [];

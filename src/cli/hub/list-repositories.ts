@@ -53,10 +53,10 @@ const columns: readonly Column<Summary>[] = [
 
 /** Lists the default revision of each repository. `owner` is empty, or a name with a slash at its end. */
 export async function listRepositories(reader: BucketReader, owner: string, output: Output): Promise<void> {
-  const roots = repositoryRoots.filter(({ type }) => type === 'datasets' || !owner.startsWith('datasets/'));
+  const [, onlyType, name = ''] = /^(?:(datasets|kernels)\/)?(.*)$/s.exec(owner) ?? [];
+  const roots = repositoryRoots.filter(({ type }) => type === (onlyType ?? type));
   const places: RepositoryPlace[] = [];
-  for (const { root } of roots)
-    for await (const place of findPlaces(reader, root + owner.replace(/^datasets\//, ''))) places.push(place);
+  for (const { root } of roots) for await (const place of findPlaces(reader, root + name)) places.push(place);
   const rowsOf = async (place: RepositoryPlace) => {
     const repository = await readRepository(reader, place);
     if (repository === undefined || repository.document.aliasOf !== undefined) return [];

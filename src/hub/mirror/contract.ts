@@ -42,6 +42,8 @@ export type Progress = { readonly id: UploadId; readonly partBytes: number; read
 export type MirrorCalls = {
   /** Asks the upstream about a revision, and stores nothing. */
   describe(request: RevisionName): RevisionInfo;
+  /** Asks the upstream whether it trusts the kernels of an owner, and stores nothing. */
+  isTrustedPublisher(request: { readonly owner: string }): boolean;
   /** Stores the upstream's current commit of a revision, without its files. */
   update(request: Update): undefined;
   /** Starts to fetch a file if necessary. Returns when the progress differs from `knownBytes`, or after a while. */
@@ -75,6 +77,12 @@ export function isAllowed({ repositories }: MirrorSettings, { type, id }: Reposi
   const name = type === 'models' ? id : `${type}/${id}`;
   const toRegExp = (pattern: string) => new RegExp(`^${pattern.split('*').map(escapeDots).join('[^/]*')}$`, 'i');
   return repositories.length === 0 || repositories.some((pattern) => toRegExp(pattern).test(name));
+}
+
+/** Whether the operator allows to fetch any kernel of the owner. */
+export function isPublisherAllowed(settings: MirrorSettings, owner: string): boolean {
+  const repositories = settings.repositories.map((pattern) => pattern.replace(/[^/]+$/, '*'));
+  return isAllowed({ ...settings, repositories }, { type: 'kernels', id: `${owner}/any` });
 }
 
 /** The dot is the only character in a pattern that has a meaning in a regular expression. */

@@ -55,6 +55,7 @@ export class Mirror {
     throwIfAborted(this.#stopping.signal);
     try {
       if (verb === 'describe') return await this.#revisions.describe(request, cause, options);
+      if (verb === 'isTrustedPublisher') return await this.#revisions.isTrustedPublisher(request.owner, cause, options);
       if (verb === 'update') return await this.#revisions.update(request, cause, options);
       const state = await this.#fetches.follow(request, cause, options);
       this.#prefetches.start(request, cause);

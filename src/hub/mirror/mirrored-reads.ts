@@ -25,13 +25,14 @@ export class MirroredReads {
     this.#atReplica = new AtReplica(settings);
   }
 
-  get bucket(): string {
-    return this.#settings.bucket;
+  /** Returns undefined unless this is the bucket that mirrors. */
+  settingsFor(bucket: string): MirrorSettings | undefined {
+    return bucket === this.#settings.bucket ? this.#settings : undefined;
   }
 
   /** Any request may be given. One that has nothing to do with the mirror goes straight to its route. */
   async serve(call: HubCall, route: Route, askHome: AskHome): Promise<Reply> {
-    const name = route.isWrite || call.bucket.name !== this.#settings.bucket ? undefined : repositoryOf(call);
+    const name = route.isWrite || call.mirror === undefined ? undefined : repositoryOf(call);
     if (name === undefined) return await route.handle(call);
     const repository = await followAlias(call, await readEither(call, name, call));
     const { type, id } = repository ?? name;

@@ -33,6 +33,7 @@ export class Revisions {
   readonly #context: MirrorContext;
   readonly #slots = new FairSlots('questions to the upstream hub', 16);
   readonly #descriptions = new Map<string, Question<RevisionInfo>>();
+  readonly #publishers = new Map<string, Question<boolean>>();
   readonly #updates = new Map<string, Question<void>>();
 
   constructor(context: MirrorContext) {
@@ -42,9 +43,19 @@ export class Revisions {
   describe(request: RevisionName, cause: Cause, { signal }: CallOptions): Promise<RevisionInfo> {
     const question = this.#ask(
       this.#descriptions,
-      { request, cause, keptMs: { ...keptMs, success: keptMs.refusal } },
+      { key: keyOf(request), cause, keptMs: { ...keptMs, success: keptMs.refusal } },
       (bucket) => this.#describe(request, bucket),
     );
+    return raceAbort(question.answer, signal);
+  }
+
+  isTrustedPublisher(owner: string, cause: Cause, { signal }: CallOptions): Promise<boolean> {
+    const { upstream } = this.#context;
+    const asking = { key: owner, cause, keptMs: { ...keptMs, success: keptMs.refusal } };
+    const question = this.#ask(this.#publishers, asking, async ({ options }) => {
+      upstream.throwIfPaused();
+      return await upstream.metadata.isTrustedPublisher(owner, { signal: options.signal });
+    });
     return raceAbort(question.answer, signal);
   }
 
@@ -52,7 +63,7 @@ export class Revisions {
     const { clock, upstream, settings } = this.#context;
     const { refreshMs: ms } = settings;
     const kept = request.isStored ? { success: ms, refusal: ms, failure: ms } : { ...keptMs, success: 0 };
-    const question = this.#ask(this.#updates, { request, cause, keptMs: kept }, (bucket) =>
+    const question = this.#ask(this.#updates, { key: keyOf(request), cause, keptMs: kept }, (bucket) =>
       this.#update(request, bucket),
     );
     if (!request.isStored) await raceAbort(question.answer, signal);
@@ -75,14 +86,13 @@ export class Revisions {
     throw hubError('Conflict', `${place.id} has just become private or gated; try again`);
   }
 
-  /** Returns the running or recent question about the revision, or starts a new one. */
+  /** Returns the running or recent question with this key, or starts a new one. */
   #ask<T>(
     questions: Map<string, Question<T>>,
-    { request, cause, keptMs: kept }: Asking,
+    { key, cause, keptMs: kept }: Asking,
     work: (bucket: HubBucket) => Promise<T>,
   ) {
     const { clock, settings, run } = this.#context;
-    const key = `${request.name.type}/${request.name.id} ${request.revision}`;
     const askedAtMs = clock.monotonicMs();
     const earlier = questions.get(key);
     const { ended } = earlier ?? {};
@@ -121,8 +131,12 @@ export class Revisions {
   }
 }
 
+function keyOf({ name, revision }: RevisionName): string {
+  return `${name.type}/${name.id} ${revision}`;
+}
+
 type Asking = {
-  readonly request: RevisionName;
+  readonly key: string;
   readonly cause: Cause;
   /** For how long each kind of result is good enough for this request. */
   readonly keptMs: Readonly<Record<'success' | keyof typeof keptMs, number>>;

@@ -1,8 +1,10 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
+import { isDeepStrictEqual } from 'node:util';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
+import { refusalOf } from '../../hub-client/failure.ts';
 import type { Commit, RepositoryDocument } from '../../hub-format/documents.ts';
-import { isCommitId, isShortCommitId, type RepositoryPlace } from '../../hub-format/layout.ts';
+import { isCommitId, isShortCommitId, type RepositoryName, type RepositoryPlace } from '../../hub-format/layout.ts';
 import { ownerOf } from '../../hub-format/owners.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
@@ -39,7 +41,8 @@ export async function storeRevision(context: MirrorContext, bucket: HubBucket, r
     else if (known.details !== info.details)
       await bucket.writeCommit(place, { ...known, details: info.details }).catch(throwIfBug);
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
-    await changeMirror(bucket, place, (document) => withRef(own(document), revision, info.commit));
+    const kernel = place.type === 'kernels' ? await describeKernel(context, bucket, place) : {};
+    await changeMirror(bucket, place, (document) => withFields(withRef(own(document), revision, info.commit), kernel));
   }
   if (target.id === name.id) return;
   const alias = { ...name, isPrivate: named?.isPrivate ?? place.isPrivate };
@@ -67,6 +70,24 @@ async function listCommit(
   const createdAt = new Date(Math.max(0, Math.min(nowMs, info.modifiedAtMs ?? nowMs))).toISOString();
   const title = `Mirrored from ${metadata.endpoint}`;
   return { format: 1, id: info.commit, title, createdAt, details: info.details, files };
+}
+
+/** Asks for what the library `kernels` needs besides files. A field is left out if the upstream fails to answer. */
+async function describeKernel({ upstream: { metadata } }: MirrorContext, { options }: HubBucket, name: RepositoryName) {
+  const unlessRefused = (error: unknown) => (refusalOf(error) === undefined ? throwIfBug(error) : false);
+  const branches = await metadata.listBranches(name, { signal: options.signal }).catch(throwIfBug);
+  const [owner = ''] = name.id.split('/');
+  const isTrusted = await metadata.isTrustedPublisher(owner, { signal: options.signal }).catch(unlessRefused);
+  return {
+    ...(branches && { upstreamBranches: branches.slice(0, maxRefs) }),
+    ...(typeof isTrusted === 'boolean' && { isTrustedPublisher: isTrusted }),
+  };
+}
+
+/** Returns the same document if it has these fields already. */
+function withFields(document: RepositoryDocument, fields: Partial<RepositoryDocument>): RepositoryDocument {
+  const changed = { ...document, ...fields };
+  return isDeepStrictEqual(changed, document) ? document : changed;
 }
 
 type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;

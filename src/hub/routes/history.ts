@@ -12,11 +12,11 @@ const maxCommits = 50;
 const maxPageBytes = 16 * MiB;
 
 async function listRefs(call: HubCall): Promise<Reply> {
-  const { branches, tags } = (await findRepository(call)).document;
+  const { branches, tags, upstreamBranches = branches } = (await findRepository(call)).document;
   const describe = (refs: RepositoryDocument['tags'], folder: string) =>
     refs.map(({ name, commit }) => ({ name, ref: `refs/${folder}/${name}`, targetCommit: commit }));
   const unsupported = { converts: [], pullRequests: [] };
-  return jsonReply({ branches: describe(branches, 'heads'), tags: describe(tags, 'tags'), ...unsupported });
+  return jsonReply({ branches: describe(upstreamBranches, 'heads'), tags: describe(tags, 'tags'), ...unsupported });
 }
 
 /** Each commit lists all its files, so a page of large commits ends early. History ends at a deleted commit. */

@@ -34,7 +34,7 @@ function wantsPrivate(body: v.InferOutput<typeof visibilitySchema>): boolean | u
 function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): RepositoryName {
   const type = repositoryTypes.find((each) => each === `${body.type ?? 'model'}s`);
   if (type === undefined)
-    throw hubError('BadRequest', 'Copyset stores only repositories of the types model and dataset');
+    throw hubError('BadRequest', 'Copyset stores only repositories of the types model, dataset and kernel');
   const id = `${body.organization ?? userName(call.identity)}/${body.name}`;
   if (isRepositoryId(id)) return { type, id };
   const rule = 'Use OWNER/NAME, each with 1 to 96 letters, digits, "_", "-" and ".", and without "--" or ".."';
@@ -42,11 +42,12 @@ function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): Repo
 }
 
 /** The URLs of these owners' models would be those of other routes. */
-const reservedOwners = ['api', 'datasets', 'models', 'spaces'];
+const reservedOwners = ['api', 'datasets', 'kernels', 'models', 'spaces'];
 
 async function create(call: HubCall): Promise<Reply> {
   const body = await readJson(call, v.object({ ...nameSchema.entries, ...visibilitySchema.entries }), maxNameBytes);
   const name = nameInBody(call, body);
+  if (name.type === 'kernels') throw hubError('BadRequest', 'Copyset only mirrors kernels; it cannot create one');
   const [owner = ''] = name.id.split('/');
   if (reservedOwners.includes(owner))
     throw hubError('BadRequest', `The owner ${owner} is reserved. Choose another one`);
