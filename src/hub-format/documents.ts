@@ -72,6 +72,11 @@ const repositorySchema = v.looseObject({
   unlisted: v.optional(v.array(v.object({ commit: commitId, since: time, isDiscarded: v.optional(v.boolean()) }))),
   /** Set while the objects of a deleted repository are being removed. */
   isDeleted: v.optional(v.boolean()),
+  /**
+   * Set if a move has created the repository. Together with `isDeleted`, it marks the placeholder of a running move.
+   * `etag` is that of the source's document, and `attempt` is random. See hub/changes/move.ts.
+   */
+  movedFrom: v.optional(v.looseObject({ prefix: v.string(), etag: v.string(), attempt: v.string(), since: time })),
   /** Counts the changes of this document. */
   changes: v.optional(v.number()),
 });

@@ -17,8 +17,9 @@ export function nameOf({ params: { type, id = '' } }: Pick<HubCall, 'params'>): 
 }
 
 /**
- * A private repository comes first, so that nobody can hide it behind a public one of the same name. With `sender`, a
- * large document is read only if that sender may read it.
+ * A private repository comes first, so that nobody can hide it behind a public one of the same name. It does not
+ * if it is deleted, as it is during a change of visibility. With `sender`, a large document is read only if that
+ * sender may read it.
  */
 export async function readEither(
   { bucket }: Pick<HubCall, 'bucket'>,
@@ -31,7 +32,8 @@ export async function readEither(
       if (sender && !(await sender.may('s3:GetObject', repositoryKey(place)))) throw unreadable(sender, name, false);
     });
   };
-  return (await read(true)) ?? (await read(false));
+  const hidden = await read(true);
+  return hidden === undefined || hidden.document.isDeleted === true ? ((await read(false)) ?? hidden) : hidden;
 }
 
 /** As on the Hub, a repository that the sender may not read looks like one that does not exist. */

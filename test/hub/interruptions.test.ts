@@ -7,14 +7,16 @@ import { systemRandom } from '../../src/base/random.ts';
 import { commit } from '../../src/hub/changes/commit.ts';
 import { deleteRepository, prune } from '../../src/hub/changes/discard.ts';
 import type { FileChange } from '../../src/hub/changes/file-changes.ts';
+import { moveRepository } from '../../src/hub/changes/move.ts';
 import { createRef } from '../../src/hub/changes/refs.ts';
 import { createRepository, readAgain, type Writer } from '../../src/hub/changes/repository.ts';
 import { bodyOf } from '../../src/hub/hub-bucket.ts';
 import { storeIncoming } from '../../src/hub/incoming.ts';
 import type { ObjectStore } from '../../src/object/store.ts';
+import { variants } from '../support/full-run.ts';
 import { startMemoryStorage } from '../support/memory-storage.ts';
 import { model } from './read-requests.ts';
-import { bucketOf, cleanUp, leftoversIn, visibleCommits } from './stored-state.ts';
+import { bucketOf, cleanUp, leftoversIn, movedModel, visibleCommits } from './stored-state.ts';
 import { pointerOf } from './uploader.ts';
 
 function writerOf(store: ObjectStore, signal?: AbortSignal): Writer {
@@ -147,3 +149,63 @@ test('a prune or a deletion during which the server dies is finished later', asy
   for await (const { commits } of runs((writer) => deleteRepository(writer, model), dies))
     expect([0, 3]).toContain(commits.size);
 });
+
+const move = (writer: Writer) => moveRepository(writer, model, movedModel);
+
+const fatalFailures = Object.entries(failures).filter(([, { isFatal }]) => isFatal);
+const otherFailures = Object.entries(failures).filter(([, { isFatal }]) => !isFatal);
+
+test.each(variants(fatalFailures, otherFailures))(
+  'a move loses nothing if %s, and can be repeated',
+  async (_, interruption) => {
+    for await (const { main, commits, isDone, store, other } of runs(move, interruption)) {
+      const moved = await visibleCommits(store, movedModel);
+      expect([0, 3]).toContain(commits.size);
+      expect([0, 3]).toContain(moved.commits.size);
+      expect(isDone ? [main, moved.main] : [undefined, main ?? moved.main]).toEqual([undefined, before]);
+      // Without versioning, the cleanup gets the leftovers instead.
+      if (main === undefined || (await store.headBucket('bucket')).versioning === 'never') continue;
+      await move(other);
+      expect([(await visibleCommits(store)).main, (await visibleCommits(store, movedModel)).main]).toEqual([
+        undefined,
+        before,
+      ]);
+    }
+  },
+  60_000,
+);
+
+test('a move takes along every commit that succeeds meanwhile, and no pruned one', async () => {
+  let isCommitted = false;
+  const overtake = afterOther(async (other) => {
+    isCommitted = await upload(other).then(
+      () => true,
+      () => false,
+    );
+    if (isCommitted) await prune(other, model, 0, false);
+  });
+  for await (const { main, isDone, store } of runs(move, overtake)) {
+    const moved = await visibleCommits(store, movedModel);
+    expect([isDone, main, moved.main, moved.commits.size]).toEqual([
+      true,
+      undefined,
+      ...(isCommitted ? [after, 1] : [before, 3]),
+    ]);
+  }
+}, 60_000);
+
+const rivals = {
+  'the cleanup': ({ bucket }: Writer) => cleanUp(bucket.store),
+  'the same move': move,
+  'a move back': (other: Writer) => moveRepository(other, movedModel, model),
+};
+
+test.for(variants(['the cleanup'], ['the same move', 'a move back']))(
+  'a move that meets %s loses nothing',
+  { timeout: 60_000 },
+  async (name) => {
+    const rival = afterOther((other) => rivals[name](other).catch(throwIfBug));
+    for await (const { main, store } of runs(move, rival))
+      expect(main ?? (await visibleCommits(store, movedModel)).main).toEqual(before);
+  },
+);

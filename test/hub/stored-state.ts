@@ -7,9 +7,12 @@ import { DocumentCache } from '../../src/hub/document-cache.ts';
 import { HubBucket, readBytes } from '../../src/hub/hub-bucket.ts';
 import { commitIds, objectsBelow, uploadsBelow } from '../../src/hub/listings.ts';
 import { commitOfRevision } from '../../src/hub-format/documents.ts';
-import { commitKey, repositoryKey, revisionPrefix } from '../../src/hub-format/layout.ts';
+import { commitKey, type RepositoryPlace, repositoryKey, revisionPrefix } from '../../src/hub-format/layout.ts';
 import type { ObjectStore } from '../../src/object/store.ts';
 import { model } from './read-requests.ts';
+
+/** Where the tests of moves put the model. */
+export const movedModel = { ...model, isPrivate: true };
 
 export type Files = Record<string, string>;
 
@@ -24,18 +27,18 @@ export function cleanUp(store: ObjectStore, laterMs = graceMs + 60_000): Promise
 }
 
 /** Returns the files of all visible commits by their ids. Fails if one is incomplete, or if a ref names none. */
-export async function visibleCommits(store: ObjectStore) {
+export async function visibleCommits(store: ObjectStore, place: RepositoryPlace = model) {
   const bucket = bucketOf(store);
-  const document = (await bucket.readRepository(model))?.document;
+  const document = (await bucket.readRepository(place))?.document;
   const commits = new Map<string, Files>();
   if (document === undefined || document.isDeleted) return { commits, main: undefined };
-  for await (const id of commitIds(bucket, model)) {
+  for await (const id of commitIds(bucket, place)) {
     if (commitOfRevision(document, id) === undefined) continue;
-    const prefix = revisionPrefix(model, id);
+    const prefix = revisionPrefix(place, id);
     const files: Files = {};
     for await (const { key } of objectsBelow(bucket, prefix))
       files[key.slice(prefix.length)] = String(await readBytes((await store.get('bucket', key)).buffers, 2 ** 20, key));
-    const listed = (await bucket.readCommit(model, id))?.files.map(({ path, size }) => [path, size]) ?? [];
+    const listed = (await bucket.readCommit(place, id))?.files.map(({ path, size }) => [path, size]) ?? [];
     const stored = Object.entries(files).map(([path, content]) => [path, Buffer.byteLength(content)]);
     expect(Object.fromEntries(stored)).toEqual(Object.fromEntries(listed));
     commits.set(id, files);
@@ -46,11 +49,12 @@ export async function visibleCommits(store: ObjectStore) {
 
 /** Returns the keys of the open uploads, and of the objects that belong to no visible commit. */
 export async function leftoversIn(store: ObjectStore): Promise<string[]> {
-  const { commits } = await visibleCommits(store);
-  const needed = new Set(commits.size > 0 ? [repositoryKey(model)] : []);
-  for (const [id, files] of commits) {
-    needed.add(commitKey(model, id));
-    for (const path of Object.keys(files)) needed.add(revisionPrefix(model, id) + path);
+  const needed = new Set<string>();
+  for (const place of [model, movedModel]) {
+    for (const [id, files] of (await visibleCommits(store, place)).commits) {
+      needed.add(repositoryKey(place)).add(commitKey(place, id));
+      for (const path of Object.keys(files)) needed.add(revisionPrefix(place, id) + path);
+    }
   }
   const objects = await Array.fromAsync(objectsBelow(bucketOf(store), ''));
   const uploads = await Array.fromAsync(uploadsBelow(bucketOf(store), ''));

@@ -5,7 +5,7 @@
  *    and no ref can name them. If anything else has changed the repository first, the commits are chosen again.
  * 2. Their objects are deleted, and then their entries. If the server dies first, leftovers.ts finishes that.
  */
-import { isCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { RepositoryDocument } from '../../hub-format/documents.ts';
 import {
   commitKey,
@@ -64,16 +64,20 @@ export async function squash(writer: Writer, repository: Repository, request: Sq
   return head;
 }
 
-/** Deletes the repository. Commits that are running fail. A deletion that was interrupted can be repeated. */
-export async function deleteRepository(writer: Writer, place: RepositoryPlace): Promise<void> {
+/**
+ * Deletes the repository. Commits that are running fail. A deletion that was interrupted can be repeated. With
+ * `expectedEtag`, it rejects with `precondition_failed` if the repository has changed.
+ */
+export async function deleteRepository(writer: Writer, place: RepositoryPlace, expectedEtag?: string): Promise<void> {
   const { bucket } = writer;
   await writer.require('s3:PutObject', repositoryKey(place));
   await requireDeletion(writer, repositoryPrefix(place));
   const stored = await bucket.readRepository(place).catch(unlessDamaged);
   if (stored !== undefined && stored.document.upstream === undefined) await rememberOwner(bucket, place);
-  const all = async ({ document: { unlisted = [] } }: Repository) => [
-    ...new Set([...(await storedCommits(bucket, place)), ...unlisted.map((each) => each.commit)]),
-  ];
+  const all = async ({ etag, document: { unlisted = [] } }: Repository) => {
+    if (etag !== (expectedEtag ?? etag)) throw new CopysetError('precondition_failed', `${place.id} has changed`);
+    return [...new Set([...(await storedCommits(bucket, place)), ...unlisted.map((each) => each.commit)])];
+  };
   const removeUnmarked = async (error: unknown) => {
     if (isHubError(error, 'RepoNotFound')) return;
     if (!isCopysetError(error, 'format.damaged') && !lacksRoom(error)) throw error;
@@ -83,7 +87,9 @@ export async function deleteRepository(writer: Writer, place: RepositoryPlace): 
   };
   for await (const upload of uploadsBelow(bucket, repositoryPrefix(place))) await abortUpload(bucket, upload);
   await purgeBelow(bucket, incomingPrefix(place));
-  await mark(writer, place, all, { isDeleted: true, branches: [], tags: [] }).catch(removeUnmarked);
+  await mark(writer, place, all, { isDeleted: true, movedFrom: undefined, branches: [], tags: [] }).catch(
+    removeUnmarked,
+  );
   await finishRemovals(writer, place);
 }
 

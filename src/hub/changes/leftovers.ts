@@ -1,5 +1,5 @@
 /**
- * Removes what interrupted uploads, commits and deletions have left in a bucket. Other applications may use the same
+ * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use the same
  * bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as unlisted,
  * and the open uploads of a mirror. On its way, it enters the owners of own repositories into the list of owners.
  */
@@ -86,12 +86,13 @@ async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeM
   await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
   const repository = await cleaner.bucket.readRepository(place);
   if (repository === undefined) return;
-  const { unlisted = [], isDeleted, upstream } = repository.document;
+  const { unlisted = [], isDeleted, upstream, movedFrom } = repository.document;
   if (upstream === undefined) await rememberOwner(cleaner.bucket, place);
   if (upstream !== undefined) {
     for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
       if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);
   }
+  if (isDeleted === true && movedFrom !== undefined && Date.parse(movedFrom.since) >= beforeMs) return;
   if (isDeleted === true) return await finishRemovals(cleaner, place);
   if (unlisted.length === 0) return;
   // A commit that is still running sees the mark, and fails instead of becoming visible without its files.

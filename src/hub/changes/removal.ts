@@ -78,10 +78,18 @@ export async function finishRemovals(writer: Cleaner, place: RepositoryPlace): P
   const { bucket } = writer;
   const repository = await bucket.readRepository(place);
   if (repository === undefined) return;
-  const { unlisted = [], isDeleted = false } = repository.document;
+  const { unlisted = [], isDeleted = false, movedFrom } = repository.document;
+  if (isDeleted && movedFrom !== undefined) {
+    // This is the placeholder of a move, which may still be running. After this write, the move cannot publish it.
+    const discarded = unlisted.map((each) => ({ ...each, isDiscarded: true }));
+    const cancelled = { ...repository.document, movedFrom: undefined, unlisted: discarded };
+    return (await bucket.writeRepository(repository, cancelled)) ? await finishRemovals(writer, place) : undefined;
+  }
   const ids = new Set(unlisted.filter((each) => each.isDiscarded === true).map((each) => each.commit));
   // A mirror may have fetched a discarded commit again.
   for (const id of ids.difference(new Set(namedCommits(repository.document)))) {
+    // If another removal has finished first, a move may have brought the same commits back.
+    if (isDeleted && (await bucket.readRepository(place))?.etag !== repository.etag) return;
     // The list can be forged over S3, so it must not be enough to destroy the versions of a finished commit,
     // or objects that the hub has not written.
     const wasFinished = (await versionsBelow(bucket, commitKey(place, id)).next()).done !== true;

@@ -1,13 +1,21 @@
 /** Creates and deletes repositories. */
 import * as v from 'valibot';
+import { mapBounded } from '../../base/async/promises.ts';
 import { KiB } from '../../base/units.ts';
-import { isRepositoryId, type RepositoryName, repositoryKey, repositoryTypes } from '../../hub-format/layout.ts';
+import {
+  isRepositoryId,
+  type RepositoryName,
+  type RepositoryPlace,
+  repositoryKey,
+  repositoryTypes,
+} from '../../hub-format/layout.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { deleteRepository } from '../changes/discard.ts';
-import { createRepository } from '../changes/repository.ts';
+import { moveRepository, targetExists, wasMovedFrom } from '../changes/move.ts';
+import { createRepository, refuseMirror } from '../changes/repository.ts';
 import { hubError } from '../errors.ts';
 import { orMissing } from '../hub-bucket.ts';
-import { readEither } from '../lookup.ts';
+import { mayRead, readEither, unreadable } from '../lookup.ts';
 import { admitOwner } from '../owners.ts';
 import { jsonReply } from '../replies.ts';
 import { readJson } from '../request-body.ts';
@@ -44,22 +52,26 @@ function nameInBody(call: HubCall, body: v.InferOutput<typeof nameSchema>): Repo
 /** The URLs of these owners' models would be those of other routes. */
 const reservedOwners = ['api', 'datasets', 'kernels', 'models', 'spaces'];
 
+function refuseReserved({ type, id }: RepositoryName): void {
+  if (type === 'kernels') throw hubError('BadRequest', 'Copyset only mirrors kernels; it cannot create one');
+  const [owner = ''] = id.split('/');
+  if (reservedOwners.includes(owner))
+    throw hubError('BadRequest', `The owner ${owner} is reserved. Choose another one`);
+}
+
 async function create(call: HubCall): Promise<Reply> {
   const body = await readJson(call, v.object({ ...nameSchema.entries, ...visibilitySchema.entries }), maxNameBytes);
   const name = nameInBody(call, body);
-  if (name.type === 'kernels') throw hubError('BadRequest', 'Copyset only mirrors kernels; it cannot create one');
-  const [owner = ''] = name.id.split('/');
-  if (reservedOwners.includes(owner))
-    throw hubError('BadRequest', `The owner ${owner} is reserved. Choose another one`);
+  refuseReserved(name);
   const place = { ...name, isPrivate: wantsPrivate(body) ?? false };
   await call.require('s3:PutObject', repositoryKey(place));
   const url = repositoryUrl(call, name);
   const existing = await readEither(call, name);
   if (existing?.document.isDeleted === true)
-    throw hubError('BadRequest', `${name.id} is still being deleted. Wait, or delete it again to finish that`);
+    throw hubError('BadRequest', `${name.id} is still being deleted or moved. Wait, or delete it again to finish that`);
   // Clients ignore status 409, and would go on to upload private files to the public repository.
   if (place.isPrivate && existing?.isPrivate === false)
-    throw hubError('BadRequest', `${name.id} exists and is not private. Choose another name, or delete it first`);
+    throw hubError('BadRequest', `${name.id} exists and is not private. Choose another name, or make it private first`);
   if (existing === undefined) await admitOwner(call, name);
   if (existing === undefined && (await createRepository(call, place, userName(call.identity))))
     return jsonReply({ url, name: name.id, id: name.id });
@@ -73,13 +85,20 @@ async function remove(call: HubCall): Promise<Reply> {
   const name = nameInBody(call, body);
   // A mirror may have a name without an owner.
   for (const id of typeof body.organization === 'string' ? [name.id] : [name.id, body.name]) {
+    // A change of visibility that is running or was interrupted has the repository in both places.
+    const places: RepositoryPlace[] = [];
     for (const place of [true, false].map((isPrivate) => ({ ...name, id, isPrivate }))) {
       const key = repositoryKey(place);
       if (!(await orMissing(store.head(bucket, key, options))) || !(await call.may('s3:GetObject', key))) continue;
       await call.require('s3:DeleteObject', key);
-      const work = deleteRepository(call, place).then(() => ({}));
-      return await slowJsonReply(call, work);
+      places.push(place);
     }
+    if (places.length === 0) continue;
+    const work = mapBounded(places, 1, (place) => deleteRepository(call, place));
+    return await slowJsonReply(
+      call,
+      work.then(() => ({})),
+    );
   }
   throw hubError('RepoNotFound', `${name.id} does not exist in bucket ${bucket}, or is private`);
 }
@@ -92,28 +111,64 @@ const settingsSchema = v.strictObject(
   'Copyset does not support this setting',
 );
 
-/** Accepts only the settings that the repository already has. */
+/** A repetition finishes a change that was interrupted, which may have left the objects in both places. */
 async function changeSettings(call: HubCall): Promise<Reply> {
-  const { id, isPrivate } = await findWritable(call);
-  const body = await readJson(call, settingsSchema);
-  if ((wantsPrivate(body) ?? isPrivate) === isPrivate) return jsonReply({});
-  const problem = `The visibility of ${id} is part of its S3 keys, and cannot be changed`;
-  throw hubError('BadRequest', `${problem}. Upload its files to a new repository, and delete this one`);
+  const repository = await findWritable(call);
+  const isPrivate = wantsPrivate(await readJson(call, settingsSchema));
+  if (isPrivate === undefined) return jsonReply({});
+  const { type, id } = repository;
+  return await moveAndReply(call, { type, id, isPrivate: !isPrivate }, { type, id, isPrivate });
+}
+
+const moveSchema = v.object({ fromRepo: v.string(), toRepo: v.string(), type: nameSchema.entries.type });
+
+async function rename(call: HubCall): Promise<Reply> {
+  const { fromRepo, toRepo, type } = await readJson(call, moveSchema, maxNameBytes);
+  const nameOf = (id: string) => {
+    const [organization = '', ...rest] = id.split('/');
+    return nameInBody(call, { organization, name: rest.join('/'), type });
+  };
+  const [from, to] = [nameOf(fromRepo), nameOf(toRepo)];
+  refuseReserved(to);
+  const [source, target] = [await readEither(call, from, call), await readEither(call, to, call)];
+  // The source is missing if this request repeats one whose reply was lost.
+  const isMoved = target !== undefined && !target.document.isDeleted && wasMovedFrom(target, { ...target, ...from });
+  const found = source === undefined || source.document.isDeleted ? (isMoved ? target : undefined) : source;
+  if (found === undefined || !(await mayRead(call, found))) throw unreadable(call, from, false);
+  refuseMirror(found);
+  const places = [
+    { ...from, isPrivate: found.isPrivate },
+    { ...to, isPrivate: found.isPrivate },
+  ] as const;
+  await call.require('s3:PutObject', ...places.map(repositoryKey));
+  await call.require('s3:DeleteObject', repositoryKey(places[0]));
+  if (target !== undefined && !wasMovedFrom(target, places[0])) throw targetExists(target);
+  if (target === undefined) await admitOwner(call, to);
+  return await moveAndReply(call, ...places);
+}
+
+/** The caller has made sure that the repository is in one of the two places. */
+async function moveAndReply(call: HubCall, from: RepositoryPlace, to: RepositoryPlace): Promise<Reply> {
+  const source = await call.bucket.readRepository(from);
+  if (source === undefined) return jsonReply({});
+  await call.require('s3:GetObject', repositoryKey(from));
+  const work = source.document.isDeleted ? deleteRepository(call, from) : moveRepository(call, from, to);
+  return await slowJsonReply(
+    call,
+    work.then(() => ({})),
+  );
 }
 
 function refuse(message: string): Route['handle'] {
   return () => Promise.reject(hubError('BadRequest', message));
 }
 
-const noMove = refuse(
-  'Copyset cannot rename a repository. Upload its files under the new name, and delete the old one',
-);
 const noDiscussion = refuse('Copyset has no pull requests or discussions. Upload to a branch, with --revision NAME');
 
 export const repositoryRoutes: readonly Route[] = [
   { name: 'HubCreateRepository', methods: ['POST'], path: '/api/repos/create', isWrite: true, handle: create },
   { name: 'HubDeleteRepository', methods: ['DELETE'], path: '/api/repos/delete', isWrite: true, handle: remove },
   { name: 'HubSettings', methods: ['PUT'], path: '/api/:type/:id/settings', isWrite: true, handle: changeSettings },
-  { name: 'HubUnsupported', methods: ['POST'], path: '/api/repos/move', handle: noMove },
+  { name: 'HubMoveRepository', methods: ['POST'], path: '/api/repos/move', isWrite: true, handle: rename },
   { name: 'HubUnsupported', methods: ['POST'], path: '/api/:type/:id/discussions', handle: noDiscussion },
 ];

@@ -1,0 +1,76 @@
+/** Renames a repository, and changes its visibility. interruptions.test.ts interrupts these moves. */
+import { expect, test } from 'vitest';
+import { allow, configPath, hubRequests, model, publicPolicy } from './read-requests.ts';
+import { leftoversIn, movedModel, visibleCommits } from './stored-state.ts';
+import { lines, startWithModel, Uploader } from './uploader.ts';
+
+const rename = (hub: Uploader, toRepo: string, fromRepo = 'team/model') =>
+  hub.send('POST', '/api/repos/move', { fromRepo, toRepo, type: 'model' });
+
+test('a renamed repository keeps its commits and tags, and its new owner becomes local', async () => {
+  await using hub = await startWithModel();
+  const { commitOid } = (await hub.commit([lines.file('a', '1')])).body;
+  await hub.send('POST', 'tag/main', { tag: 'v1' });
+  await hub.commit([lines.file('a', '2')]);
+  const before = await visibleCommits(hub.store);
+  await hub.create({ name: 'taken', private: true });
+  const refused = [['team/taken'], ['team/model'], ['api/model'], ['bare'], ['team/new', 'team/none']] as const;
+  const statuses = await Promise.all(refused.map(async ([to, from]) => (await rename(hub, to, from)).status));
+  expect(statuses).toEqual([409, 409, 400, 400, 404]);
+
+  for (const _ of ['first', 'repeated']) expect((await rename(hub, 'lab/new')).status).toBe(200);
+  expect(await visibleCommits(hub.store, { ...model, id: 'lab/new' })).toEqual(before);
+  expect((await hub.send('GET', '/api/models/lab/new/revision/v1')).body).toMatchObject({
+    id: 'lab/new',
+    sha: commitOid,
+  });
+  expect((await hub.api.keys()).filter((key) => key.startsWith('models/team/'))).toEqual([]);
+  expect((await hub.store.headBucket('bucket')).hubOwners?.entries).toMatchObject([{ name: 'team' }, { name: 'lab' }]);
+
+  await hub.create();
+  expect((await rename(hub, 'lab/new')).status).toBe(409);
+  await hub.remove();
+  expect([(await rename(hub, 'team/model', 'lab/new')).status, await visibleCommits(hub.store)]).toEqual([200, before]);
+});
+
+test('a repository that becomes private is closed to the public, also over S3', async () => {
+  await using hub = await startWithModel();
+  const { commitOid } = (await hub.commit([lines.file('config.json', '{}')])).body;
+  await hub.store.changeBucket('bucket', { policy: publicPolicy(allow('s3:GetObject', 'models/*')) });
+  const { origin } = new URL(hub.endpoint);
+  const publicly = async () => [
+    (await hubRequests(origin)(configPath)).status,
+    (await fetch(`${origin}/bucket/models/team/model/${commitOid}/config.json`)).ok,
+  ];
+  for (const _ of ['first', 'repeated'])
+    expect((await hub.send('PUT', 'settings', { private: true })).status).toBe(200);
+  expect([await publicly(), (await hub.read())?.commit]).toEqual([[404, false], commitOid]);
+  await hub.commit([lines.file('more', '')]);
+  expect((await hub.send('PUT', 'settings', { visibility: 'public' })).status).toBe(200);
+  expect([await publicly(), await leftoversIn(hub.store)]).toEqual([[200, true], []]);
+  expect((await visibleCommits(hub.store, movedModel)).commits.size).toBe(0);
+});
+
+test.for([
+  ['s3:GetObject', 'models/team/model/*/secret'],
+  ['s3:DeleteObject', 'models/team/model/*/secret'],
+  ['s3:PutObject', 'models/team/new/*/secret'],
+] as const)('a move without %s for %s changes nothing', async ([action, key]) => {
+  await using hub = await startWithModel();
+  await hub.commit([lines.file('open', '1'), lines.file('secret', '2')]);
+  const before = await hub.api.keys();
+  const mover = Uploader.of(
+    hub.api,
+    await hub.api.createKey('mover', [allow('s3:*', '*'), { ...allow(action, key), Effect: 'Deny' }]),
+  );
+  expect([(await rename(mover, 'team/new')).status, await hub.api.keys()]).toEqual([403, before]);
+});
+
+test('a mirror cannot be moved, and a restriction of the owners applies', async () => {
+  await using hub = await startWithModel();
+  await hub.store.changeBucket('bucket', { hubOwners: { declare: { isRestricted: true } } });
+  expect((await rename(hub, 'other/model')).body.error).toContain('not a local owner');
+  await hub.changeDocument({ upstream: 'https://example.com' });
+  for (const reply of [rename(hub, 'team/new'), hub.send('PUT', 'settings', { private: true })])
+    expect((await reply).body.error).toContain('is a mirror');
+});
