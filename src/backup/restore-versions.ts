@@ -339,7 +339,9 @@ async function* batchesOf(versions: AsyncIterable<Saved>): AsyncGenerator<Saved[
     recordBytes += saved.value.byteLength;
     contentBytes += saved.version.bytes;
     const { versions: maxVersions, ...max } = batchLimits;
-    if (batch.length < maxVersions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
+    // With a quota, a version that shares its content needs twice as many operations.
+    const weight = batch.length + batch.filter(({ version }) => version.contentId !== undefined).length;
+    if (weight < maxVersions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
     yield batch;
     [batch, recordBytes, contentBytes] = [[], 0, 0];
   }

@@ -60,7 +60,7 @@ async function planPartUsage(
   bucket: BucketRecord,
   part: PartRecord,
   options: CallOptions,
-): ReturnType<typeof planUsage> {
+): Promise<Omit<Awaited<ReturnType<typeof planUsage>>, 'delete'>> {
   if (bucket.quotaBytes === undefined) return { expect: [], put: [] };
   const key = partKey(part.uploadId, part.number);
   const replaced = await readRecord(kv, partCodec, key, options);

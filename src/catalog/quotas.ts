@@ -1,5 +1,6 @@
 /**
- * Bucket quotas, which limit the logical bytes of all versions and of the parts of unfinished uploads.
+ * Bucket quotas, which limit the logical bytes of all versions and of the parts of unfinished uploads. Versions
+ * with the same content id count once (shared-content.ts).
  *
  * The free space of a quota is divided among several counters, called shares (records/quota-share.ts). Every commit
  * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they
@@ -22,15 +23,20 @@ import {
   quotaSharesOf,
 } from './records/quota-share.ts';
 import { uploadCodec, uploadsIn } from './records/upload.ts';
-import { listedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
+import { type CountedVersion, countedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
+import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
 import { stampsPerMs } from './stamps.ts';
 import { type Stored, scanRecords, unchanged } from './stored.ts';
 import { listParts, totalPartBytes } from './uploads.ts';
 
 export type Usage = { readonly bytes: number; readonly objects: number };
 
-type QuotaUpdate = { readonly expect: readonly Expectation[]; readonly put: readonly Put[] };
-const noUpdate: QuotaUpdate = { expect: [], put: [] };
+type QuotaUpdate = {
+  readonly expect: readonly Expectation[];
+  readonly put: readonly Put[];
+  readonly delete: readonly Uint8Array[];
+};
+const noUpdate: QuotaUpdate = { expect: [], put: [], delete: [] };
 
 type UsageChange = {
   readonly added?: readonly VersionRecord[];
@@ -46,7 +52,7 @@ type UsageChange = {
   readonly spread?: number;
 };
 
-/** Returns the expectations and puts that update the quota for this change. Throws if the quota would be exceeded. */
+/** Returns the operations that update the quota for this change. Throws if the quota would be exceeded. */
 export async function planUsage(
   kv: Kv,
   bucket: BucketRecord,
@@ -54,9 +60,9 @@ export async function planUsage(
   options: CallOptions = {},
 ): Promise<QuotaUpdate> {
   if (bucket.quotaBytes === undefined) return noUpdate;
-  const [plus, minus] = [usageOf(added), usageOf(removed)];
-  const change = { bytes: plus.bytes - minus.bytes + partBytes, objects: plus.objects - minus.objects };
-  if (change.bytes === 0 && change.objects === 0) return noUpdate;
+  const { bytes, ...counts } = await planCharge(kv, bucket.id, { added, removed }, options);
+  const change = { bytes: bytes + partBytes, objects: objectsIn(added) - objectsIn(removed) };
+  if (change.bytes === 0 && change.objects === 0) return counts;
   const shares = await readShares(kv, bucket, options);
   const stamp = (added[0] ?? removed[0])?.stamp ?? spread;
   // Concurrent writers begin with different shares, so that they rarely conflict.
@@ -67,14 +73,17 @@ export async function planUsage(
   if (changed === undefined) throw quotaExceeded(bucket);
   const stored = [...changed].map(([at, record]) => ({ before: shares[at] as Stored<QuotaShare>, record }));
   return {
-    expect: stored.map(({ before }) => unchanged(before)),
-    put: stored.map(({ before: { key }, record }) => ({ key, value: quotaShareCodec.encode(record) })),
+    expect: [...stored.map(({ before }) => unchanged(before)), ...counts.expect],
+    put: [
+      ...stored.map(({ before: { key }, record }) => ({ key, value: quotaShareCodec.encode(record) })),
+      ...counts.put,
+    ],
+    delete: counts.delete,
   };
 }
 
-function usageOf(versions: readonly VersionRecord[]): Usage {
-  const bytes = versions.reduce((sum, version) => sum + version.bytes, 0);
-  return { bytes, objects: versions.reduce((sum, version) => sum + countOf(version), 0) };
+function objectsIn(versions: readonly CountedVersion[]): number {
+  return versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
 }
 
 /** Applies a change that does not fit into the quota: it takes all free space, and the rest is recorded as excess. */
@@ -83,10 +92,6 @@ function exceed(shares: readonly QuotaShare[], { bytes, objects }: Usage): Reado
   const changed = new Map(applyChange(shares, { bytes: freeBytes, objects }, 0));
   const first = changed.get(0) ?? (shares[0] as QuotaShare);
   return changed.set(0, { ...first, excessBytes: (first.excessBytes ?? 0) + bytes - freeBytes });
-}
-
-function countOf(version: Pick<VersionRecord, 'isDeleteMarker'> | undefined): number {
-  return version === undefined || version.isDeleteMarker ? 0 : 1;
 }
 
 /**
@@ -216,14 +221,28 @@ export async function setQuota(
       if ((bucket.record.pausedUntilMs ?? 0) - clock.wallMs() > pauseMs / 2) return;
       bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record) }, { signal });
     };
-    usage ??= await countVersions(kv, bucket.record, onPage, { signal });
+    const commit = async (change: Commit) => {
+      await onPage();
+      if (!(await commitWhileUnchanged(kv, bucket, change, { signal }))) throw changedDuringCount(name);
+      return true;
+    };
+    usage ??= await countVersions(kv, bucket.record, { onPage, commit }, { signal });
     usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
   }
   const keys = quotaShareKeys(bucket.record.id);
   const shares = quotaBytes === undefined || usage === undefined ? [] : divide(quotaBytes, usage);
   const put = shares.map((share, at) => ({ key: keys[at] as Uint8Array, value: quotaShareCodec.encode(share) }));
   const record = { ...resumed(bucket.record), quotaBytes };
-  await replaceBucket(kv, bucket, { record, put, delete: keys.slice(shares.length) }, { signal });
+  bucket = await replaceBucket(kv, bucket, { record, put, delete: keys.slice(shares.length) }, { signal });
+  // Counts that stay are not used, and the next quota removes them.
+  if (quotaBytes === undefined)
+    await removeContentCounts(kv, record.id, (change) => commitWhileUnchanged(kv, bucket, change, { signal }), {
+      signal,
+    });
+}
+
+async function commitWhileUnchanged(kv: Kv, bucket: Stored<BucketRecord>, change: Commit, options: CallOptions) {
+  return (await kv.commit({ ...change, expect: [unchanged(bucket), ...(change.expect ?? [])] }, options)).committed;
 }
 
 /**
@@ -261,19 +280,31 @@ async function countPartBytes(
   return bytes;
 }
 
+/** `onPage` extends the pause of writes. `commit` rejects if the pause has ended. */
+type Counting = { readonly onPage: () => Promise<void>; readonly commit: (change: Commit) => Promise<boolean> };
+
+/** Also writes the counts of shared content anew. */
 async function countVersions(
   kv: Kv,
   { id }: BucketRecord,
-  onPage: () => Promise<void>,
+  { onPage, commit }: Counting,
   options: CallOptions,
 ): Promise<Usage> {
-  let [bytes, objects, versions] = [0, 0, 0];
-  for await (const { record } of scanRecords(kv, listedVersionDecoder, versionsIn(id), options)) {
-    bytes += record.bytes;
-    objects += countOf(record);
-    versions += 1;
-    if (versions % 1000 === 0) await onPage();
+  await removeContentCounts(kv, id, commit, options);
+  const maxShared = Math.floor((kv.limits.maxOpsPerCommit - 1) / operationsPerContent);
+  let [bytes, objects, shared] = [0, 0, 0];
+  const added: CountedVersion[] = [];
+  const flush = async () => {
+    objects += objectsIn(added);
+    const { bytes: charged, ...counts } = await planCharge(kv, id, { added: added.splice(0) }, options);
+    await (shared === 0 ? onPage() : commit(counts));
+    [bytes, shared] = [bytes + charged, 0];
+  };
+  for await (const { record } of scanRecords(kv, countedVersionDecoder, versionsIn(id), options)) {
+    if (record.contentId !== undefined) shared += 1;
+    if (added.push(record) === 1000 || shared === maxShared) await flush();
   }
+  await flush();
   return { bytes, objects };
 }
 
@@ -293,7 +324,11 @@ async function replaceBucket(
   const expect = [{ kind: 'value', key, value } as const];
   const { committed } = await kv.commit({ ...commit, expect, put: [changed, ...put] }, options);
   if (committed) return { ...changed, record };
-  throw new CopysetError('conflict', `Bucket ${record.name} was changed while its objects were counted; try again`);
+  throw changedDuringCount(record.name);
+}
+
+function changedDuringCount(name: string): CopysetError {
+  return new CopysetError('conflict', `Bucket ${name} was changed while its objects were counted; try again`);
 }
 
 function divide(quotaBytes: number, { bytes, objects }: Usage): QuotaShare[] {

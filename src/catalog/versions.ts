@@ -199,7 +199,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
       ...tombstones.put,
       ...eventPuts(bucket, version, request),
     ],
-    delete: replaced.map(({ key }) => key),
+    delete: [...replaced.map(({ key }) => key), ...usage.delete],
   };
 }
 
@@ -319,7 +319,7 @@ async function planRemoval(
       ...usage.expect,
     ],
     put: [...traces.put, ...usage.put, ...events],
-    delete: versions.map((each) => each.key),
+    delete: [...versions.map((each) => each.key), ...usage.delete],
   };
 }
 

@@ -80,6 +80,13 @@ export function isDocumentKey(key: string): boolean {
   return documentKey.test(key);
 }
 
+const repositoryKeyStart = new RegExp(`^(?:private/)?(?:${repositoryTypes.join('|')})/[^/]+/[^/]+/`);
+
+/** Whether the key is below the prefix of some repository. */
+export function isInRepository(key: string): boolean {
+  return repositoryKeyStart.test(key);
+}
+
 /**
  * The user metadata of a file has its hash under this name. The store verifies it in every write, and the hub serves no
  * object without the right hash.

@@ -9,7 +9,7 @@ export async function requireRoom({ store, name, options }: HubBucket, files: re
   const freeBytes = await store.freeQuota(name, options);
   if (freeBytes === undefined || bytes <= freeBytes) return;
   const problem = `The upload needs at least ${bytes} bytes, but the quota of bucket ${name} leaves ${freeBytes}`;
-  throw hubError('TooLarge', `${problem}. Each revision counts in full; remove old ones with \`copyset hub prune\``);
+  throw hubError('TooLarge', `${problem}. Old revisions keep their files; remove them with \`copyset hub prune\``);
 }
 
 /** Whether the store has refused a write because of the quota. */

@@ -18,6 +18,7 @@ import { maxAttempts } from '../catalog/stored.ts';
 import { encryptedBytes } from '../encryption/chunks.ts';
 import { checksumOfContent } from './content/checksums.ts';
 import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
+import { isHubFile } from './content/content-id.ts';
 import { opaqueEtag } from './content/etags.ts';
 import { walkContent } from './content/manifest.ts';
 import { toContent, writeContent } from './content/write-content.ts';
@@ -84,7 +85,12 @@ async function tryCopy(
   const bucket = await findBucket(context.kv, to.bucket, options);
   const condition = toCondition(options.condition);
   checkLock(context, bucket.record, options);
-  const write = { key: to.key, condition, bytes: source.bytes };
+  const sharesBlocks =
+    (chooseEncryption(bucket.record, options.encryption) === undefined) === (source.encryption === undefined);
+  const isSameFile = sharesBlocks && isHubFile({ key: to.key, metadata: (options.headers ?? source).metadata });
+  const contentId = isSameFile ? source.contentId : undefined;
+  // Only the commit knows whether the quota has counted this content already.
+  const write = { key: to.key, condition, bytes: isSameFile ? 0 : source.bytes };
   const found = await checkPreconditions(context, bucket.record, write, options);
   const claimed = options.headers && claimedHash(options.headers);
   const verify = async (call: CallOptions) => {
@@ -118,7 +124,12 @@ async function tryCopy(
       const partDigests = checksum?.type === 'composite' ? source.partDigests : undefined;
       const object = { headers, tags, acl, lock: options.lock };
       const ofParts = { parts, partBytes, partDigests };
-      const version = { ...newVersion(to.key, object, { content, bytes, etag, checksum }), ...ofParts, encryption };
+      const version = {
+        ...newVersion(to.key, object, { content, bytes, etag, checksum }),
+        ...ofParts,
+        encryption,
+        contentId,
+      };
       const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
       // A copy of a file that still waits to be cut would otherwise keep the old blocks.
       const prepared = await cutNewVersion(context, { session, bucket, version }, call);

@@ -32,6 +32,7 @@ import {
 } from '../catalog/versions.ts';
 import type { Expectation } from '../kv/kv.ts';
 import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
+import { withContentId } from './content/content-id.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
 import { ContentReader } from './content-reader.ts';
@@ -167,9 +168,10 @@ export async function tryCommitVersion(
   options: CallOptions,
 ): Promise<ObjectInfo | 'lost-race'> {
   const { session, ...request } = commit;
+  const version = withContentId(request.version);
   return await session.commit(async (guard) => {
     const { kv, stamps } = context;
-    const outcome = await putVersion(kv, { ...request, stamps, guard }, options);
+    const outcome = await putVersion(kv, { ...request, version, stamps, guard }, options);
     return outcome.kind === 'committed' ? newObjectInfo(outcome.bucket, outcome.version) : outcome.kind;
   }, options);
 }

@@ -87,14 +87,13 @@ test("the bucket's default encryption satisfies a policy that requires it", asyn
   expect((await hub.store.head('bucket', `${revisionPrefix(model, commitOid)}a`)).encryption?.kind).toBe('sse-s3');
 });
 
-test('an upload that cannot fit into the quota is refused before its data is sent or copied', async () => {
+test('an upload that cannot fit into the quota is refused before its data is sent', async () => {
   await using hub = await startWithModel();
   await hub.commit([lines.file('a', 'x'.repeat(6000))]);
   await limit(hub, 10_000);
   const announce = (size: number) => hub.send('POST', 'preupload/main', { files: [{ path: 'a', size }] });
   expect((await announce(6000)).status).toBe(200);
-  for (const { body } of [await announce(6001), await hub.commit([lines.file('b', '')])])
-    expect(body.error).toMatch(/needs at least .* quota .*copyset hub prune/);
+  expect((await announce(6001)).body.error).toMatch(/needs at least .* quota .*copyset hub prune/);
   expect((await visibleCommits(hub.store)).commits.size).toBe(2);
 });
 

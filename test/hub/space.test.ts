@@ -47,7 +47,7 @@ test('a full bucket refuses a commit, but can be pruned and emptied', async () =
   await commitEach(hub, '1'.repeat(10_000), '2'.repeat(10_000));
   const limit = (bytes: number) => setQuota(hub.api.storage.kv, 'bucket', bytes, { clock: systemClock });
   await limit(25_000);
-  expect((await hub.commit([lines.file('b', '')])).body.error).toContain('quota');
+  expect((await hub.commit([lines.file('b', '3'.repeat(10_000))])).body.error).toContain('quota');
   expect(await leftoversIn(hub.store)).toEqual([]);
   await limit(1000);
   expect((await hub.send('POST', 'prune', { keep: 1 })).body).toMatchObject({ kept: 1 });

@@ -44,6 +44,7 @@ export const keyPrefixes = {
   logHead: 'j',
   link: 'l',
   linkReport: 'k',
+  contentCount: 'q',
   repository: 'r',
   endedTokens: 's',
   undo: 'u',

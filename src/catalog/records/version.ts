@@ -86,6 +86,8 @@ const fields = {
   lock: optional(45, versionLockField),
   /** If this is set, the blocks hold ciphertext, which is a little longer than `bytes`. */
   encryption: optional(40, encryptionField),
+  /** Versions with the same id share their blocks, and count once against a quota. Only files of a hub have one. */
+  contentId: optional(55, bytesField),
   /** In a version that was restored: the id of its original. In a rejoin's marker: the version that was removed. */
   undoOf: optional(70, textField),
   /** Only in a kept version (kept.ts): when this site removed it. */
@@ -107,6 +109,10 @@ export const listedVersionDecoder = versionCodec.only(
   'metadata',
 );
 export type ListedVersion = ReturnType<typeof listedVersionDecoder.decode>;
+
+/** The fields that a quota needs. */
+export const countedVersionDecoder = versionCodec.only('isDeleteMarker', 'bytes', 'contentId');
+export type CountedVersion = ReturnType<typeof countedVersionDecoder.decode>;
 
 /** Decodes only the fields that reference the blocks of a version. */
 export const contentDecoder = versionCodec.only('classId', 'blocks', 'manifest', 'manifestDepth');

@@ -25,7 +25,6 @@ import type { ObjectInfo } from '../../object/store.ts';
 import { hubError, isHubError } from '../errors.ts';
 import { bodyOf, orMissing, type Repository } from '../hub-bucket.ts';
 import { findContents, headersWithHash, incomingKey, type LargeFile } from '../incoming.ts';
-import { requireRoom } from '../quota.ts';
 import { type FileChange, missingContent, withSizes } from './file-changes.ts';
 import { forgetCommits, inParallel, purgeBelow, removeCommit } from './removal.ts';
 import {
@@ -206,7 +205,6 @@ class Draft {
     };
     await eachBounded(outdated, inParallel, remove, bucket.options);
     const missing = files.filter(({ path }) => !this.#stored.has(path));
-    await requireRoom(bucket, missing);
     const large = missing.filter((file) => this.#large.has(file));
     const queries = large.map((file) => ({ sha256: hashOf(file), size: file.size }));
     const found = await findContents(this.#writer, repository, queries, { inAllCommits: true });
@@ -266,7 +264,7 @@ class Draft {
     throw hubError('RepoNotFound', `${id} was deleted during the commit, or the commit took too long`);
   }
 
-  /** The files would otherwise count twice against the quota, until they are removed as leftovers. */
+  /** The uploaded files would otherwise keep their space after a prune, until they are removed as leftovers. */
   async removeIncoming(): Promise<void> {
     const { bucket, may } = this.#writer;
     if (!this.#mayBeVisible) return;

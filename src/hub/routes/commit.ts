@@ -55,9 +55,10 @@ async function preupload(call: HubCall): Promise<Reply> {
     // As in Git, the rules do not apply to a file that is already in the repository.
     return { path, uploadMode: isLarge ? 'lfs' : 'regular', shouldIgnore: !current && ignored.has(path), oid };
   };
-  // The Xet client does not show why a xorb was refused. If no size has changed, there may be nothing to commit.
-  const sent = files.filter((file) => !describe(file).shouldIgnore);
-  if (sent.some(({ path, size }) => size !== (head && fileAt(head, path))?.size)) await requireRoom(call.bucket, sent);
+  // The Xet client does not show why a xorb was refused. A file with the size of a stored one may need no room.
+  const storedSizes = new Set(head?.files.map(({ size }) => size));
+  const sent = files.filter((file) => !describe(file).shouldIgnore && !storedSizes.has(file.size));
+  await requireRoom(call.bucket, sent);
   return jsonReply({ files: files.map(describe) });
 }
 

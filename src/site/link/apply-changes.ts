@@ -16,17 +16,20 @@ import {
   versionKey,
 } from '../../catalog/records/version.ts';
 import { type ReplicatedBucket, sharedSettings } from '../../catalog/replicated.ts';
+import { operationsPerContent } from '../../catalog/shared-content.ts';
 import { reserveRemoved } from '../../catalog/stamps.ts';
 import { absent, asRead, readRecord, type Stored } from '../../catalog/stored.ts';
 import { recordKeyUse } from '../../catalog/used-keys.ts';
+import { mayShareContent } from '../../object/content/content-id.ts';
 import { idOf, merge, type VersionState } from '../core/merge.ts';
 import { type Effect, planKeeping } from '../undo/keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 import { wouldBreakRetention } from './problems.ts';
 
-/** The most operations that one change adds to a commit: two expectations, two puts and a delete. */
-export function operationsOf({ removed }: BucketChange): number {
-  return removed === undefined ? 3 : 5;
+/** The most operations that one change adds to a commit: two expectations, two puts and a delete, and a quota's count. */
+export function operationsOf({ version, removed }: BucketChange): number {
+  const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
+  return (removed === undefined ? 3 : 5) + forContent;
 }
 
 /** The state of one version in this site, with the stored record that a commit must expect. */
@@ -111,7 +114,10 @@ export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkC
       ...kept.put,
       ...(reserved?.put ?? []),
     ],
-    delete: changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
+    delete: [
+      ...changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
+      ...usage.delete,
+    ],
     bucket: changedBucket(run, arrival.changes),
   };
 }

@@ -84,7 +84,7 @@ export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replac
         ...to.put,
         ...reserved.put,
       ],
-      delete: added.length === 0 ? [stored.key] : [],
+      delete: [...(added.length === 0 ? [stored.key] : []), ...from.delete],
       link: counted(run, 'setAside'),
     };
   });
