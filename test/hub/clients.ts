@@ -26,6 +26,12 @@ export async function transformersClient(): Promise<PythonTool | Missing> {
   return 'missing' in torch ? torch : await pythonToolOn(torch, 'transformers', ['transformers']);
 }
 
+/** The newest libraries `kernels` and `gguf`, with PyTorch. It is for full runs. */
+export async function kernelsClient(): Promise<PythonTool | Missing> {
+  const torch = await installTorch();
+  return 'missing' in torch ? torch : await pythonToolOn(torch, 'kernels', ['kernels', 'gguf']);
+}
+
 /** Defines the tests of a client. Outside a full run, only those of `hubClient` run. */
 export async function describePython(
   name: string,
