@@ -63,7 +63,7 @@ function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): I
   const message = (offer: Offer) =>
     `Bucket ${bucket} has both own and mirrored repositories of ${names.join(', ')}, so a job that asks for a missing ` +
     `name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
-    `${offer(command('local'), place)}. If you trust its repositories there, run ${offer(command('upstream'), place)}.`;
+    `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
   return [issue('mirror.mixed_owner', { buckets: [bucket] }, message)];
 }
 

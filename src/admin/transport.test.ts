@@ -87,9 +87,7 @@ function farEnd(): FarEnd {
     listBuckets: async () => [],
     setBucket: refuse,
     placeBucket: jobs,
-    setQuota: refuse,
-    listHubOwners: refuse,
-    setHubOwners: refuse,
+    ...{ setQuota: refuse, listHubOwners: refuse, setHubOwners: refuse },
     removeBucket: refuse,
     verifyCatalog: jobs,
     rebuildCatalog: async function* () {

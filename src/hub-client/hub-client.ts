@@ -5,7 +5,6 @@
  *     for (const file of await client.listFiles({ type: 'models', id }, commit))
  *       await save(file.path, verified(file, client.download({ type: 'models', id }, commit, file)));
  */
-import { unescape as decodePath } from 'node:querystring';
 import type { Dispatcher } from 'undici';
 import { type CallOptions, LinkedAbort } from '../base/async/abort.ts';
 import { pauseAfter, type RetryPolicy, retry } from '../base/async/retry.ts';
@@ -52,7 +51,8 @@ const ownerPaths = [
 
 function ownerInUrl({ pathname }: URL, endpoint: string): string | undefined {
   const prefix = new URL(endpoint).pathname.replace(/\/$/, '');
-  const path = decodePath(pathname.startsWith(`${prefix}/`) ? pathname.slice(prefix.length) : pathname);
+  const encoded = pathname.startsWith(`${prefix}/`) ? pathname.slice(prefix.length) : pathname;
+  const path = encoded.replace(/%[0-7][0-9a-f]/gi, decodeURIComponent);
   return ownerPaths.map((pattern) => pattern.exec(path)?.[1]?.toLowerCase()).find(Boolean);
 }
 

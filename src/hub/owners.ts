@@ -63,7 +63,7 @@ async function note({ store, name, options }: HubBucket, owner: string, state: O
   await store.changeBucket(name, { hubOwners: { note: { name: owner, state, by } } }, options);
 }
 
-/** Enters an owner that the list lacks, although `surveyOwner` has found only own repositories. Never fails for that. */
+/** Enters an owner for which `surveyOwner` has found only own repositories. If that fails, the next search does it. */
 export async function noteLocalOwner(bucket: HubBucket, owner: string): Promise<void> {
   await note(bucket, owner, 'local', foundByServer).catch(throwIfBug);
 }

@@ -32,7 +32,11 @@ describe.skipIf(noBrowser)(`the page Models${needsBrowser}`, () => {
     await visit.section('Space').getByText('saves 49 %').waitFor();
     await visit.review('models');
     await page.getByLabel('Search the repositories').fill('TEAM');
-    expect(await page.getByRole('row').count()).toBe(2);
+    expect(await visit.section('Repositories').getByRole('row').count()).toBe(2);
+    await visit
+      .section('Owners')
+      .getByRole('row', { name: /team.*local/ })
+      .waitFor();
     await page.getByRole('link', { name: 'team/model' }).click();
     await visit.section('Files').getByText('1 added, 1 changed, 1 removed').waitFor();
     expect(await visit.section('Files').getByRole('row').last().textContent()).toContain('weights.bin');

@@ -18,7 +18,8 @@ const columns: readonly Column<OwnerEntry>[] = [
 
 /** A user who may not list the owners sees nothing. */
 export function Owners({ bucket }: { readonly bucket: string }) {
-  const { data } = useAdmin('listHubOwners', { bucket }, { enabled: useCan('admin:listHubOwners', { bucket }) });
+  const enabled = useCan('admin:listHubOwners', { bucket }) === true;
+  const { data } = useAdmin('listHubOwners', { bucket }, { enabled });
   if (data === undefined || data.entries.length === 0) return null;
   const rule = data.isRestricted ? ' Users can create repositories only for local owners.' : '';
   return (

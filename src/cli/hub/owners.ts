@@ -43,7 +43,7 @@ export const ownersCommand = defineCommand({
     output.value(owners, () => printOwners(owners));
     if (local !== undefined)
       output.note(
-        'Mirrored repositories of a local owner keep their files, but get no others. `copyset hub ls OWNER/` lists them.',
+        'Mirrored repositories of a local owner keep their files, but get no others. See `copyset hub ls OWNER/`.',
       );
     return exitCodes.ok;
   },

@@ -1,7 +1,7 @@
 /**
- * Derives the details of a revision from its files, as huggingface.co does: from the YAML at the top of README.md, which
- * is called the card, and from the config.json of transformers. Anyone who may commit chooses these texts, so a text
- * that is invalid or too costly only has fewer details.
+ * Derives the details of a revision from its files, as huggingface.co does: from the YAML at the top of README.md,
+ * which is called the card, and from the config.json of transformers. Anyone who may commit chooses these texts, so a
+ * text that is invalid or too costly only has fewer details.
  */
 import * as v from 'valibot';
 import { parseDocument, visit } from 'yaml';

@@ -1,4 +1,4 @@
-/** Finds the details of a revision. A card is read when a client asks, so the commits of earlier versions have them too. */
+/** Finds the details of a revision. A card is read when a client asks, so older commits have details too. */
 import { throwIfBug } from '../../base/errors.ts';
 import { dropOldest } from '../../base/recent-ids.ts';
 import { MiB } from '../../base/units.ts';
@@ -27,22 +27,23 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   const cached = cache.get(name);
   if (cached !== undefined) return parseDetails(cached);
   // A file that cannot be read must not keep clients from the other files of the revision.
-  const texts = await Promise.all(files.map((each) => (each ? readBeginning(call, each).catch(throwIfBug) : '')));
+  const texts = await Promise.all(files.map((each) => readBeginning(call, each).catch(throwIfBug)));
   const { detailsOfFiles } = await import('./card.ts');
   const details = printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? ''));
   if (texts.every((text) => text !== undefined)) dropOldest(cache.set(name, details), maxCached);
   return parseDetails(details);
 }
 
-type Found = NonNullable<Awaited<ReturnType<typeof findReadable>>>;
+type Found = Awaited<ReturnType<typeof findReadable>>;
 
 async function findReadable(call: HubCall, { repository, commit }: Revision, path: string) {
   const [file, key] = [fileAt(commit, path), revisionPrefix(repository, commit.id) + path];
   return file !== undefined && (await call.may('s3:GetObject', key)) ? { file, key } : undefined;
 }
 
-/** Resolves with undefined if the object is missing. */
+/** Resolves with an empty text if there is no file to read, and with undefined if its object is missing. */
 async function readBeginning(call: HubCall, found: Found): Promise<string | undefined> {
+  if (found === undefined) return '';
   const range =
     found.file.size > maxReadBytes ? ({ kind: 'from', first: 0, last: maxReadBytes - 1 } as const) : undefined;
   const reader = await openFile(call, { ...found, range });

@@ -1,7 +1,7 @@
 /**
- * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use the same
- * bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as unlisted,
- * and the open uploads of a mirror. On its way, it enters the owners of own repositories into the list of owners.
+ * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use
+ * the same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
+ * unlisted, and the open uploads of a mirror. It also enters the owners of own repositories into the list of owners.
  */
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { type CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';

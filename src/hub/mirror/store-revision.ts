@@ -1,5 +1,4 @@
 /** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
-import { isDeepStrictEqual } from 'node:util';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
@@ -87,7 +86,7 @@ async function describeKernel({ upstream: { metadata } }: MirrorContext, { optio
 /** Returns the same document if it has these fields already. */
 function withFields(document: RepositoryDocument, fields: Partial<RepositoryDocument>): RepositoryDocument {
   const changed = { ...document, ...fields };
-  return isDeepStrictEqual(changed, document) ? document : changed;
+  return JSON.stringify(changed) === JSON.stringify(document) ? document : changed;
 }
 
 type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;

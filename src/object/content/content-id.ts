@@ -1,5 +1,5 @@
 /**
- * Each revision of a hub has a copy of every file. The copies get the same content id, so that a quota counts them once.
+ * Each revision of a hub has a copy of every file. The copies get the same content id, so a quota counts them once.
  * The id comes from the blocks and not from `hub-hash`, because equal files take space twice if they were encrypted
  * separately, or cut differently. A copy inherits it, because the blocks of a version may be replaced later.
  */

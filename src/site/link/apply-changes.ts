@@ -26,7 +26,7 @@ import { type Effect, planKeeping } from '../undo/keep-removed.ts';
 import type { LinkCommit, LinkRun } from './link-run.ts';
 import { wouldBreakRetention } from './problems.ts';
 
-/** The most operations that one change adds to a commit: two expectations, two puts and a delete, and a quota's count. */
+/** The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. */
 export function operationsOf({ version, removed }: BucketChange): number {
   const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
   return (removed === undefined ? 3 : 5) + forContent;
