@@ -61,8 +61,8 @@ function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): I
   const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(names.join())} --bucket ${bucket}`;
   const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
   const message = (offer: Offer) =>
-    `Bucket ${bucket} has both own and mirrored repositories of ${names.join(', ')}, so a job that asks for a missing ` +
-    `name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
+    `Bucket ${bucket} has both own and mirrored repositories of ${names.join(', ')}, so a job that asks for a ` +
+    `missing name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
     `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
   return [issue('mirror.mixed_owner', { buckets: [bucket] }, message)];
 }

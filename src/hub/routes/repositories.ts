@@ -1,4 +1,4 @@
-/** Creates and deletes repositories. */
+/** Creates, moves and deletes repositories. */
 import * as v from 'valibot';
 import { mapBounded } from '../../base/async/promises.ts';
 import { KiB } from '../../base/units.ts';
