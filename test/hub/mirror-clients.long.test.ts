@@ -85,6 +85,8 @@ test('eight clients cause one fetch of each file, and the model loads without th
   await site.stop();
   await site.start({ hubUpstream: unreachable.url });
   expect(await runPython(transformers, generate, 'empty')).toBe(expected);
+  const findTask = `import transformers; print(transformers.pipeline(model='${model}').task)`;
+  expect(await runPython(transformers, findTask, 'empty')).toBe('text-generation\n');
   expect(unreachable.requests).not.toEqual([]);
 }, 1_800_000);
 

@@ -65,7 +65,7 @@ export function removeHeld(kv: Kv, holder: BucketRecord, held: Stored<VersionRec
     const now = await kv.get(held.key, options);
     if (now === undefined || !equalBytes(now.value, held.value)) return { commit: {}, value: now === undefined };
     const usage = await planUsage(kv, holder, { removed: [held.record] }, options);
-    const commit = { expect: [unchanged(held), ...usage.expect], put: usage.put, delete: [held.key] };
+    const commit = { expect: [unchanged(held), ...usage.expect], put: usage.put, delete: [held.key, ...usage.delete] };
     return { commit, value: true };
   };
   return transact(kv, attempt, options);
