@@ -58,8 +58,8 @@ const linkFields = {
    */
   appliedOfNext: required(3, uintField),
   /**
-   * The end of that batch, while `appliedOfNext` is above 0. A source that was restored to the position `applied` writes
-   * another batch after it, and only this position reveals that.
+   * The end of that batch, while `appliedOfNext` is above 0. A source that was restored to the position `applied`
+   * writes another batch after it, and only this position reveals that.
    */
   endOfNext: optional(6, logPositionField),
   /** The running scan. Invariant: a link that scans has a position. */
