@@ -18,7 +18,7 @@ const execute = promisify(execFile);
 /** The files that the compiler does not write. */
 const copied = [
   'bin/{copyset,runtime}.mjs',
-  'src/base/md5/md5-worker.js',
+  'src/base/digests/digest-worker.js',
   'src/kv/etcd/generated',
   'planner/model/vectors.json',
   'console/dist/*',

@@ -7,6 +7,7 @@ import { createCRC64, createXXHash3, createXXHash64, createXXHash128, type IHash
 import { unreachable } from './assert.ts';
 import { CopysetError } from './errors.ts';
 import { type Crc, crc32, crc32c, startHash } from './hash.ts';
+import { memoize } from './memoize.ts';
 
 /** Digest size of each kind in bytes. */
 export const checksumBytes = {
@@ -54,7 +55,7 @@ export async function startChecksum(kind: ChecksumKind): Promise<ChecksumHasher>
     case 'crc32c':
       return startCrc32(crc32c);
     case 'crc64nvme':
-      return wasmHasher(await createCRC64('9a6c9329ac4bc9b5')); // the polynomial of NVM Express, reflected
+      return startCrc64();
     case 'xxhash64':
       return wasmHasher(await createXXHash64());
     case 'xxhash3':
@@ -77,6 +78,18 @@ function startCrc32(next: Crc): ChecksumHasher {
     crc = next(bytes, crc);
   };
   return { update, digest: () => new Uint8Array([crc >>> 24, crc >>> 16, crc >>> 8, crc]) };
+}
+
+/** All bodies share one instance, because creating one takes much longer than the CRC of a small body. */
+const sharedCrc64 = memoize((create: typeof createCRC64) => create('9a6c9329ac4bc9b5')); // the polynomial, reflected
+
+async function startCrc64(): Promise<ChecksumHasher> {
+  const hasher = await sharedCrc64(createCRC64);
+  let state = hasher.init().save();
+  const update = (bytes: Uint8Array) => {
+    state = hasher.load(state).update(bytes).save();
+  };
+  return { update, digest: () => hasher.load(state).digest('binary') };
 }
 
 function wasmHasher(hasher: IHasher): ChecksumHasher {

@@ -119,7 +119,7 @@ export async function listLocks(kv: Kv, name: string, { prefix, after, limit }: 
   const { from, to } = appLocksIn(bucket.id, prefix);
   const next = successor(appLockKey(bucket.id, after));
   const locks: AppLockRecord[] = [];
-  const range = { from: compareBytes(next, from) > 0 ? next : from, to };
+  const range = { from: compareBytes(next, from) > 0 ? next : from, to, pageSize: limit };
   for await (const { record } of scanRecords(kv, appLockCodec, range, options)) {
     if (isInForce(record, bucket, store)) locks.push(record);
     if (locks.length === limit) break;

@@ -2,6 +2,7 @@
  * Creates, changes and deletes buckets. If deleting a bucket races with a write to it, exactly one of the two succeeds.
  */
 import type { CallOptions } from '../base/async/abort.ts';
+import { successor } from '../base/bytes.ts';
 import { CopysetError, throwIfBug } from '../base/errors.ts';
 import type { Kv } from '../kv/kv.ts';
 import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from './records/bucket.ts';
@@ -9,7 +10,16 @@ import { movePut } from './records/move.ts';
 import { quotaShareKeys } from './records/quota-share.ts';
 import { versionsIn } from './records/version.ts';
 import { isReplicated } from './replicated.ts';
-import { absent, collectRecords, emptyRange, readRecord, type Stored, transact, unchanged } from './stored.ts';
+import {
+  absent,
+  collectRecords,
+  emptyRange,
+  readRecord,
+  type Stored,
+  scanRecords,
+  transact,
+  unchanged,
+} from './stored.ts';
 import { removeUploadsOf } from './uploads.ts';
 
 export async function addBucket(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<void> {
@@ -104,4 +114,23 @@ export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions
 
 export function listBuckets(kv: Kv, options: CallOptions = {}): Promise<BucketRecord[]> {
   return collectRecords(kv, bucketCodec, bucketRange, options);
+}
+
+/** The first `limit` buckets whose names have the prefix and follow `after`. The limit may be infinite. */
+export type BucketPage = {
+  readonly prefix: string;
+  readonly after: string;
+  readonly limit: number;
+  readonly hidesRootOnly: boolean;
+};
+
+export async function listBucketPage(kv: Kv, page: BucketPage, options: CallOptions = {}): Promise<BucketRecord[]> {
+  const { prefix, after, limit, hidesRootOnly } = page;
+  const from = after < prefix ? bucketKey(prefix) : successor(bucketKey(after));
+  const buckets: BucketRecord[] = [];
+  for await (const { record } of scanRecords(kv, bucketCodec, { ...bucketRange, from, pageSize: limit }, options)) {
+    if (!record.name.startsWith(prefix)) break;
+    if (!(hidesRootOnly && record.isRootOnly === true) && buckets.push(record) === limit) break;
+  }
+  return buckets;
 }

@@ -1,7 +1,8 @@
 /**
  * Listings of objects, versions and uploads: pages of records in the byte order of their keys. A common prefix is
  * skipped by a seek, so the cost of a page does not depend on the number of keys below the prefix. Objects are the
- * newest versions that are not delete markers.
+ * newest versions that are not delete markers. A page ends early, and may be empty, once it has passed over
+ * `maxHiddenRecords` old versions and delete markers.
  */
 import type { CallOptions } from '../base/async/abort.ts';
 import { prefixEnd, successor, utf8 } from '../base/bytes.ts';
@@ -34,7 +35,7 @@ export type KeyQuery = Grouping & {
 export type KeyListing = {
   readonly versions: readonly ListedVersion[];
   readonly commonPrefixes: readonly string[];
-  /** The last key or prefix of the page; undefined at the end of the listing. */
+  /** The last key or prefix that the page covers, even if it is deleted; undefined at the end of the listing. */
   readonly next: string | undefined;
 };
 
@@ -83,10 +84,9 @@ export async function listVersions(
   query: VersionQuery,
   options: CallOptions = {},
 ): Promise<VersionListing> {
-  const { after } = query;
   const source = objectSource(bucket, versionCodec);
-  const from = await firstVersion(kv, bucket, query, options);
-  let last = after?.versionId === undefined ? undefined : after.key;
+  const { from, continuedKey } = await firstVersion(kv, bucket, query, options);
+  let last = continuedKey;
   const { records, ...rest } = await walk(kv, source, { ...query, from, accept: () => 'show' }, options);
   let hasListedNull = last !== undefined && (await hasNullBefore(kv, bucket, records[0], options));
   const versions = records.map((record) => {
@@ -112,21 +112,24 @@ async function hasNullBefore(
   return newest !== undefined && Buffer.compare(newest.key, versionKey(bucket.id, first)) < 0;
 }
 
+/** `continuedKey` is set if earlier pages have listed the newest versions of that key. */
 async function firstVersion(
   kv: Kv,
   bucket: BucketRecord,
   { after, ...grouping }: VersionQuery,
   options: CallOptions,
-): Promise<Uint8Array | undefined> {
+): Promise<{ readonly from: Uint8Array | undefined; readonly continuedKey?: string }> {
   const source = objectSource(bucket, versionCodec);
-  if (after === undefined) return startAfter(source, grouping, '');
+  if (after === undefined) return { from: startAfter(source, grouping, '') };
   const { key, versionId } = after;
-  if (versionId === undefined) return startAfter(source, grouping, key);
+  if (versionId === undefined) return { from: startAfter(source, grouping, key) };
   const id = parseVersionId(versionId);
   // A version id contains its sort position, so this works even if the version has been deleted.
-  if (id !== 'null') return olderThan(bucket.id, { key, ...id });
+  if (id !== 'null') return { from: olderThan(bucket.id, { key, ...id }), continuedKey: key };
   const marker = await findVersion(kv, bucket, key, { ...options, versionId });
-  return marker === undefined ? startAfter(source, grouping, key) : olderThan(bucket.id, marker.record);
+  // The position of a deleted `null` version is unknown. Listing its key again is better than skipping versions.
+  if (marker === undefined) return { from: source.keyFrom(key) };
+  return { from: olderThan(bucket.id, marker.record), continuedKey: key };
 }
 
 export type UploadQuery = Grouping & {
@@ -200,6 +203,7 @@ const maxSkipped = 8;
  * many records.
  */
 const readsPerHidden = 16;
+export const maxHiddenRecords = 10_000;
 
 async function walk<R extends { readonly key: string }>(
   kv: Kv,
@@ -209,8 +213,11 @@ async function walk<R extends { readonly key: string }>(
 ): Promise<Page<R>> {
   const records: R[] = [];
   const commonPrefixes: string[] = [];
-  const to = prefixEnd(source.keyFrom(query.prefix));
-  let from = query.from;
+  const first = source.keyFrom(query.prefix);
+  const to = prefixEnd(first);
+  // A marker must not lead out of the prefix, because policies restrict listings by their prefix.
+  let from = query.from && Buffer.compare(query.from, first) < 0 ? first : query.from;
+  let lastKey: string | undefined;
   let next: R | string | undefined;
   let skipped = 0;
   let hidden = 0;
@@ -225,13 +232,20 @@ async function walk<R extends { readonly key: string }>(
     from = more && last !== undefined ? successor(last.key) : undefined;
     size = Math.min(pageSize, 4 * size);
     for (const entry of entries) {
-      if (skipTo !== undefined && Buffer.compare(entry.key, skipTo) < 0) continue;
+      if (skipTo !== undefined && Buffer.compare(entry.key, skipTo) < 0) {
+        if (skipped >= maxSkipped) hidden += 1;
+        continue;
+      }
       const record = source.decoder.decode(entry.value);
+      if (hidden >= maxHiddenRecords && lastKey !== undefined && canResume(lastKey, record.key, query))
+        return { records, commonPrefixes, next: lastKey };
+      lastKey = record.key;
       const decision = query.accept(record);
       skipped = decision === 'skip-key' ? skipped + 1 : 0;
       if (skipped >= maxSkipped) {
         skipTo = source.keyFrom(record.key, Uint8Array.of(1));
         if (last !== undefined && Buffer.compare(last.key, skipTo) < 0) from = more ? skipTo : undefined;
+        if (from === skipTo) size = 2 * maxSkipped;
       }
       if (decision !== 'show') {
         hidden += 1;
@@ -245,6 +259,7 @@ async function walk<R extends { readonly key: string }>(
         continue;
       }
       commonPrefixes.push(commonPrefix);
+      lastKey = commonPrefix;
       skipTo = prefixEnd(source.keyFrom(commonPrefix));
       const mayContinue = last === undefined || skipTo === undefined || Buffer.compare(last.key, skipTo) < 0;
       if (!mayContinue) continue;
@@ -254,6 +269,11 @@ async function walk<R extends { readonly key: string }>(
     }
   }
   return { records, commonPrefixes, next: undefined };
+}
+
+/** Whether a page that follows `name` would begin at `key`. It skips all keys below a name that ends a prefix. */
+function canResume(name: string, key: string, grouping: Grouping): boolean {
+  return key !== name && commonPrefixOf(key, grouping) !== name;
 }
 
 /** The start of a page that follows the key or common prefix `name`. */

@@ -72,7 +72,7 @@ async function planPartUsage(
 function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
   if (record.isCompleting !== true) return [];
   const reopened = (record.reopened ?? 0) + 1;
-  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reopened }) }];
+  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
 }
 
 /** Aborts the upload. Its parts still reference their blocks until `removeParts` is called. */

@@ -1,6 +1,6 @@
 /** Reads, scans and guarded commits for all kinds of records. */
 import type { CallOptions } from '../base/async/abort.ts';
-import { successor } from '../base/bytes.ts';
+import { equalBytes, successor } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { Commit, Expectation, Kv, Revision } from '../kv/kv.ts';
 import type { RecordCodec, RecordDecoder } from './codec/record.ts';
@@ -40,15 +40,19 @@ export async function firstRecord<R>(
   return entry && { key: entry.key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
 }
 
-/** All records of a range, read in pages. Records that change during the scan may or may not appear. */
+/**
+ * All records of a range, read in pages. Records that change during the scan may or may not appear. A caller that stops
+ * after a few records passes their number as `pageSize`.
+ */
 export async function* scanRecords<R>(
   kv: Kv,
   codec: RecordDecoder<R>,
-  range: KeyRange,
+  range: KeyRange & { readonly pageSize?: number },
   options: CallOptions = {},
 ): AsyncGenerator<Scanned<R>> {
+  const limit = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
   for (let from = range.from; ; ) {
-    const { entries, more } = await kv.range({ from, to: range.to, limit: scanPageSize }, options);
+    const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
     for (const { key, value, revision } of entries) yield { key, value, revision, record: codec.decode(value) };
     const last = entries.at(-1);
     if (!more || last === undefined) return;
@@ -78,6 +82,16 @@ export function absent(key: Uint8Array): Expectation {
 /** Expects that the record with this key is as it was read: unchanged, or still absent. */
 export function asRead(key: Uint8Array, stored: Stored<unknown> | undefined): Expectation {
   return stored === undefined ? absent(key) : unchanged(stored);
+}
+
+/** Keeps the first of equal expectations of a value. Large records would exceed the size of a commit if repeated. */
+export function withoutRepeats(expectations: readonly Expectation[]): Expectation[] {
+  const repeats = (one: Expectation, other: Expectation) =>
+    one.kind === 'value' &&
+    other.kind === 'value' &&
+    equalBytes(one.key, other.key) &&
+    equalBytes(one.value, other.value);
+  return expectations.filter((each, at) => !expectations.slice(0, at).some((earlier) => repeats(each, earlier)));
 }
 
 export function emptyRange(range: KeyRange): Expectation {

@@ -1,5 +1,6 @@
 /** The records of multipart uploads. A part references its blocks as soon as its record is committed. */
 import type { CallOptions } from '../base/async/abort.ts';
+import { successor } from '../base/bytes.ts';
 import { CopysetError } from '../base/errors.ts';
 import type { BucketId, UploadId } from '../base/ids.ts';
 import type { Kv, Put } from '../kv/kv.ts';
@@ -10,7 +11,7 @@ import {
   finishedUploadCodec,
   finishedUploadKey,
 } from './records/finished-upload.ts';
-import { type PartRecord, partCodec, partsOf } from './records/part.ts';
+import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
 import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
 import { collectRecords, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
 
@@ -52,6 +53,8 @@ export async function reloadUpload(
   return stored;
 }
 
+type ReserveId = (upload: UploadRecord) => UploadRecord['reservedId'];
+
 /**
  * Marks the upload as being completed or aborted. Call this before reading its parts. A part that is recorded
  * afterwards reopens the upload.
@@ -59,13 +62,13 @@ export async function reloadUpload(
 export function markCompleting(
   kv: Kv,
   upload: Stored<UploadRecord>,
-  options: CallOptions = {},
+  { reserveId, ...options }: CallOptions & { readonly reserveId?: ReserveId | undefined } = {},
 ): Promise<Stored<UploadRecord>> {
   return transact(
     kv,
     async () => {
       const now = await reloadUpload(kv, upload, options);
-      const record = { ...now.record, isCompleting: true };
+      const record = { ...now.record, isCompleting: true, ...(reserveId && { reservedId: reserveId(now.record) }) };
       const value = uploadCodec.encode(record);
       return { commit: { expect: [unchanged(now)], put: [{ key: now.key, value }] }, value: { ...now, value, record } };
     },
@@ -83,6 +86,20 @@ export async function removeUploadsOf(kv: Kv, bucket: BucketId, options: CallOpt
 
 export function listParts(kv: Kv, upload: UploadId, options: CallOptions = {}): Promise<PartRecord[]> {
   return collectRecords(kv, partCodec, partsOf(upload), options);
+}
+
+/** Returns the first `limit` parts whose numbers are above `after`. No other part is read. */
+export async function listPartsAfter(
+  kv: Kv,
+  upload: UploadId,
+  { after, limit }: { readonly after: number; readonly limit: number },
+  options: CallOptions = {},
+): Promise<PartRecord[]> {
+  const parts: PartRecord[] = [];
+  if (limit === 0) return parts;
+  const range = { ...partsOf(upload), from: successor(partKey(upload, after)), pageSize: limit };
+  for await (const { record } of scanRecords(kv, partCodec, range, options)) if (parts.push(record) === limit) break;
+  return parts;
 }
 
 export function totalPartBytes(parts: readonly PartRecord[]): number {

@@ -246,13 +246,6 @@ describe('a version', () => {
     const bucket = (await subject.bucket()).record;
     const page = await listVersions(subject.kv, bucket, { prefix: '', delimiter: '', after, limit: 10 });
     expect(page.versions.map(({ etag, isLatest }) => [etag, isLatest])).toEqual([['e0', false]]);
-    const gone = await listVersions(subject.kv, bucket, {
-      prefix: '',
-      delimiter: '',
-      after: { key: 'a', versionId: 'null' },
-      limit: 10,
-    });
-    expect(gone.versions).toEqual([]);
   });
 
   test('keeps its id when its tags change, and the change is logged', async () => {

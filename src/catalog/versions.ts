@@ -23,8 +23,9 @@ import { movePut } from './records/move.ts';
 import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
 import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
 import { isReplicated, requireHome, requireWriter } from './replicated.ts';
+import { ifUsable, type ReservedId } from './reserved-id.ts';
 import { reserveRemoved, type Stamp, type Stamps } from './stamps.ts';
-import { absent, maxAttempts, type Stored, unchanged } from './stored.ts';
+import { absent, maxAttempts, type Stored, unchanged, withoutRepeats } from './stored.ts';
 
 /** The layout epoch that the placement of the blocks is based on. */
 export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Array };
@@ -60,6 +61,10 @@ export type PutVersion = {
   readonly event?: EventCause | undefined;
   /** The stamp and the time of the version, if they are not to be the next ones. */
   readonly place?: Partial<Stamp> | undefined;
+  /** The version gets this id, unless that has become unusable. */
+  readonly reservedId?: ReservedId | undefined;
+  /** Called before each attempt to commit the version. It may reject to prevent that. */
+  readonly approve?: ((bucket: BucketRecord, version: VersionRecord) => Promise<void>) | undefined;
   /** Other records that change in the same commit (such as the upload). */
   readonly expect?: readonly Expectation[];
   readonly put?: readonly Put[];
@@ -85,9 +90,12 @@ export async function putVersion(kv: Kv, request: PutVersion, options: CallOptio
     const change = await planVersion(kv, { ...request, bucket, found }, options);
     found = undefined;
     const { version } = change;
+    if (request.approve !== undefined) await request.approve(bucket.record, version);
+    const all = [epoch, unchanged(bucket), ...expect, ...change.expect];
+    const expected = expect.length === 0 ? all : withoutRepeats(all);
     const result = await kv.commit(
       {
-        expect: [epoch, unchanged(bucket), ...expect, ...change.expect],
+        expect: expected,
         put: [
           ...change.put,
           ...(request.put ?? []),
@@ -101,7 +109,7 @@ export async function putVersion(kv: Kv, request: PutVersion, options: CallOptio
     if (result.committed) return { kind: 'committed', version, bucket: bucket.record };
     if (result.failed === 0) return { kind: 'layout-moved' };
     if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);
-    else if (result.failed < 2 + expect.length) return { kind: 'lost-race' };
+    else if (expect.some((each) => each === expected[result.failed])) return { kind: 'lost-race' };
   }
   throw tooManyConflicts(request.version.key);
 }
@@ -144,7 +152,7 @@ type PlannedCommit<V = VersionRecord> = {
 
 type PlanRequest = Pick<
   PutVersion,
-  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event' | 'place'
+  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event' | 'place' | 'reservedId'
 >;
 
 /** Returns the expectations, puts and deletes of a commit that adds this version. */
@@ -174,6 +182,7 @@ async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): 
       parentStamp: current?.record.stamp,
       parentSite: current?.record.site,
     }),
+    ...ifUsable(request.reservedId, { bucket, current: current?.record }),
   };
   // A new `null` version replaces the old one. Versions with an id replace nothing.
   const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
@@ -353,7 +362,8 @@ export async function changeVersion(
     change.lock === undefined ? version.record.lock : changedLock(bucket.record, version.record, change.lock);
   const record = { ...version.record, ...change, lock, ...counted };
   const put = [{ key: version.key, value: versionCodec.encode(record) }, ...events];
-  const result = await kv.commit({ expect: [unchanged(bucket), unchanged(version), ...expect], put }, { signal });
+  const expected = withoutRepeats([unchanged(bucket), unchanged(version), ...expect]);
+  const result = await kv.commit({ expect: expected, put }, { signal });
   return result.committed ? record : undefined;
 }
 

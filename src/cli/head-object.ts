@@ -75,12 +75,12 @@ export async function explainDenial(client: S3Client, path: S3Path, denial: unkn
 }
 
 /**
- * Counts the objects under a prefix for an error message, such as `3 objects are`. Reads only the first page of the
- * listing, and returns an empty string if there are no objects.
+ * Counts the objects under a prefix for an error message, such as `3 objects are`. Counts only the first page that
+ * has objects, and returns an empty string if there are no objects.
  */
 async function countBelow(client: S3Client, { bucket, key }: S3Path): Promise<string> {
   for await (const { objects } of client.list(bucket, { prefix: prefixBelow(key) })) {
-    if (objects.length === 0) return '';
+    if (objects.length === 0) continue;
     return objects.length === 1
       ? '1 object is'
       : `${objects.length === 1000 ? 'at least ' : ''}${objects.length} objects are`;

@@ -8,7 +8,7 @@ import { CopysetError } from '../base/errors.ts';
 import { type BucketId, newId } from '../base/ids.ts';
 import type { BucketChangeOptions } from '../base/notifications.ts';
 import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
-import { mayHaveSeveralNulls } from '../catalog/find-version.ts';
+import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
 import { allowFeatures } from '../catalog/format-level.ts';
 import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
 import { requireVersioning } from '../catalog/object-lock.ts';
@@ -199,8 +199,9 @@ export async function listOpenUploads(
 /** Builds the marker for the next page from the last entry of a page, which is either a version or a common prefix. */
 function versionMarker(bucket: BucketRecord, next: VersionRecord | string) {
   if (typeof next === 'string') return { key: next, versionId: undefined };
-  // If the client deleted the version called `null`, that marker would skip the next `null` version of the key.
-  return { key: next.key, versionId: mayHaveSeveralNulls(bucket) ? realIdOf(next) : versionIdOf(next) };
+  // The marker `null` has no position once the client has deleted that version.
+  const mayHaveOlder = keepsVersions(bucket) || mayHaveSeveralNulls(bucket);
+  return { key: next.key, versionId: mayHaveOlder ? realIdOf(next) : versionIdOf(next) };
 }
 
 function uploadMarker(next: UploadRecord | string) {

@@ -4,8 +4,8 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { BodyMemory } from '../base/async/memory-budget.ts';
 import type { Turns } from '../base/async/turns.ts';
 import type { Clock } from '../base/clock.ts';
+import type { DigestThreads } from '../base/digests/digest-threads.ts';
 import type { CopysetError } from '../base/errors.ts';
-import type { Md5Threads } from '../base/md5/md5-threads.ts';
 import type { Random } from '../base/random.ts';
 import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { MemoryCache } from '../cache/memory-cache.ts';
@@ -81,8 +81,8 @@ export type ObjectContext = {
   readonly acquireHashSlot?: ((options: CallOptions) => Promise<HashSlot>) | undefined;
   /** The pool of read buffers. */
   readonly readMemory: ReadBufferPool;
-  /** The threads that compute MD5s. Without them, the current thread does so, which keeps simulations deterministic. */
-  readonly md5Threads?: Md5Threads | undefined;
+  /** The threads that compute digests. Without them, this thread does so, which keeps simulations deterministic. */
+  readonly digestThreads?: DigestThreads | undefined;
   /** Prefetches data for sequential readers. If this is undefined, nothing is prefetched. */
   readonly readAhead?: ReadAhead | undefined;
   /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */

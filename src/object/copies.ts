@@ -14,8 +14,10 @@ import { findBucket } from '../catalog/buckets.ts';
 import type { BlockRef } from '../catalog/codec/fields.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import type { Content, VersionRecord } from '../catalog/records/version.ts';
+import { reserveId } from '../catalog/reserved-id.ts';
 import { maxAttempts } from '../catalog/stored.ts';
 import { encryptedBytes } from '../encryption/chunks.ts';
+import { announceWrite } from './announcement.ts';
 import { checksumOfContent } from './content/checksums.ts';
 import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { isHubFile } from './content/content-id.ts';
@@ -92,6 +94,13 @@ async function tryCopy(
   // Only the commit knows whether the quota has counted this content already.
   const write = { key: to.key, condition, bytes: isSameFile ? 0 : source.bytes };
   const found = await checkPreconditions(context, bucket.record, write, options);
+  const { bytes, parts, partBytes } = source;
+  const { websiteRedirect, tags = source.tags, acl, checksumKind } = options;
+  const wanted = chooseEncryption(bucket.record, options.encryption);
+  const draft = { key: to.key, bytes, tags, modifiedAtMs: context.stamps.nowMs(), encryption: wanted };
+  const target = { bucket: bucket.record, current: found.current?.record };
+  const reservedId = options.announce && reserveId(context.stamps, target);
+  const announced = await announceWrite({ bucket: bucket.record, draft, reservedId }, options);
   const claimed = options.headers && claimedHash(options.headers);
   const verify = async (call: CallOptions) => {
     if (claimed === undefined || claimed === claimedHash(source)) return;
@@ -102,15 +111,12 @@ async function tryCopy(
     bucket.record,
     async (session, call) => {
       await verify(call);
-      const target = { bucket: bucket.record, asked: options.encryption };
       const { content, etag, encryption } = await copyData(
         context,
         session,
-        { source, readable: original.readable, ...target },
+        { source, readable: original.readable, bucket: bucket.record, wanted },
         call,
       );
-      const { bytes, parts, partBytes } = source;
-      const { websiteRedirect, tags = source.tags, acl, checksumKind } = options;
       const headers = options.headers ?? { ...headersOf(source), websiteRedirect };
       const checksum =
         checksumKind === undefined
@@ -134,7 +140,8 @@ async function tryCopy(
       // A copy of a file that still waits to be cut would otherwise keep the old blocks.
       const prepared = await cutNewVersion(context, { session, bucket, version }, call);
       await options.toStandby?.finish(prepared.version, call);
-      return tryCommitVersion(context, { session, bucket, ...prepared, condition, found, expect, event }, call);
+      const commit = { session, bucket, ...prepared, ...announced, condition, found, expect, event };
+      return tryCommitVersion(context, commit, call);
     },
     options,
   );
@@ -158,17 +165,16 @@ type DataCopy = {
   readonly source: VersionRecord;
   readonly readable: Readable;
   readonly bucket: BucketRecord;
-  readonly asked: CopyOptions['encryption'];
+  readonly wanted: CopyOptions['encryption'];
 };
 
 /** Stores the data of the copy, with the encryption that the request or the bucket asks for. */
 async function copyData(
   context: ObjectContext,
   session: WriteSession,
-  { source, readable, bucket, asked }: DataCopy,
+  { source, readable, bucket, wanted }: DataCopy,
   options: CallOptions,
 ): Promise<Pick<VersionRecord, 'etag' | 'encryption'> & { readonly content: Content }> {
-  const wanted = chooseEncryption(bucket, asked);
   const secret = wanted && (await wrapContentKey(context, wanted, { ...options, key: readable.cipher?.key }));
   const needsNewEtag = secret !== undefined && hidesMd5(wanted) && !hidesMd5(source.encryption);
   const etag = needsNewEtag ? opaqueEtag(hex(secret.record.wrappedKey), source.parts ?? 1) : source.etag;
@@ -250,7 +256,8 @@ export async function copyPart(
   const isPlain = [source.encryption, upload.record.encryption, customerKey].every((each) => each === undefined);
   if (isWhole && isPlain && classOf(placedAs(bucket.record, upload.record)) === source.classId)
     return sharePart(context, source, to, { signal });
-  const write = (own: ObjectContext, body: Body) => uploadPart(own, to, body, { signal, customerKey });
+  const write = (own: ObjectContext, body: Body) =>
+    uploadPart(own, to, body, { signal, customerKey, addsChecksum: true });
   return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes }, write, { signal });
 }
 

@@ -143,6 +143,8 @@ export function resolveReadRange(
   range: ReadRange | undefined,
   { bytes, partBytes }: Sized,
 ): { readonly from: number; readonly to: number } {
+  // S3 answers a request for the last bytes of an empty object with the whole object.
+  if (range?.kind === 'suffix' && range.bytes > 0 && bytes === 0) return { from: 0, to: 0 };
   if (range?.kind !== 'part') return resolveRange(range, bytes);
   const sizes = partBytes.length === 0 ? [bytes] : partBytes;
   const size = sizes[range.number - 1];

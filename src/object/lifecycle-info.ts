@@ -1,10 +1,9 @@
 /** What the object API says about lifecycle rules. */
 import { CopysetError } from '../base/errors.ts';
 import { KiB } from '../base/units.ts';
-import { type Expiration, objectExpiration } from '../catalog/lifecycle/rules.ts';
+import { type Aged, type Expiration, objectExpiration } from '../catalog/lifecycle/rules.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { type Lifecycle, type LifecycleRule, lifecycleCodec } from '../catalog/records/lifecycle.ts';
-import type { VersionRecord } from '../catalog/records/version.ts';
 
 export type { Expiration, Lifecycle, LifecycleRule };
 
@@ -19,7 +18,7 @@ export type Expiring = {
 };
 
 /** Adds the expiration to the description of a current version. */
-export function withExpiration<Info>(info: Info, { lifecycle }: BucketRecord, version: VersionRecord): Info {
+export function withExpiration<Info>(info: Info, { lifecycle }: BucketRecord, version: Aged): Info {
   const expiration = lifecycle && objectExpiration(lifecycle, version);
   return expiration === undefined ? info : { ...info, expiration };
 }

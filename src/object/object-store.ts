@@ -1,10 +1,11 @@
 /** Creates the object store, which implements the contract in store.ts. */
 
 import { findKeyChain } from '../catalog/access-keys.ts';
-import { findBucket, listBuckets, removeBucket } from '../catalog/buckets.ts';
+import { findBucket, listBucketPage, listBuckets, removeBucket } from '../catalog/buckets.ts';
 import { freeQuota } from '../catalog/quotas.ts';
 import { appLocks } from './app-locks.ts';
 import { changeBucket, createBucket, listObjects, listObjectVersions, listOpenUploads } from './buckets.ts';
+import { completeUpload } from './complete-upload.ts';
 import { HashShares } from './content/hash-shares.ts';
 import type { ObjectContext } from './context.ts';
 import { copyObject, copyPart } from './copies.ts';
@@ -12,7 +13,7 @@ import { getPart } from './get-part.ts';
 import { bucketInfo } from './info.ts';
 import { changeObject, deleteObject, getObject, headObject, putObject } from './objects.ts';
 import type { Charged, ObjectStore } from './store.ts';
-import { abortUpload, completeUpload, createUpload, listUploadParts, uploadPart } from './uploads.ts';
+import { abortUpload, createUpload, listUploadParts, uploadPart } from './uploads.ts';
 
 export function createObjectStore(context: ObjectContext): ObjectStore {
   const charging = ({ requester }: Charged) =>
@@ -31,7 +32,8 @@ export function createObjectStore(context: ObjectContext): ObjectStore {
     freeQuota: async (name, options) =>
       freeQuota(context.kv, (await findBucket(context.kv, name, options)).record, options),
     findKeyChain: (accessKeyId, options) => findKeyChain(context.kv, accessKeyId, options),
-    listBuckets: async (options) => (await listBuckets(context.kv, options)).map(bucketInfo),
+    listBuckets: async ({ page, ...options } = {}) =>
+      (await (page ? listBucketPage(context.kv, page, options) : listBuckets(context.kv, options))).map(bucketInfo),
     put: (bucket, key, object, options = {}) => putObject(charging(options), { bucket, key }, object, options),
     get: (bucket, key, options = {}) =>
       options.part === undefined

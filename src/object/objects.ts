@@ -33,6 +33,7 @@ import {
 import type { Expectation } from '../kv/kv.ts';
 import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
 import { withContentId } from './content/content-id.ts';
+import { allowsDefaultChecksum } from './content/default-checksum.ts';
 import { type WrittenContent, writeContent } from './content/write-content.ts';
 import { WriteSession } from './content/write-session.ts';
 import { ContentReader } from './content-reader.ts';
@@ -115,6 +116,7 @@ export async function putObject(
         stream,
         cutsTensors: stream === undefined,
         toStandby: options.toStandby,
+        computesCrc64: options.addsChecksum === true && allowsDefaultChecksum(bucket.record, encryption),
       });
       const claimed = options.isInternal === true ? undefined : claimedHash(object.headers);
       if (claimed !== undefined) {
@@ -148,7 +150,7 @@ export function newVersion(key: string, { headers, tags, acl, lock }: NewObject,
     isDeleteMarker: false,
     bytes: written.bytes,
     etag: written.etag,
-    checksum: written.checksum,
+    checksum: written.checksum ?? (written.crc64 && { kind: 'crc64nvme', type: 'whole', digest: written.crc64 }),
     ...written.content,
     ...(tags === undefined || Object.keys(tags).length === 0 ? {} : { tags }),
     ...(acl === undefined ? {} : { acl }),

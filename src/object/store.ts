@@ -26,9 +26,9 @@
  *   Versions of a key are ordered by their stamps, which increase even if the clock is set back.
  * - Object lock: removing a protected version, or weakening its retention, rejects with `object.locked`.
  * - Encryption: a write is encrypted as it asks, or else as the bucket's default says, or it fails. With SSE-C, reads
- *   and parts need `customerKey`: a wrong one is `access.denied`, and a missing or needless one is `request.invalid`
- *   with `customer-key`. `head` and `completeUpload` check the key only if it is given. encryption/key-source.ts lists
- *   the errors of other keys.
+ *   and parts need `customerKey`: a wrong one for a read is `access.denied`, and any other mismatch is
+ *   `request.invalid` with `customer-key`. `head` and `completeUpload` check the key only if it is given.
+ *   encryption/key-source.ts lists the errors of other keys.
  * - The metadata `hub-hash` is verified: a write whose content has another hash fails with `request.digest_mismatch`.
  * - Conditions of writes are checked when the request arrives and again in the commit.
  */
@@ -41,8 +41,10 @@ import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checks
 import type { UploadId } from '../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
+import type { BucketPage } from '../catalog/buckets.ts';
 import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
 import type { HubOwners, OwnersChange } from '../hub-format/owners.ts';
+import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
@@ -64,7 +66,7 @@ export type ObjectInfo = Expiring & {
   /** Size of each part, in order; empty if the object was not uploaded in parts. */
   readonly partBytes: readonly number[];
   readonly checksum: ObjectChecksum | undefined;
-  /** The concatenated digests of the parts, if `checksum` is composite. */
+  /** The concatenated digests of the parts, if `checksum` is composite and they fit into the record. */
   readonly partDigests?: Uint8Array | undefined;
   readonly tags: Tags;
   readonly acl: CannedAcl;
@@ -163,15 +165,20 @@ export type WriteOptions = CallOptions & Attributed & WithStandby & { readonly c
  */
 type Internal = { readonly isInternal?: boolean | undefined };
 
-/** With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. */
-export type PartOptions = CallOptions & Charged & Internal & { readonly md5Etag?: boolean | undefined };
+/**
+ * With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. With
+ * `addsChecksum`, the object gets the default checksum if it has no other; see content/default-checksum.ts.
+ */
+type Digests = { readonly md5Etag?: boolean | undefined; readonly addsChecksum?: boolean | undefined };
+
+export type PartOptions = CallOptions & Charged & Internal & Digests;
 
 /** `isScratch` says that the upload will never be completed, so its parts need not be sent to a standby. */
 type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
 
 export type PutOptions = WriteOptions & PartOptions;
 
-export type CompleteOptions = WriteOptions & Charged & Internal;
+export type CompleteOptions = WriteOptions & Charged & Internal & Announced;
 
 export type VersionOptions = CallOptions & {
   /** The version to use. The default is the current version. */
@@ -231,7 +238,7 @@ export type ListedObject = Pick<ObjectInfo, 'key' | 'bytes' | 'etag' | 'modified
 export type ListPage = {
   readonly objects: readonly ListedObject[];
   readonly commonPrefixes: readonly string[];
-  /** The value of `after` for the next page, or undefined if this is the last page. */
+  /** The value of `after` for the next page, or undefined if this is the last page. Any page may be empty. */
   readonly next: string | undefined;
 };
 
@@ -325,7 +332,7 @@ type ObjectCalls = {
   headBucket(name: string, options?: CallOptions): Promise<BucketInfo>;
   /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
   freeQuota(name: string, options?: CallOptions): Promise<number | undefined>;
-  listBuckets(options?: CallOptions): Promise<readonly BucketInfo[]>;
+  listBuckets(options?: CallOptions & { readonly page?: BucketPage }): Promise<readonly BucketInfo[]>;
   /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
   findKeyChain(accessKeyId: string, options?: CallOptions): Promise<readonly AccessKeyRecord[]>;
 
@@ -358,11 +365,11 @@ type ObjectCalls = {
   /** Completes an upload. Repeating the same request within a day returns the same result. */
   completeUpload(upload: UploadPath, completion: Completion, options?: CompleteOptions): Promise<ObjectInfo>;
   abortUpload(upload: UploadPath, options?: CallOptions): Promise<void>;
-  /** Returns the upload and its parts with numbers above `after`. */
+  /** Returns the upload and its parts above `after`. With `orFinished`, an upload that was just completed counts. */
   listParts(
     upload: UploadPath,
     after: number,
-    options: CallOptions & { readonly limit: number },
+    options: CallOptions & { readonly limit: number; readonly orFinished?: boolean },
   ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }>;
   listUploads(bucket: string, query: UploadQuery, options?: CallOptions): Promise<UploadPage>;
 };
@@ -384,6 +391,7 @@ export type NewUpload = NewObject &
   Pick<WriteCondition, 'fence'> & { readonly checksum?: UploadChecksum | undefined };
 
 export type CopyOptions = WriteOptions &
+  Announced &
   Charged &
   Partial<NewObject> & {
     /** The copy gets a checksum of this kind over all its bytes. Default: the checksum of the source. */

@@ -63,6 +63,11 @@ export class Payload implements Body {
     return this.#buffers;
   }
 
+  /** The kind of checksum that the client sends, if any. */
+  get checksumKind(): ChecksumKind | undefined {
+    return this.#options.expected.checksum?.kind;
+  }
+
   /** Whether the headers already prove that there is no body, so that nothing needs to be read or verified. */
   get isNone(): boolean {
     const { expected, mode } = this.#options;

@@ -15,6 +15,7 @@ import type { WriteOrigin } from '../base/notifications.ts';
 import type { ObjectReader, ObjectStore, PooledBuffer } from '../object/store.ts';
 import type { Payload } from './body.ts';
 import type { S3Failure } from './errors.ts';
+import { LateHeaders } from './late-headers.ts';
 import type { BucketTarget, HeaderFields, ObjectTarget, ServiceTarget, Target } from './request.ts';
 import { writeErrorXml, writeXml, type XmlFields } from './xml.ts';
 
@@ -128,7 +129,9 @@ export type ReplyBody =
    * The result of a slow operation. If the result is not ready soon, the HTTP server sends status 200 and then white
    * space. The document that follows may still be an error.
    */
-  | { readonly kind: 'late'; readonly reply: Promise<Reply> };
+  | LateBody;
+
+export type LateBody = { readonly kind: 'late'; readonly reply: Promise<Reply>; readonly headers: LateHeaders };
 
 /** A body of exactly `bytes` bytes. If it cannot be sent completely, the connection is closed. */
 export type BuffersBody = {
@@ -178,9 +181,11 @@ export function textReply(contentType: string, text: string): Reply {
   return documentReply(200, text, { 'content-type': contentType });
 }
 
-/** A reply for an operation that may run longer than the client's timeout. */
-export function lateReply(reply: Promise<Reply>): Reply {
-  return { status: 200, headers: { 'content-type': 'application/xml' }, body: { kind: 'late', reply } };
+/** A reply for an operation that may run longer than the client's timeout. It must propose its headers early. */
+export function lateReply(run: (headers: LateHeaders) => Promise<Reply>): Reply {
+  const headers = new LateHeaders();
+  const body = { kind: 'late', reply: run(headers), headers } as const;
+  return { status: 200, headers: { 'content-type': 'application/xml' }, body };
 }
 
 /** A reply with an S3 error document. `resource` is the path exactly as the client sent it. */

@@ -17,7 +17,7 @@ import { refuseExposedKey } from './fields/encryption.ts';
 import { forward, type Sending } from './forwarding.ts';
 import { type HubApi, isHubRequest, parseHubTarget } from './hub-api.ts';
 import type { S3Limits } from './limits.ts';
-import { type Call, defaultRegion, lateReply, type Reply } from './operation.ts';
+import { type Call, defaultRegion, type Reply } from './operation.ts';
 import { operations } from './operations/operations.ts';
 import type { RequestHead, Target } from './request.ts';
 import { claimedAccessKeyId } from './signature/authenticate.ts';
@@ -116,7 +116,7 @@ export class S3Api {
     if (operation.body === 'none' && !body.isNone) await expectEmpty(body);
     const hideKey = (error: unknown) => Promise.reject(withoutMissingKey(error, authorized));
     const reply = await handle(authorized, call).catch(hideKey);
-    return reply.body.kind === 'late' ? lateReply(reply.body.reply.catch(hideKey)) : reply;
+    return mapLate(reply, (work) => work.catch(hideKey));
   }
 
   /** Serves a request for temporary credentials. The code is loaded with the first one. */
@@ -206,7 +206,12 @@ async function serveDocument(authorized: AuthorizedRequest, call: Call<Target>, 
   using held = new DisposableStack();
   held.use(hold);
   const reply = await handle(authorized, call);
-  return reply.body.kind === 'late' ? lateReply(releaseAfter(reply.body.reply, held.move())) : reply;
+  return mapLate(reply, (work) => releaseAfter(work, held.move()));
+}
+
+/** Wraps the work of a late reply, and leaves other replies unchanged. */
+function mapLate(reply: Reply, wrap: (work: Promise<Reply>) => Promise<Reply>): Reply {
+  return reply.body.kind === 'late' ? { ...reply, body: { ...reply.body, reply: wrap(reply.body.reply) } } : reply;
 }
 
 /** Runs the handler. The cast is safe, because the route table has matched the operation's level with the target's. */

@@ -6,9 +6,9 @@ import { createAdminService } from '../admin-service/admin-service.ts';
 import { backendOf } from '../balancer/backend.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { type Clock, steadyClock, systemClock } from '../base/clock.ts';
+import { DigestThreads } from '../base/digests/digest-threads.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { blake3Engine } from '../base/hash.ts';
-import { Md5Threads } from '../base/md5/md5-threads.ts';
 import { systemRandom } from '../base/random.ts';
 import { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
@@ -312,8 +312,8 @@ async function startStorage(
   const { catalog, directory, jobs, notices, shares, store, monitoring, site } = opened;
   const { log, metrics } = monitoring;
   const tiers = await startTiers(stack, opened, options);
-  const md5Threads = new Md5Threads();
-  stack.defer(() => md5Threads.close());
+  const digestThreads = new DigestThreads();
+  stack.defer(() => digestThreads.close());
   const kv = await opened.history.start(catalog, options);
   stack.defer(() => opened.history.stop());
   opened.claims.start(catalog);
@@ -333,7 +333,7 @@ async function startStorage(
     onCut: cutReporter(metrics, log),
     memoryBytes: shares.bodyBytes,
     readMemory: opened.memory,
-    md5Threads,
+    digestThreads,
     keys: await connectKeys(opened, options),
     webhooks: options.webhooks?.map(({ name }) => name),
     readAhead: options.readAhead === 'on' ? { metrics } : undefined,

@@ -4,10 +4,10 @@ import { MemoryBudget } from '../base/async/memory-budget.ts';
 import { newTurns } from '../base/async/turns.ts';
 import type { BlockAddress } from '../base/block-address.ts';
 import type { Clock } from '../base/clock.ts';
+import type { DigestThreads } from '../base/digests/digest-threads.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
 import type { VolumeId } from '../base/ids.ts';
-import type { Md5Threads } from '../base/md5/md5-threads.ts';
 import type { Random } from '../base/random.ts';
 import type { ReadBufferPool } from '../base/read-buffer-pool.ts';
 import type { CacheTier } from '../cache/cache-tier.ts';
@@ -49,7 +49,7 @@ export type StorageOptions = {
   readonly memoryBytes: number;
   /** The buffers that volumes read into. */
   readonly readMemory: ReadBufferPool;
-  readonly md5Threads?: Md5Threads;
+  readonly digestThreads?: DigestThreads;
   readonly keys?: ObjectContext['keys'];
   /** The hash function for the names of new blocks. */
   readonly hash: NameHash;
@@ -139,7 +139,7 @@ export function assembleStorage(options: StorageOptions): Storage {
     memory,
     turns: newTurns(turnLimits, clock),
     readMemory,
-    md5Threads: options.md5Threads,
+    digestThreads: options.digestThreads,
     keys: options.keys,
     nodes: new ManifestNodes(),
     webhooks: options.webhooks,

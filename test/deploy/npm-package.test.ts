@@ -22,7 +22,7 @@ const programs = [
   'src/cli/dev-site/node-main.js',
   'src/replica/layout-planner-main.js',
   'src/server/threads/thread-main.js',
-  'src/base/md5/md5-worker.js',
+  'src/base/digests/digest-worker.js',
 ];
 let folder: string;
 let installed: string;

@@ -122,7 +122,7 @@ describe.each(['fast', 'portable'] as const)('with the %s HTTP server', (httpSer
       [{ fields: { Policy: undefined } }, '400 InvalidArgument'],
       [{ fields: { key: undefined } }, '400 InvalidArgument'],
       [{ fields: { KEY: 'other' } }, '400 InvalidArgument'],
-      [{ fields: { bucket: 'other' } }, '400 InvalidArgument'],
+      [{ fields: { bucket: 'other' } }, '403 AccessDenied'],
       [{ fields: { 'Content-Type': 'image/png\r\nSet-Cookie: a=b' } }, '400 InvalidArgument'],
       [{ fields: { 'x-ignore-me': 'x'.repeat(21_000) } }, '400 MaxPostPreDataLengthExceededError'],
       [{ file: 'x' }, '400 EntityTooSmall'],

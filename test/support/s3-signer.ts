@@ -159,3 +159,11 @@ export function unsignedChunks(chunks: readonly Uint8Array[], trailer: readonly 
   ]);
   return Buffer.concat([...framed, Buffer.from(`0\r\n${trailer[0]}:${trailer[1]}\r\n\r\n`)]);
 }
+
+/** Sorts and encodes the query of a target, because `sign` takes it as it is. */
+export function withCanonicalQuery(target: string): string {
+  const [path, query] = target.split('?');
+  const parameters = new URLSearchParams(query);
+  parameters.sort();
+  return `${path}?${parameters}`;
+}

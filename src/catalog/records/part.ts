@@ -1,6 +1,15 @@
 /** A part of a multipart upload. It references its blocks until the upload is completed or aborted. */
 import type { BucketId, UploadId } from '../../base/ids.ts';
-import { blockRefField, checksumField, flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import {
+  blockRefField,
+  bytesField,
+  checksumField,
+  flagField,
+  idField,
+  listField,
+  textField,
+  uintField,
+} from '../codec/fields.ts';
 import { idKey, keyOf, rangeOf, uint16Key } from '../codec/keys.ts';
 import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
 
@@ -20,6 +29,8 @@ const fields = {
   checksum: optional(12, checksumField),
   /** The part belongs to an upload or another write in the bucket's home; see early-parts.ts. */
   isEarly: optional(13, flagField),
+  /** The CRC64NVME from which the default checksum of the object is computed. Clients do not see it. */
+  crc64: optional(20, bytesField),
 };
 
 export type PartRecord = RecordOf<typeof fields>;

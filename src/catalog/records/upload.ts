@@ -21,6 +21,8 @@ import { versionLockField } from './object-lock.ts';
 
 const fenceFields = { name: required(1, textField), token: required(2, uintField) };
 
+const reservedIdFields = { stamp: required(1, uintField), site: required(2, uintField) };
+
 const fields = {
   id: required(1, idField<UploadId>()),
   bucketId: required(2, idField<BucketId>()),
@@ -54,6 +56,8 @@ const fields = {
   websiteRedirect: optional(19, textField),
   /** Only the server itself may store parts and complete the upload. */
   isInternal: optional(20, flagField),
+  /** The version id that completions announce to their clients, so that a repeated one announces the same. */
+  reservedId: optional(25, recordField(defineRecord('reserved id', 1, reservedIdFields))),
   /** The upload can be completed only while this lock is held. */
   fence: optional(30, recordField(defineRecord('fence', 1, fenceFields))),
   /** The retention and the legal hold of the resulting object. */

@@ -90,7 +90,7 @@ async function isSameStore({ source, target, from }: BucketCopy): Promise<boolea
   if (isSameEndpoint(source.endpoint, target.endpoint)) return true;
   const firstObject = async (client: S3Client) => {
     for await (const { objects } of client.list(from.bucket, { prefix: prefixBelow(from.key), pageKeys: 1 }))
-      return objects[0];
+      if (objects.length > 0) return objects[0];
     return undefined;
   };
   const [one, other] = await Promise.all([source, target].map((end) => firstObject(end).catch(unlessMissingOrDenied)));

@@ -45,7 +45,8 @@ export function checkChecksumKind({ checksumKind }: UploadRecord, sent: Checksum
 
 /**
  * Combines the checksums of the parts, and compares the result with the checksum that the client expects. If the upload
- * was created without an algorithm, the expected checksum may be a full-object or a composite checksum.
+ * was created without an algorithm, the expected checksum may be a full-object or a composite checksum, and the default
+ * is a CRC64NVME.
  */
 export async function checksumOfParts(
   upload: UploadRecord,
@@ -55,8 +56,7 @@ export async function checksumOfParts(
   checkChecksumKind(upload, expected);
   const { checksumKind, checksumType } = upload;
   if (expected === undefined) {
-    if (checksumKind === undefined || checksumType === undefined) return undefined;
-    return await combine(parts, { kind: checksumKind, type: checksumType });
+    return await combine(parts, { kind: checksumKind ?? 'crc64nvme', type: checksumType ?? 'whole' });
   }
   const { kind } = expected;
   const possible = isCombinable(kind) ? (['whole', 'composite'] as const) : (['composite'] as const);
@@ -76,9 +76,10 @@ async function combine(
   parts: readonly PartRecord[],
   { kind, type }: UploadChecksum,
 ): Promise<ObjectChecksum | undefined> {
-  const pieces = parts.flatMap(({ bytes, checksum }) =>
-    checksum?.kind === kind && checksum.type === 'whole' ? [{ bytes, digest: checksum.digest }] : [],
-  );
+  const pieces = parts.flatMap(({ bytes, checksum, crc64 }) => {
+    if (checksum?.kind === kind && checksum.type === 'whole') return [{ bytes, digest: checksum.digest }];
+    return kind === 'crc64nvme' && crc64 !== undefined ? [{ bytes, digest: crc64 }] : [];
+  });
   if (pieces.length < parts.length) return undefined;
   const digests = pieces.map((piece) => piece.digest);
   const digest = type === 'whole' ? combineChecksums(kind, pieces) : await compositeChecksum(kind, digests);

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { bodyOf } from '../../../test/support/bodies.ts';
 import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { noHeaders as headers } from '../../../test/support/replicated-blocks.ts';
-import { Md5Threads } from '../../base/md5/md5-threads.ts';
+import { DigestThreads } from '../../base/digests/digest-threads.ts';
 import { seededRandom } from '../../base/random.ts';
 import { bucketCodec } from '../../catalog/records/bucket.ts';
 import { createObjectStore } from '../object-store.ts';
@@ -17,12 +17,12 @@ function md5(bytes: Uint8Array): Buffer {
 }
 
 async function startStore() {
-  const md5Threads = new Md5Threads();
-  onTestFinished(() => md5Threads.close());
-  const store = createObjectStore({ ...(await startMemoryStorage({ volumes: 3 })).context, md5Threads });
+  const digestThreads = new DigestThreads();
+  onTestFinished(() => digestThreads.close());
+  const store = createObjectStore({ ...(await startMemoryStorage({ volumes: 3 })).context, digestThreads });
   await store.createBucket('models');
   const put = async (body: Body) => (await store.put('models', 'key', { body, headers })).etag;
-  return { store, put, md5Threads };
+  return { store, put, digestThreads };
 }
 
 test('the ETag of a single PUT is the MD5 of its body, at every size and without a declared size', async () => {
@@ -35,8 +35,8 @@ test('the ETag of a single PUT is the MD5 of its body, at every size and without
 });
 
 test('only large bodies need the MD5 threads', async () => {
-  const { put, md5Threads } = await startStore();
-  await md5Threads.close();
+  const { put, digestThreads } = await startStore();
+  await digestThreads.close();
   await put(bodyOf(large.subarray(0, 65_536)));
   await expect(put(bodyOf(large))).rejects.toMatchObject({ code: 'closed' });
 });

@@ -2,12 +2,12 @@
 import type { CallOptions } from '../../base/async/abort.ts';
 import type { BlockName } from '../../base/block-name.ts';
 import { hex, utf8 } from '../../base/bytes.ts';
+import type { DigestStream, DigestThreads } from '../../base/digests/digest-threads.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { BodyHasher, sha256, startHash } from '../../base/hash.ts';
-import type { Md5Stream, Md5Threads } from '../../base/md5/md5-threads.ts';
 
 /** Bodies up to this size always get an MD5 as their ETag. It is computed on the thread that serves the request. */
-const smallBodyBytes = 64 * 1024;
+export const smallBodyBytes = 64 * 1024;
 
 type EtagRule = CallOptions & {
   /** The client's Content-MD5. */
@@ -18,7 +18,7 @@ type EtagRule = CallOptions & {
   readonly hidesMd5?: boolean | undefined;
   /** The size of the body, if the client declared it. */
   readonly declaredBytes: number | undefined;
-  readonly threads: Md5Threads | undefined;
+  readonly threads: DigestThreads | undefined;
 };
 
 /**
@@ -29,7 +29,7 @@ type EtagRule = CallOptions & {
 export class EtagHasher implements Disposable {
   readonly #rule: EtagRule;
   readonly #always: boolean;
-  readonly #inThread: Md5Stream | undefined;
+  readonly #inThread: DigestStream | undefined;
   #inline: BodyHasher | undefined;
   #bytes = 0;
 

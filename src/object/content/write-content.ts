@@ -18,6 +18,7 @@ import type { Body, BodySeal, PooledBuffer } from '../store.ts';
 import { HeaderWatcher } from '../tensors/header-watcher.ts';
 import { BlockReservations } from './block-reservations.ts';
 import { minSharedBytes } from './block-sizes.ts';
+import { startCrc64 } from './default-checksum.ts';
 import { EtagHasher } from './etags.ts';
 import { ManifestBuilder } from './manifest.ts';
 import type { WriteSession } from './write-session.ts';
@@ -26,6 +27,8 @@ export type WrittenContent = BodySeal & {
   readonly content: Content;
   readonly bytes: number;
   readonly etag: string;
+  /** The CRC64NVME of the body, if the rule asks for it. */
+  readonly crc64?: Uint8Array | undefined;
   /** Set if the body was cut at the boundaries of its tensors, or if it may be a file for which that remains to do. */
   readonly tensors?: 'cut' | 'uncut' | undefined;
 };
@@ -36,6 +39,7 @@ type WriteRule = CallOptions &
     readonly md5Etags: boolean;
     /** The ETag is not an MD5, even for a small body. This takes precedence over `md5Etags`. */
     readonly hidesMd5?: boolean | undefined;
+    readonly computesCrc64?: boolean | undefined;
     /** The body is encrypted as this stream. */
     readonly stream?: ChunkStream | undefined;
     /** Whether a safetensors file is cut at the boundaries of its tensors. The body must be a whole, plain object. */
@@ -61,15 +65,16 @@ export async function writeContent(
     always,
     hidesMd5,
     declaredBytes,
-    threads: context.md5Threads,
+    threads: context.digestThreads,
     signal,
   });
+  using crc = options.computesCrc64 ? await startCrc64(context, declaredBytes, { signal }) : undefined;
   let bytes = 0;
   const onPlain = (piece: Uint8Array): Promise<void> | undefined => {
     bytes += piece.byteLength;
     if (bytes > maxBodyBytes) throw tooLarge(maxBodyBytes);
     options.checkSize?.(bytes);
-    const hashing = hasher.update(piece);
+    const hashing = waitForBoth(hasher.update(piece), crc?.update(piece));
     return hashing && reservations.waitForServer(hashing);
   };
   const stored = stream === undefined ? body : encryptBody(context, body, stream, onPlain);
@@ -95,7 +100,12 @@ export async function writeContent(
   const { checksum } = await body.seal();
   const etag = await hasher.finish(refs.map((ref) => ref.name));
   if (watcher?.hasGivenUp || (tensors !== undefined && reservations.hasShortened)) tensors = 'uncut';
-  return { content: await toContent(session, refs, { ...options, maxInlineBlocks }), bytes, etag, checksum, tensors };
+  const content = await toContent(session, refs, { ...options, maxInlineBlocks });
+  return { content, bytes, etag, checksum, crc64: crc && (await crc.finish()), tensors };
+}
+
+function waitForBoth(one: Promise<void> | undefined, other: Promise<void> | undefined): Promise<void> | undefined {
+  return one && other ? Promise.all([one, other]).then(() => undefined) : (one ?? other);
 }
 
 /** A block holds as much plaintext as usual. Otherwise a part of exactly one block would need a second, tiny block. */

@@ -5,7 +5,7 @@
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { utf8 } from '../../base/bytes.ts';
-import { CopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import type { BucketRecord } from '../../catalog/records/bucket.ts';
 import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
 import { recordKeyUse } from '../../catalog/used-keys.ts';
@@ -81,6 +81,19 @@ export async function openContentKey(
   if (key !== undefined) return key;
   if (record.kind === 'sse-c') throw new CopysetError('access.denied', 'the object is encrypted with another key');
   throw new CopysetError('format.damaged', 'the content key of the object cannot be decrypted');
+}
+
+/** Works like `openContentKey`, for an upload. As in S3, another key than at its creation makes a request invalid. */
+export function openUploadKey(
+  context: Pick<KeyContext, 'keys'>,
+  record: EncryptionRecord | undefined,
+  options: CallOptions & CustomerKey,
+): Promise<Uint8Array | undefined> {
+  return openContentKey(context, record, options).catch((error: unknown) => {
+    if (record?.kind !== 'sse-c' || !isCopysetError(error, 'access.denied')) throw error;
+    const message = 'The provided encryption parameters did not match the ones used originally.';
+    throw new CopysetError('request.invalid', message, { details: { what: 'customer-key' } });
+  });
 }
 
 /** Throws unless the client has sent a key exactly if the object needs one. */

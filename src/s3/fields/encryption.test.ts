@@ -82,10 +82,24 @@ test('a wrong, missing or needless customer key is refused', async () => {
     ),
   ).toEqual(Array(9).fill('400 InvalidRequest'));
   expect(await outcome(s3.getObject({ ...object, ...otherKey }))).toBe('403 AccessDenied');
-  expect(await outcome(s3.uploadPart({ ...part, Body, ...otherKey }))).toBe('403 AccessDenied');
+  expect(await outcome(s3.uploadPart({ ...part, Body, ...otherKey }))).toBe('400 InvalidRequest');
   expect(await outcome(s3.headObject(object))).toMatch(/^400/);
   expect(await outcome(s3.headObject({ ...object, ...otherKey }))).toMatch(/^403/);
   expect(await outcome(s3.getObjectTagging(object))).toBe('ok');
+});
+
+test('a read or a part with the SSE-KMS headers of a PUT is invalid', async () => {
+  const { api, s3 } = await start();
+  const { UploadId } = await s3.createMultipartUpload({ ...object, ...kms });
+  await s3.putObject({ ...object, Body, ...kms });
+  const keyId = [['x-amz-server-side-encryption-aws-kms-key-id', 'named']] as const;
+  for (const headers of [keyId, [...keyId, ['x-amz-server-side-encryption', 'aws:kms']] as const]) {
+    expect(errorCode(await api.get('/bucket/key', headers))).toBe('InvalidArgument');
+    expect((await api.head('/bucket/key', headers)).status).toBe(400);
+    expect(errorCode(await api.put(`/bucket/key?partNumber=1&uploadId=${UploadId}`, Body, headers))).toBe(
+      'InvalidArgument',
+    );
+  }
 });
 
 test('nothing is stored under encryption headers that are invalid', async () => {

@@ -27,9 +27,9 @@ function keyHeadersAfter(prefix: string): KeyHeaders {
 /** Operations declare these lists in their `headers` field. */
 export const customerKeyHeaders = keyHeadersAfter(algorithmHeader);
 export const sourceKeyHeaders = keyHeadersAfter('x-amz-copy-source-server-side-encryption');
-export const newEncryptionHeaders = [algorithmHeader, ...kmsHeaders, bucketKeyHeader, ...customerKeyHeaders];
-/** Only new objects choose an encryption. Operations on existing ones read `algorithmHeader` to refuse it. */
-export const readEncryptionHeaders = [algorithmHeader, ...customerKeyHeaders];
+/** Only new objects choose an encryption. Operations on existing ones read these headers to refuse them. */
+const choosingHeaders = [algorithmHeader, ...kmsHeaders, bucketKeyHeader];
+export const encryptionHeaderNames = [...choosingHeaders, ...customerKeyHeaders];
 
 export const algorithmNames = { 'sse-s3': 'AES256', 'sse-kms': 'aws:kms', 'sse-c': undefined } as const;
 
@@ -42,7 +42,7 @@ export function parseAlgorithm(name: string, code: 'InvalidArgument' | 'Malforme
 
 /** Returns the encryption that the request asks for, or undefined if it leaves that to the bucket. */
 export function newEncryption(headers: HeaderFields): EncryptionRequest | undefined {
-  if (!headers.hasAny(newEncryptionHeaders)) return undefined;
+  if (!headers.hasAny(encryptionHeaderNames)) return undefined;
   const algorithm = headers.get(algorithmHeader);
   const customerKey = parseKey(headers, customerKeyHeaders);
   if (customerKey !== undefined && algorithm !== undefined) {
@@ -83,8 +83,8 @@ function isTextMap(json: Buffer | undefined): boolean {
 
 /** Returns the client's key for an existing object or upload. */
 export function customerKeyOf(headers: HeaderFields): CustomerKey {
-  if (headers.has(algorithmHeader))
-    throw s3Error('InvalidArgument', `${algorithmHeader} header is not supported for this operation`);
+  const refused = choosingHeaders.find((name) => headers.has(name));
+  if (refused !== undefined) throw s3Error('InvalidArgument', `${refused} header is not supported for this operation`);
   return { customerKey: parseKey(headers, customerKeyHeaders) };
 }
 

@@ -44,7 +44,7 @@ export async function readForm({ headers }: RequestHead, bucket: string, source:
   const key = fields.get('key');
   if (!key) throw s3Error('InvalidArgument', 'POST requires a field named key, before the file');
   if ((fields.get('bucket') ?? bucket) !== bucket)
-    throw s3Error('InvalidArgument', 'The field bucket names another bucket than the URL');
+    throw s3Error('AccessDenied', 'The field bucket names another bucket than the URL');
   return {
     target: { level: 'object', bucket, key: keyFromBytes(utf8(key)) },
     fields,

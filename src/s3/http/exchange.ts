@@ -2,8 +2,6 @@
 
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { type Requester, shareOf } from '../../base/async/fair-shares.ts';
-import { utf8 } from '../../base/bytes.ts';
-import { settlesWithin } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
 import type { RequestId } from '../../base/ids.ts';
 import type { BodySource } from '../../object/store.ts';
@@ -21,10 +19,10 @@ import type { RequestHead } from '../request.ts';
 import type { IncomingBody } from '../s3-api.ts';
 import { isStsRequest, stsErrorReply } from '../sts/protocol.ts';
 import type { Client } from '../trusted-proxies.ts';
-import { declaration } from '../xml.ts';
 import { landingReply } from './browser-landing.ts';
 import type { HttpDate } from './http-date.ts';
 import type { HttpServerOptions } from './http-server.ts';
+import { chooseReply, sendWhiteSpace } from './late-reply.ts';
 import { type LoadLimiter, refuseAsOverloaded } from './load-limiter.ts';
 import type { Outcome } from './request-record.ts';
 import { checkForwardedHead, checkFraming, originForm } from './request-syntax.ts';
@@ -201,7 +199,7 @@ export class Exchange {
 
   async #serveHere(authorized: AuthorizedRequest, incoming: IncomingBody): Promise<Reply> {
     const reply = await this.#context.s3Api.serve(authorized, incoming);
-    return reply.body.kind === 'late' ? await this.#preferOrdinaryReply(reply, reply.body.reply) : reply;
+    return reply.body.kind === 'late' ? await chooseReply(reply, this.#context, this.#transport) : reply;
   }
 
   /**
@@ -240,22 +238,10 @@ export class Exchange {
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 
-  /** Returns the operation's ordinary reply if it is ready within `lateReplyMs`, and otherwise the `late` reply. */
-  async #preferOrdinaryReply(late: Reply, reply: Promise<Reply>): Promise<Reply> {
-    return (await this.#settlesSoon(reply)) ? await reply : late;
-  }
-
-  /**
-   * Sends the XML declaration, which must come first, and then white space until the work has ended, so that clients
-   * and proxies do not time out. The response has started with status 200 by then, so an error is returned in the
-   * document, as in S3 (docs.aws.amazon.com/AmazonS3/latest/API/API_CompleteMultipartUpload.html).
-   */
   async #sendLate(reply: Reply, work: Promise<Reply>, outcome: Outcome): Promise<void> {
     const transport = this.#transport;
     this.#begin(reply);
-    await transport.send(utf8(declaration));
-    do await transport.send(utf8(' '));
-    while (!(await this.#settlesSoon(work)));
+    await sendWhiteSpace(work, this.#context, transport);
     const last = await work.catch((thrown: unknown) => {
       outcome.error = toCopysetError(thrown);
       return this.#errorReply(outcome.error);
@@ -263,11 +249,6 @@ export class Exchange {
     outcome.reply = last;
     await transport.send(withoutDeclaration(last));
     await transport.end();
-  }
-
-  #settlesSoon(work: Promise<unknown>): Promise<boolean> {
-    const { clock, limits } = this.#context;
-    return settlesWithin(work, limits.lateReplyMs, { clock, signal: this.#transport.signal });
   }
 
   #checkHead(): void {

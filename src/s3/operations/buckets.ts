@@ -109,9 +109,8 @@ const listBuckets = {
     const after = token ? decodeToken(token) : '';
     const limit = countField(query, 'max-buckets', { min: 1, max: 10_000, default: Number.POSITIVE_INFINITY });
     const isThisRegion = (query.get('bucket-region') || region) === region;
-    const buckets = isThisRegion ? await store.listBuckets({ signal }) : [];
-    const visible = buckets.filter(({ isRootOnly }) => isRootOnly !== true || identity.kind === 'root');
-    const found = visible.filter(({ name }) => name > after && name.startsWith(prefix));
+    const listing = { prefix, after, limit: limit + 1, hidesRootOnly: identity.kind !== 'root' };
+    const found = isThisRegion ? await store.listBuckets({ signal, page: listing }) : [];
     const page = found.slice(0, limit);
     return xmlReply('ListAllMyBucketsResult', {
       Owner: owner,

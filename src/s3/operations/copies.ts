@@ -2,6 +2,7 @@
 
 import type { Action, ConditionValues } from '../../access/action.ts';
 import { isCopysetError } from '../../base/errors.ts';
+import type { Announcement } from '../../object/announcement.ts';
 import type { CustomerKey } from '../../object/encryption/encryption.ts';
 import type { CopyOptions, ObjectInfo, ObjectPath, RangeRequest } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
@@ -10,10 +11,9 @@ import { checkSourceConditions, sourceConditions, writeCondition, writeCondition
 import {
   createdEncryptionHeaders,
   customerKeyOf,
+  encryptionHeaderNames,
   encryptionHeaders,
   newEncryption,
-  newEncryptionHeaders,
-  readEncryptionHeaders,
   sourceKeyHeaders,
   sourceKeyOf,
 } from '../fields/encryption.ts';
@@ -21,6 +21,7 @@ import { expirationHeaders } from '../fields/expiration.ts';
 import { objectHeaderNames, quoteEtag, readObjectHeaders, websiteRedirect } from '../fields/object-headers.ts';
 import { headerLock, lockHeaderNames, lockPermissions } from '../fields/object-lock.ts';
 import { isoTime, newVersionHeaders, partNumberField, uploadPath } from '../fields/values.ts';
+import type { LateHeaders } from '../late-headers.ts';
 import {
   type AnyOperation,
   type Call,
@@ -44,7 +45,7 @@ const copyObject = {
   headers: [
     ...objectHeaderNames,
     ...lockHeaderNames,
-    ...newEncryptionHeaders,
+    ...encryptionHeaderNames,
     ...sourceKeyHeaders,
     ...sourceConditions,
     ...writeConditions,
@@ -75,15 +76,18 @@ const copyObject = {
     const replaced = replacedBy(call.headers);
     await refuseNoChange(call, from, replaced);
     const acl = await newObjectAcl(call);
-    return lateReply(
-      copy(call, { ...from, ...sourceKeyOf(call.headers) }, { ...replaced, acl, lock: headerLock(call.headers) }).catch(
-        refuseDeleteMarker,
-      ),
-    );
+    const source = { ...from, ...sourceKeyOf(call.headers) };
+    const options = { ...replaced, acl, lock: headerLock(call.headers) };
+    return lateReply((late) => copy(call, source, options, late).catch(refuseDeleteMarker));
   },
 } as const satisfies Operation<ObjectTarget>;
 
-async function copy(call: Call<ObjectTarget>, from: SourcePath & CustomerKey, replaced: CopyOptions): Promise<Reply> {
+async function copy(
+  call: Call<ObjectTarget>,
+  from: SourcePath & CustomerKey,
+  replaced: CopyOptions,
+  late: LateHeaders,
+): Promise<Reply> {
   const { target, headers, store, signal } = call;
   let sourceVersion: string | undefined;
   const checkConditions = checkSourceConditions(headers);
@@ -92,8 +96,16 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath & CustomerKey, re
     if (replaced.tags === undefined && Object.keys(source.tags).length > 0) requireTagPermissions(call, from, source);
     sourceVersion = source.versionId;
   };
+  const propose = (object: Announcement) =>
+    late.propose({
+      ...newVersionHeaders(object),
+      ...expirationHeaders(object),
+      ...createdEncryptionHeaders(object, headers),
+      ...sourceVersionHeaders(sourceVersion),
+    });
   const options = {
     ...replaced,
+    announce: (object: Announcement) => void propose(object),
     signal,
     requester: call.requester,
     origin: call.origin,
@@ -103,13 +115,12 @@ async function copy(call: Call<ObjectTarget>, from: SourcePath & CustomerKey, re
   return xmlReply(
     'CopyObjectResult',
     { LastModified: isoTime(info.modifiedAtMs), ETag: quoteEtag(info.etag), ...checksumElements(info) },
-    {
-      ...newVersionHeaders(info),
-      ...expirationHeaders(info),
-      ...createdEncryptionHeaders(info, headers),
-      ...(sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion }),
-    },
+    propose(info),
   );
+}
+
+function sourceVersionHeaders(versionId: string | undefined): Readonly<Record<string, string>> {
+  return versionId === undefined ? {} : { 'x-amz-copy-source-version-id': versionId };
 }
 
 /** A copy must not reveal tags to a client that may not read them. Conditions see the tags that it inherits. */
@@ -161,30 +172,35 @@ const uploadPartCopy = {
   level: 'object',
   method: 'PUT',
   when: { query: { partNumber: true, uploadId: true }, header: 'x-amz-copy-source' },
-  headers: [...sourceConditions, ...readEncryptionHeaders, ...sourceKeyHeaders, 'x-amz-copy-source-range'],
+  headers: [...sourceConditions, ...encryptionHeaderNames, ...sourceKeyHeaders, 'x-amz-copy-source-range'],
   action: 's3:PutObject',
   additionalPermissions: sourcePermissions,
   conditionValues: async (request) => ({ ...sourceValues(request.headers), ...(await uploadValues(request)) }),
   body: 'none',
   async handle(call) {
     const to = { ...uploadPath(call), number: partNumberField(call.query) };
-    return lateReply(
-      copyPart(call, to, exactRange(call.headers.get('x-amz-copy-source-range'))).catch(refuseDeleteMarker),
-    );
+    const range = exactRange(call.headers.get('x-amz-copy-source-range'));
+    return lateReply((late) => copyPart(call, to, range, late).catch(refuseDeleteMarker));
   },
 } as const satisfies Operation<ObjectTarget>;
 
 type Destination = ReturnType<typeof uploadPath> & { readonly number: number };
 type ExactRange = Extract<RangeRequest, { kind: 'from' }> & { readonly last: number };
 
-async function copyPart(call: Call<ObjectTarget>, to: Destination, range: ExactRange | undefined): Promise<Reply> {
+async function copyPart(
+  call: Call<ObjectTarget>,
+  to: Destination,
+  range: ExactRange | undefined,
+  late: LateHeaders,
+): Promise<Reply> {
   const { headers, store, signal } = call;
-  let sourceVersion: string | undefined;
+  let replyHeaders = {};
   const checkConditions = checkSourceConditions(headers);
-  const condition = (source: ObjectInfo) => {
+  const condition = async (source: ObjectInfo) => {
     checkConditions(source);
     if (range !== undefined && range.last >= source.bytes) throw rangeBeyondSource(source.bytes);
-    sourceVersion = source.versionId;
+    const { upload } = await store.listParts(to, 0, { signal, limit: 0 });
+    replyHeaders = late.propose({ ...encryptionHeaders(upload, headers), ...sourceVersionHeaders(source.versionId) });
   };
   const part = await store.copyPart({ ...copySource(headers), ...sourceKeyOf(headers), condition }, to, {
     ...customerKeyOf(headers),
@@ -195,10 +211,7 @@ async function copyPart(call: Call<ObjectTarget>, to: Destination, range: ExactR
   return xmlReply(
     'CopyPartResult',
     { LastModified: isoTime(part.modifiedAtMs), ETag: quoteEtag(part.etag), ...partChecksumElements(part.checksum) },
-    {
-      ...encryptionHeaders(part, headers),
-      ...(sourceVersion === undefined ? {} : { 'x-amz-copy-source-version-id': sourceVersion }),
-    },
+    replyHeaders,
   );
 }
 

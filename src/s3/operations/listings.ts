@@ -121,11 +121,12 @@ const listObjects = {
 function resultElements(query: Call['query'], page: ListPage): XmlFields {
   const encode = nameEncoding(query);
   const delimiter = query.get('delimiter') || undefined;
+  // Without a delimiter, S3 omits NextMarker and clients continue after the last key. A short page needs it anyway.
+  const needsMarker = delimiter !== undefined || page.next !== page.objects.at(-1)?.key;
   return {
     Prefix: encode(query.get('prefix') ?? ''),
     Marker: encode(query.get('marker') ?? ''),
-    // Without a delimiter, NextMarker is omitted and clients continue after the last key.
-    NextMarker: page.next !== undefined && delimiter !== undefined ? encode(page.next) : undefined,
+    NextMarker: page.next !== undefined && needsMarker ? encode(page.next) : undefined,
     Delimiter: delimiter && encode(delimiter),
     EncodingType: query.get('encoding-type'),
     IsTruncated: page.next !== undefined,

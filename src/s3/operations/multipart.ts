@@ -1,6 +1,7 @@
 /** Multipart uploads (docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html). */
 
 import { isCopysetError } from '../../base/errors.ts';
+import type { Announcement } from '../../object/announcement.ts';
 import type {
   CompletedPart,
   Completion,
@@ -30,10 +31,9 @@ import {
   createdEncryptionHeaders,
   customerKeyHeaders,
   customerKeyOf,
+  encryptionHeaderNames,
   encryptionHeaders,
   newEncryption,
-  newEncryptionHeaders,
-  readEncryptionHeaders,
 } from '../fields/encryption.ts';
 import { abortHeaders, expirationHeaders } from '../fields/expiration.ts';
 import { readFence } from '../fields/fence.ts';
@@ -51,6 +51,7 @@ import {
   printUploadId,
   uploadPath,
 } from '../fields/values.ts';
+import type { LateHeaders } from '../late-headers.ts';
 import {
   type AnyOperation,
   type Call,
@@ -76,7 +77,7 @@ const createMultipartUpload = {
   headers: [
     ...objectHeaderNames,
     ...lockHeaderNames,
-    ...newEncryptionHeaders,
+    ...encryptionHeaderNames,
     'x-amz-acl',
     'x-amz-checksum-algorithm',
     'x-amz-checksum-type',
@@ -119,13 +120,14 @@ const uploadPart = {
   level: 'object',
   method: 'PUT',
   when: { query: { partNumber: true, uploadId: true } },
-  headers: readEncryptionHeaders,
+  headers: encryptionHeaderNames,
   action: 's3:PutObject',
   conditionValues: uploadValues,
   body: 'object',
   async handle(call) {
     const { store, body, headers, requester, signal } = call;
-    const options = { signal, requester, md5Etag: checksEtags(headers), ...customerKeyOf(headers) };
+    const addsChecksum = body.checksumKind !== 'crc64nvme';
+    const options = { signal, requester, md5Etag: checksEtags(headers), addsChecksum, ...customerKeyOf(headers) };
     const part = await store.putPart(uploadPath(call), partNumberField(call.query), body, options);
     return emptyReply(200, {
       etag: quoteEtag(part.etag),
@@ -143,7 +145,7 @@ const completeMultipartUpload = {
   level: 'object',
   method: 'POST',
   when: { query: { uploadId: true } },
-  headers: [...writeConditions, ...readEncryptionHeaders, 'x-amz-checksum-type', 'x-amz-mp-object-size'],
+  headers: [...writeConditions, ...encryptionHeaderNames, 'x-amz-checksum-type', 'x-amz-mp-object-size'],
   action: 's3:PutObject',
   additionalPermissions: conditionPermissions,
   conditionValues: uploadValues,
@@ -153,16 +155,18 @@ const completeMultipartUpload = {
     const parts = namedParts(readXml(await readDocument(call.body), 'CompleteMultipartUpload'));
     const promised = expectedObjectChecksum(call.headers, parts.length);
     await refuseOtherChecksumType(call);
-    return lateReply(
-      complete(call, { parts, checksum: promised, bytes: objectSize(call), ...customerKeyOf(call.headers) }),
-    );
+    const completion = { parts, checksum: promised, bytes: objectSize(call), ...customerKeyOf(call.headers) };
+    return lateReply((late) => complete(call, completion, late));
   },
 } as const satisfies Operation<ObjectTarget>;
 
-async function complete(call: Call<ObjectTarget>, completion: Completion): Promise<Reply> {
+async function complete(call: Call<ObjectTarget>, completion: Completion, late: LateHeaders): Promise<Reply> {
   const { target, headers, store, signal, origin, requester } = call;
-  const condition = writeCondition(headers);
-  const info = await store.completeUpload(uploadPath(call), completion, { signal, condition, origin, requester });
+  const propose = (object: Announcement) =>
+    late.propose({ ...newVersionHeaders(object), ...expirationHeaders(object), ...encryptionHeaders(object, headers) });
+  const announce = (object: Announcement) => void propose(object);
+  const options = { signal, condition: writeCondition(headers), origin, requester, announce };
+  const info = await store.completeUpload(uploadPath(call), completion, options);
   const document = {
     Location: call.url(),
     Bucket: target.bucket,
@@ -170,11 +174,7 @@ async function complete(call: Call<ObjectTarget>, completion: Completion): Promi
     ETag: quoteEtag(info.etag),
     ...checksumElements(info),
   };
-  return xmlReply('CompleteMultipartUploadResult', document, {
-    ...newVersionHeaders(info),
-    ...expirationHeaders(info),
-    ...encryptionHeaders(info, headers),
-  });
+  return xmlReply('CompleteMultipartUploadResult', document, propose(info));
 }
 
 function namedParts(document: XmlElement): readonly CompletedPart[] {
@@ -218,7 +218,7 @@ async function refuseOtherChecksumType(call: Call<ObjectTarget>): Promise<void> 
  */
 async function openUploadChecksum(call: Call<ObjectTarget>): Promise<UploadChecksum | undefined | 'completed'> {
   try {
-    return (await call.store.listParts(uploadPath(call), 0, { signal: call.signal, limit: 1 })).upload.checksum;
+    return (await call.store.listParts(uploadPath(call), 0, { signal: call.signal, limit: 0 })).upload.checksum;
   } catch (error) {
     if (isCopysetError(error, 'not_found')) return 'completed';
     throw error;

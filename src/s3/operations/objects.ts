@@ -23,10 +23,9 @@ import {
 import {
   createdEncryptionHeaders,
   customerKeyOf,
+  encryptionHeaderNames,
   encryptionHeaders,
   newEncryption,
-  newEncryptionHeaders,
-  readEncryptionHeaders,
 } from '../fields/encryption.ts';
 import { expirationHeaders } from '../fields/expiration.ts';
 import {
@@ -61,7 +60,7 @@ export const putObject = {
   method: 'PUT',
   headers: [
     ...objectHeaderNames,
-    ...newEncryptionHeaders,
+    ...encryptionHeaderNames,
     ...lockHeaderNames,
     ...writeConditions,
     'x-amz-acl',
@@ -89,6 +88,7 @@ export const putObject = {
       origin: call.origin,
       condition: writeCondition(headers),
       md5Etag: checksObjectEtag(headers),
+      addsChecksum: body.checksumKind === undefined,
     };
     const info = await store.put(target.bucket, target.key, object, options);
     return emptyReply(200, {
@@ -114,7 +114,7 @@ const overrideNames: readonly string[] = Object.keys(overrides);
 
 /** The query parameters and headers that GetObject and HeadObject read. */
 const readQuery: readonly string[] = ['partNumber', 'versionId', ...overrideNames];
-const readHeaders: readonly string[] = [...readConditions, ...readEncryptionHeaders, 'if-range', 'x-amz-checksum-mode'];
+const readHeaders: readonly string[] = [...readConditions, ...encryptionHeaderNames, 'if-range', 'x-amz-checksum-mode'];
 
 /** GET /bucket/key. */
 const getObject = {
@@ -318,7 +318,7 @@ const getObjectAttributes = {
   method: 'GET',
   when: { query: { attributes: true } },
   query: ['versionId'],
-  headers: [...readEncryptionHeaders, 'x-amz-max-parts', 'x-amz-object-attributes', 'x-amz-part-number-marker'],
+  headers: [...encryptionHeaderNames, 'x-amz-max-parts', 'x-amz-object-attributes', 'x-amz-part-number-marker'],
   action: 's3:GetObjectAttributes',
   versionAction: 's3:GetObjectVersionAttributes',
   additionalPermissions: (_, query) => [{ action: query.has('versionId') ? 's3:GetObjectVersion' : 's3:GetObject' }],

@@ -30,7 +30,8 @@ export function newObjectValues(request: Pick<RequestInput, 'headers' | 'nowMs'>
  */
 export async function uploadValues(request: RequestInput<ObjectTarget>): Promise<ConditionValues> {
   try {
-    const { upload } = await request.store.listParts(uploadPath(request), 0, { signal: request.signal, limit: 1 });
+    const options = { signal: request.signal, limit: 0, orFinished: true };
+    const { upload } = await request.store.listParts(uploadPath(request), 0, options);
     return {
       's3:x-amz-acl': upload.acl,
       requestTags: upload.tags,

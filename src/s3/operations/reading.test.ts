@@ -248,3 +248,13 @@ describe('GetObjectAttributes', () => {
     expect(errorCode(await s3Api.get('/bucket/none?attributes', named('ETag')))).toBe('NoSuchKey');
   });
 });
+
+test('the last bytes of an empty object are the whole object', async () => {
+  await s3Api.put('/bucket/nothing', '');
+  const statusOf = async (method: string, range: string) =>
+    (await s3Api.ask({ method, target: '/bucket/nothing', headers: [['range', range]] })).status;
+  for (const method of ['GET', 'HEAD'])
+    expect(await Promise.all(['bytes=-8', 'bytes=-0', 'bytes=0-'].map((range) => statusOf(method, range)))).toEqual([
+      200, 416, 416,
+    ]);
+});

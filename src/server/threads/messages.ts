@@ -3,7 +3,8 @@
  * (the clients) call its object API through messages.
  *
  * 1. The client sends `call` with a new id. It can abort the call with `cancel`.
- * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`.
+ * 2. To check a condition on the source of a copy, the main thread sends `ask`, and the client sends `answer`. It
+ *    answers `announce` in the same way.
  * 3. The main thread replies with `done` or `failed`.
  *
  * A request body, or the data of a large object, is a stream with the id of its call. The receiver grants credit with
@@ -14,6 +15,7 @@
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
 import type { FileSpan } from '../../base/libc.ts';
+import type { Announcement } from '../../object/announcement.ts';
 import type { Body, ObjectInfo, ObjectReader, ObjectStore } from '../../object/store.ts';
 
 export type Verb = keyof ObjectStore;
@@ -54,6 +56,8 @@ export type CallMessage = {
   readonly body?: BodyHead | undefined;
   /** Whether the client checks a condition on the source of a copy. */
   readonly asks?: boolean | undefined;
+  /** Whether the options have `announce`. */
+  readonly announces?: boolean | undefined;
 };
 
 export type StreamMessage =
@@ -84,6 +88,7 @@ export type ServerMessage =
   | { readonly kind: 'done'; readonly id: number; readonly value: unknown }
   | { readonly kind: 'failed'; readonly id: number; readonly error: SerializedError }
   | { readonly kind: 'ask'; readonly id: number; readonly source: ObjectInfo }
+  | { readonly kind: 'announce'; readonly id: number; readonly object: Announcement }
   | StreamMessage;
 
 /** Limit for data that was sent but not read yet. */
@@ -100,8 +105,8 @@ export function bytesOf(piece: SerializedPiece): number {
   return piece.kind === 'span' ? piece.span.bytes : piece.bytes;
 }
 
-/** The signal is not sent, because an abort has its own message. Only the store's thread sets `toStandby`. */
-type LocalOption = 'signal' | 'toStandby';
+/** An abort and an announcement have their own messages. Only the store's thread sets `toStandby`. */
+type LocalOption = 'signal' | 'announce' | 'toStandby';
 
 /**
  * The number of arguments and the option names of a verb (a method of the store). Its last parameter is the options.
@@ -123,9 +128,12 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   deleteBucket: { args: 1, options: {} },
   headBucket: { args: 1, options: {} },
   freeQuota: { args: 1, options: {} },
-  listBuckets: { args: 0, options: {} },
+  listBuckets: { args: 0, options: { page: true } },
   findKeyChain: { args: 1, options: {} },
-  put: { args: 3, options: { origin: true, requester: true, condition: true, md5Etag: true, isInternal: true } },
+  put: {
+    args: 3,
+    options: { origin: true, requester: true, condition: true, md5Etag: true, addsChecksum: true, isInternal: true },
+  },
   get: {
     args: 2,
     options: {
@@ -186,12 +194,19 @@ export const verbs: { readonly [V in Verb]: VerbSignature<V> } = {
   },
   putPart: {
     args: 3,
-    options: { requester: true, md5Etag: true, customerKey: true, isInternal: true, isScratch: true },
+    options: {
+      requester: true,
+      md5Etag: true,
+      addsChecksum: true,
+      customerKey: true,
+      isInternal: true,
+      isScratch: true,
+    },
   },
   copyPart: { args: 2, options: { requester: true, range: true, customerKey: true } },
   completeUpload: { args: 2, options: { requester: true, origin: true, condition: true, isInternal: true } },
   abortUpload: { args: 1, options: {} },
-  listParts: { args: 2, options: { limit: true } },
+  listParts: { args: 2, options: { limit: true, orFinished: true } },
   forward: { args: 2, options: { key: true, changes: true, changedKey: true, body: true } },
   askMirror: { args: 1, options: {} },
   listUploads: { args: 2, options: {} },

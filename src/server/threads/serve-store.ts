@@ -2,8 +2,11 @@
  * Serves the object store to other threads (the client is thread-store.ts). Runs the calls of one client, and frees its
  * resources when the client is gone.
  */
+
+import { throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { CopysetError } from '../../base/errors.ts';
+import type { Announced } from '../../object/announcement.ts';
 import type { ForwardedReply } from '../../object/forwarded-request.ts';
 import type {
   Body,
@@ -154,7 +157,7 @@ class StoreListener implements StoreServer {
 
   async #answer(call: CallMessage, running: Running): Promise<unknown> {
     const { verb, args } = call;
-    const options = { ...call.options, signal: running.cancel.signal };
+    const options = { ...call.options, ...this.#announceOf(call, running), signal: running.cancel.signal };
     const run = this.#store[verb] as AnyVerb;
     if (verb === 'get') return this.#read(call, running, (await run(...args, options)) as ObjectReader);
     if (verb === 'putPart') return await run(...args, this.#bodyOf(call, running), options);
@@ -212,13 +215,19 @@ class StoreListener implements StoreServer {
   }
 
   #conditionOf({ id, asks }: CallMessage, running: Running): { readonly condition?: ReadCondition } {
-    if (asks !== true) return {};
-    const condition: ReadCondition = async (source) => {
-      running.asked = Promise.withResolvers();
-      this.#outbox.add({ kind: 'ask', id, source });
-      await running.asked.promise;
-    };
-    return { condition };
+    return asks === true ? { condition: (source) => this.#ask(running, { kind: 'ask', id, source }) } : {};
+  }
+
+  #announceOf({ id, announces }: CallMessage, running: Running): Announced {
+    return announces === true ? { announce: (object) => this.#ask(running, { kind: 'announce', id, object }) } : {};
+  }
+
+  /** Rejects if the client refuses, or has ended. */
+  async #ask(running: Running, question: ServerMessage): Promise<void> {
+    throwIfAborted(running.cancel.signal);
+    running.asked = Promise.withResolvers();
+    this.#outbox.add(question);
+    await running.asked.promise;
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { CopysetError } from '../../base/errors.ts';
+import type { Announced } from '../../object/announcement.ts';
 import type { ForwardedReply } from '../../object/forwarded-request.ts';
 import type {
   Body,
@@ -45,7 +46,7 @@ export function connectStore(port: Port): ThreadStore {
 }
 
 /** The parts of a call that cannot be sent and stay in this thread. */
-type LocalParts = {
+type LocalParts = Announced & {
   readonly body?: Body | undefined;
   readonly condition?: ReadCondition | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -171,10 +172,11 @@ class StoreClient {
     const reply = Promise.withResolvers<unknown>();
     const pending: Pending = { ...local, reply, stopListening: this.#cancelWith(id, local.signal) };
     this.#pending.set(id, pending);
-    const { body, condition } = local;
+    const { body, condition, announce } = local;
     if (body !== undefined) pending.source = this.#sourceOf(id, body);
     const head = body && { declaredBytes: body.declaredBytes, md5: body.md5 };
-    this.#outbox.add({ kind: 'call', id, verb, args, options, body: head, asks: condition && true });
+    const callbacks = { asks: condition && true, announces: announce && true };
+    this.#outbox.add({ kind: 'call', id, verb, args, options, body: head, ...callbacks });
     return [id, reply.promise];
   }
 
@@ -217,7 +219,10 @@ class StoreClient {
         pending.reply?.reject(deserializeError(message.error));
         break;
       case 'ask':
-        void this.#answer(pending, message);
+        void this.#answer(message.id, () => pending.condition?.(message.source));
+        break;
+      case 'announce':
+        void this.#answer(message.id, () => pending.announce?.(message.object));
         break;
       case 'draw':
         pending.source?.give(message.credit);
@@ -237,9 +242,9 @@ class StoreClient {
     }
   }
 
-  async #answer({ condition }: Pending, { id, source }: Extract<ServerMessage, { kind: 'ask' }>): Promise<void> {
+  async #answer(id: number, check: () => unknown): Promise<void> {
     try {
-      await condition?.(source);
+      await check();
       this.#outbox.add({ kind: 'answer', id, refusal: undefined });
     } catch (error) {
       this.#outbox.add({ kind: 'answer', id, refusal: serializeError(error) });
@@ -250,8 +255,8 @@ class StoreClient {
 /** Splits a call into the parts that are sent and the parts that stay in this thread. */
 function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, LocalParts] {
   const count = verbs[verb].args;
-  const callOptions: CallOptions = given[count] ?? {};
-  const { signal } = callOptions;
+  const callOptions: CallOptions & Announced = given[count] ?? {};
+  const { signal, announce } = callOptions;
   const options = optionsOf(verb, callOptions);
   const args = given.slice(0, count);
   if (verb === 'put') {
@@ -277,10 +282,13 @@ function splitCall(verb: Verb, given: readonly unknown[]): readonly [Request, Lo
     const { condition, ...from } = args[0] as CopySource;
     return [
       { verb, args: [from, args[1]], options },
-      { signal, condition },
+      { signal, condition, announce },
     ];
   }
-  return [{ verb, args, options }, { signal }];
+  return [
+    { verb, args, options },
+    { signal, announce },
+  ];
 }
 
 async function* wholeBuffers(

@@ -1,6 +1,7 @@
 /**
  * Values that follow from the content alone. ETags are MD5 hashes, but those of parts above 64 KiB are opaque
- * (docs/decisions/etags.md); S3 allows that (API_Object.html, ETag). Checksums are returned if the client sent one.
+ * (docs/decisions/etags.md); S3 allows that (API_Object.html, ETag). Without a checksum from the client, an
+ * object gets a CRC64NVME (API_Checksum.html), unless its bucket has turned MD5 ETags off.
  */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -14,7 +15,9 @@ export function digestOf(bytes: Uint8Array): string {
 }
 
 export function contentOf(bytes: Uint8Array, hasChecksum: boolean): Content {
-  const checksum: Checksum | undefined = hasChecksum ? { text: crc32Text(bytes), type: 'FULL_OBJECT' } : undefined;
+  const checksum: Checksum | undefined = hasChecksum
+    ? { kind: 'CRC32', text: crc32Text(bytes), type: 'FULL_OBJECT' }
+    : undefined;
   return { bytes, etag: createHash('md5').update(bytes).digest('hex'), checksum, partBytes: [], partChecksums: [] };
 }
 
@@ -41,6 +44,26 @@ function crc32Bytes(bytes: Uint8Array): Buffer {
   return digest;
 }
 
+const crc64Table = Array.from({ length: 256 }, (_, byte) => {
+  let crc = BigInt(byte);
+  for (let bit = 0; bit < 8; bit++) crc = (crc >> 1n) ^ (crc & 1n ? 0x9a6c9329ac4bc9b5n : 0n);
+  return { high: Number(crc >> 32n), low: Number(crc & 0xffffffffn) };
+});
+
+export function withDefaultChecksum(content: Content): Content {
+  if (content.checksum !== undefined) return content;
+  let [high, low] = [-1, -1];
+  for (const byte of content.bytes) {
+    const entry = crc64Table[(low ^ byte) & 0xff] as (typeof crc64Table)[number];
+    low = ((low >>> 8) | (high << 24)) ^ entry.low;
+    high = (high >>> 8) ^ entry.high;
+  }
+  const digest = Buffer.alloc(8);
+  digest.writeInt32BE(~high, 0);
+  digest.writeInt32BE(~low, 4);
+  return { ...content, checksum: { kind: 'CRC64NVME', text: digest.toString('base64'), type: 'FULL_OBJECT' } };
+}
+
 function opaqueEtag(bytes: Uint8Array): Etag {
   return new ServerValue(`ETag of the bytes ${digestOf(bytes).slice(0, 8)}`, /^[0-9a-f]{32}-1$/);
 }
@@ -51,11 +74,13 @@ export function joined(parts: readonly Part[], hasChecksum: boolean): Content {
   const sums = parts.map(({ content: { checksum } }) => checksum?.text);
   const isComplete = hasChecksum && sums.every((text) => text !== undefined);
   const composite = () => crc32Text(Buffer.concat(sums.map((text) => Buffer.from(text ?? '', 'base64'))));
-  return {
+  const object: Content = {
     bytes: Buffer.concat(parts.map(({ content }) => content.bytes)),
     etag: new ServerValue(`ETag of [${etags.join(', ')}]`, new RegExp(`^[0-9a-f]{32}-${parts.length}$`)),
-    checksum: isComplete ? { text: `${composite()}-${parts.length}`, type: 'COMPOSITE' } : undefined,
+    checksum: isComplete ? { kind: 'CRC32', text: `${composite()}-${parts.length}`, type: 'COMPOSITE' } : undefined,
     partBytes: parts.map(({ content }) => content.bytes.byteLength),
     partChecksums: isComplete ? sums.map((text) => text ?? '') : [],
   };
+  const hasCrc64 = ({ content }: Part) => content.hasHiddenCrc64 === true || content.checksum?.kind === 'CRC64NVME';
+  return parts.every(hasCrc64) ? withDefaultChecksum(object) : object;
 }

@@ -73,7 +73,9 @@ export function copyPart(state: State, op: Op<'copyPart'>): Answer {
   const isRewritten = target?.isEncrypted || state.bucket(op.from.bucket)?.isEncrypted;
   const copied = isRewritten ? storedIn(target, partContentOf(wanted, false)) : copiedContent(source.content, wanted);
   const content = upload.hasChecksum ? { ...copied, checksum: partContentOf(copied.bytes, true).checksum } : copied;
-  upload.parts.set(op.number, { number: op.number, content });
+  const isRead = isRewritten || wanted.byteLength < bytes.byteLength;
+  const hasHiddenCrc64 = isRead && upload.home.md5Etags;
+  upload.parts.set(op.number, { number: op.number, content: { ...content, hasHiddenCrc64 } });
   const checksum = content.checksum === undefined ? {} : { checksum: content.checksum.text };
   return { status: 200, headers: sourceHeader(state, source, op.from), document: { etag: content.etag, ...checksum } };
 }

@@ -36,16 +36,16 @@ function keyOf(last: string | { readonly key: string }): string {
 function objectEntry({ key, content }: Version): { readonly [name: string]: Tree } {
   if (content === undefined) return { key };
   const { etag, bytes, checksum } = content;
-  const algorithm = checksum === undefined ? {} : { checksum: `CRC32 ${checksum.type}` };
+  const algorithm = checksum === undefined ? {} : { checksum: `${checksum.kind} ${checksum.type}` };
   return { key, etag, bytes: bytes.byteLength, ...algorithm };
 }
 
 export function listVersions(state: State, op: Op<'listVersions'>): Answer {
-  const { versions } = needBucket(state, op.bucket);
+  const { versions, status } = needBucket(state, op.bucket);
   const all = [...versions.values()].flatMap((each) => each.map((version, at) => ({ ...version, isLatest: at === 0 })));
   const next = ({ last }: Page<Version>) => {
     if (last === undefined) return undefined;
-    return typeof last === 'string' ? [last] : [last.key, last.id];
+    return typeof last === 'string' ? [last] : [last.key, status === undefined ? 'null' : last.marker];
   };
   const show = (version: Version & { readonly isLatest: boolean }) => {
     const { id, isLatest } = version;

@@ -42,7 +42,7 @@ export function putPart(state: State, op: Op<'putPart'>): Answer {
   const upload = needOpen(state, op.upload);
   if (op.checksum === 'wrong') throw new Refusal('BadDigest');
   const sent = partContentOf(contents[op.content], op.checksum === 'right' || upload.hasChecksum);
-  const content = storedIn(state.bucket(upload.bucket), sent);
+  const content = { ...storedIn(state.bucket(upload.bucket), sent), hasHiddenCrc64: upload.home.md5Etags };
   upload.parts.set(op.number, { number: op.number, content });
   const { etag, checksum } = content;
   return {
@@ -69,7 +69,7 @@ export function namedParts(upload: Upload | undefined, choice: string): readonly
 }
 
 function nameOfPart({ number, content: { etag, checksum } }: Part): NamedPart {
-  return { number, etag, checksum: checksum?.text };
+  return { number, etag, checksum: checksum?.kind === 'CRC32' ? checksum.text : undefined };
 }
 
 export function sortedParts(upload: Upload | undefined): Part[] {

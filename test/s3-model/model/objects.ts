@@ -13,7 +13,7 @@ import {
   tagSets,
   type VersionPlace,
 } from '../operations.ts';
-import { contentOf, digestOf, partContentOf, storedIn } from './content.ts';
+import { contentOf, digestOf, partContentOf, storedIn, withDefaultChecksum } from './content.ts';
 import { Refusal } from './refusal.ts';
 import {
   type Bucket,
@@ -46,7 +46,8 @@ export function newVersionHeader(bucket: Bucket, id: ServerValue | string): Head
 }
 
 function checksumHeaders(checksum: Checksum | undefined): HeaderTree {
-  return checksum === undefined ? {} : { 'x-amz-checksum-crc32': checksum.text, 'x-amz-checksum-type': checksum.type };
+  if (checksum === undefined) return {};
+  return { [`x-amz-checksum-${checksum.kind.toLowerCase()}`]: checksum.text, 'x-amz-checksum-type': checksum.type };
 }
 
 /** Checksums as elements of XML responses. */
@@ -54,12 +55,19 @@ export function checksumElements(checksum: Checksum | undefined): HeaderTree {
   return checksum === undefined ? {} : { checksum: `${checksum.text} ${checksum.type}` };
 }
 
-export function addVersion(state: State, place: Place, version: Omit<Version, 'id' | 'key'>): Version {
+export function addVersion(state: State, place: Place, version: Omit<Version, 'id' | 'marker' | 'key'>): Version {
   const bucket = needBucket(state, place.bucket);
   const keeps = bucket.status === 'Enabled';
-  const id: VersionId = keeps ? new ServerValue(`version ${state.nextNumber()}`, /^[0-9a-f]{20}$/) : 'null';
+  const marker = new ServerValue(`version ${state.nextNumber()}`, /^[0-9a-f]{20}$/);
+  const id: VersionId = keeps ? marker : 'null';
   const mode = version.content && bucket.objectLock?.defaultMode;
-  const added = { ...version, id, key: place.key, retention: mode === undefined ? undefined : { mode, year: 0 } };
+  const added = {
+    ...version,
+    id,
+    marker,
+    key: place.key,
+    retention: mode === undefined ? undefined : { mode, year: 0 },
+  };
   const kept = state.versionsOf(place).filter((each) => keeps || each.id !== 'null');
   bucket.versions.set(place.key, [added, ...kept]);
   state.remember(place, id);
@@ -93,7 +101,8 @@ export function put(state: State, op: Op<'put'>): Answer {
   const bucket = needBucket(state, op.bucket);
   checkConditions(state, op, op.condition);
   if (op.checksum === 'wrong') throw new Refusal('BadDigest');
-  const sent = (bucket.md5Etags ? contentOf : partContentOf)(contents[op.content], op.checksum === 'right');
+  const [bytes, hasChecksum] = [contents[op.content], op.checksum === 'right'];
+  const sent = bucket.md5Etags ? withDefaultChecksum(contentOf(bytes, hasChecksum)) : partContentOf(bytes, hasChecksum);
   const content = storedIn(bucket, sent);
   const { id } = addVersion(state, op, { content, ...dressOf(op.dress) });
   return {
@@ -135,7 +144,8 @@ export function get(state: State, op: Op<'get'>): Answer {
   const isPartial = (op.range !== undefined || op.part !== undefined) && from < to;
   const isWhole = from === 0 && to === bytes.byteLength;
   const partChecksum = op.part === undefined ? undefined : partChecksums[op.part - 1];
-  const told = partChecksum === undefined ? checksum : { text: partChecksum, type: 'COMPOSITE' as const };
+  const told =
+    partChecksum === undefined ? checksum : ({ kind: 'CRC32', text: partChecksum, type: 'COMPOSITE' } as const);
   const isTold = op.showsChecksum && (isWhole || partChecksum !== undefined);
   const tags = Object.keys(version.tags).length;
   const headers: HeaderTree = {
@@ -162,7 +172,7 @@ function rangeOf(range: RangePick | undefined, bytes: number): Span {
   const isSuffix = range.first === undefined;
   const from = isSuffix ? Math.max(0, bytes - (range.last ?? 0)) : (range.first ?? 0);
   const to = isSuffix || range.last === undefined ? bytes : Math.min(bytes, range.last + 1);
-  if (from >= to) throw new Refusal('InvalidRange');
+  if (from >= to && !(isSuffix && (range.last ?? 0) > 0)) throw new Refusal('InvalidRange');
   return { from, to };
 }
 

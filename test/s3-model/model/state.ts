@@ -5,7 +5,11 @@ import type { EtagPick, Place, VersionPick } from '../operations.ts';
 export type Etag = ServerValue | string;
 export type VersionId = ServerValue | 'null';
 export type Tags = Readonly<Record<string, string>>;
-export type Checksum = { readonly text: string; readonly type: 'FULL_OBJECT' | 'COMPOSITE' };
+export type Checksum = {
+  readonly kind: 'CRC32' | 'CRC64NVME';
+  readonly text: string;
+  readonly type: 'FULL_OBJECT' | 'COMPOSITE';
+};
 type Headers = { readonly colour: string | undefined; readonly type: string | undefined };
 
 export type Content = {
@@ -16,10 +20,14 @@ export type Content = {
   readonly partBytes: readonly number[];
   /** Of each part, where `checksum` is composite. */
   readonly partChecksums: readonly string[];
+  /** Set for a part whose CRC64NVME the store knows, although it does not show it. */
+  readonly hasHiddenCrc64?: boolean;
 };
 
 export type Version = {
   readonly id: VersionId;
+  /** The marker at which a listing of versions continues, which is never `null` in a bucket with versioning. */
+  readonly marker: ServerValue;
   readonly key: string;
   /** Undefined for a delete marker. */
   readonly content: Content | undefined;

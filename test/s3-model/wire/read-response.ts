@@ -15,6 +15,7 @@ const watched = [
   'location',
   'x-amz-checksum-algorithm',
   'x-amz-checksum-crc32',
+  'x-amz-checksum-crc64nvme',
   'x-amz-checksum-type',
   'x-amz-copy-source-version-id',
   'x-amz-delete-marker',
@@ -75,6 +76,9 @@ function copied(text: string): { readonly [name: string]: Tree } {
 
 /** Includes the checksum type if the response has it. */
 export function checksumIn(text: string): { readonly checksum?: string } {
-  const [sum, type] = [textOf(text, 'ChecksumCRC32'), textOf(text, 'ChecksumType')];
+  const [sum, type] = [
+    textOf(text, 'ChecksumCRC32') ?? textOf(text, 'ChecksumCRC64NVME'),
+    textOf(text, 'ChecksumType'),
+  ];
   return sum === undefined ? {} : { checksum: type === undefined ? sum : `${sum} ${type}` };
 }

@@ -32,7 +32,8 @@ async function postUntilLate(
   { target, document }: { readonly target: string; readonly document: string },
 ) {
   await s3Api.recorded(2);
-  schedule.force('commit', 'hang');
+  // The first commit marks the upload, and the second one completes it.
+  schedule.force('commit', 'hang', 2);
   const connection = await s3Api.connect();
   connection.sendHead('POST', target, s3Api.sign({ method: 'POST', target, body: document }).headers);
   connection.send(document);

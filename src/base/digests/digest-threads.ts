@@ -1,7 +1,7 @@
 /**
- * Computes MD5 digests in worker threads. MD5 takes more CPU time than everything else that a PUT does, so on the
- * serving thread it would delay all other requests. Node.js has no asynchronous MD5. Thread pool libraries do not fit,
- * because they run independent tasks, whereas the pieces of one body must reach the same thread in order.
+ * Computes MD5 and CRC64NVME in worker threads. Each takes about as much CPU time as everything else that a PUT does,
+ * so on the serving thread it would delay all other requests. Thread pool libraries do not fit, because they run
+ * independent tasks, whereas the pieces of one body must reach the same thread in order.
  */
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
@@ -10,8 +10,10 @@ import { Semaphore } from '../async/semaphore.ts';
 import { copyInto } from '../bytes.ts';
 import { CopysetError } from '../errors.ts';
 
+type DigestKind = 'md5' | 'crc64nvme';
+
 /** Computes the digest of one body. Always dispose of the stream, even after an error. */
-export type Md5Stream = Disposable & {
+export type DigestStream = Disposable & {
   /** Copies the bytes, and waits while the thread is behind. Await each call before the next. */
   update(bytes: Uint8Array, options?: CallOptions): Promise<void>;
   /** The digest in hex. Call it once. */
@@ -22,7 +24,8 @@ export type Md5Stream = Disposable & {
  * A message names a range of the thread's ring. One without a range ends the stream. The thread answers every message,
  * in order. Its answer to the last message is the digest.
  */
-type Md5Message = { readonly stream: number; readonly from?: number; readonly to?: number };
+type DigestMessage = Stream & { readonly from?: number; readonly to?: number };
+type Stream = { readonly stream: number; readonly kind: DigestKind };
 
 /** Eight threads hash about 5 GB/s, which is more than the serving thread can store. */
 const defaultMaxThreads = Math.min(8, availableParallelism());
@@ -35,25 +38,25 @@ const maxMessageBytes = 512 * 1024;
 /** A shorter message is counted as this many bytes, which limits the number of queued messages. */
 const minMessageBytes = 4096;
 
-/** A pool of MD5 threads. Threads are started on demand, and a failed thread is replaced. */
-export class Md5Threads {
+/** A pool of threads. Threads are started on demand, and a failed thread is replaced. */
+export class DigestThreads {
   readonly #maxThreads: number;
-  #threads: Md5Thread[] = [];
+  #threads: DigestThread[] = [];
   #isClosed = false;
 
   constructor(maxThreads = defaultMaxThreads) {
     this.#maxThreads = maxThreads;
   }
 
-  start(): Md5Stream {
-    if (this.#isClosed) throw new CopysetError('closed', 'the MD5 threads were stopped');
+  start(kind: DigestKind = 'md5'): DigestStream {
+    if (this.#isClosed) throw new CopysetError('closed', 'the digest threads were stopped');
     this.#threads = this.#threads.filter((thread) => thread.isRunning).sort((a, b) => a.openStreams - b.openStreams);
     const [leastUsed] = this.#threads;
     const isFull = this.#threads.length >= this.#maxThreads;
-    if (leastUsed !== undefined && (leastUsed.openStreams === 0 || isFull)) return leastUsed.start();
-    const thread = new Md5Thread();
+    if (leastUsed !== undefined && (leastUsed.openStreams === 0 || isFull)) return leastUsed.start(kind);
+    const thread = new DigestThread();
     this.#threads.push(thread);
-    return thread.start();
+    return thread.start(kind);
   }
 
   /** Streams that are still open fail with `closed`. */
@@ -63,7 +66,7 @@ export class Md5Threads {
   }
 }
 
-class Md5Thread {
+class DigestThread {
   /**
    * The queued bytes. Allocating a buffer for each message would cost more than the copy. A message does not wrap
    * around, so the ring is one message larger than the queue.
@@ -71,11 +74,14 @@ class Md5Thread {
   readonly #ring = new Uint8Array(new SharedArrayBuffer(maxQueuedBytes + maxMessageBytes));
   #ringEnd = 0;
   /** The thread does not inherit the flags of the process, because it could not start with `--input-type`. */
-  readonly #worker = new Worker(new URL('./md5-worker.js', import.meta.url), { execArgv: [], workerData: this.#ring });
-  readonly #queue = new Semaphore('bytes that wait for MD5', maxQueuedBytes, Number.POSITIVE_INFINITY);
+  readonly #worker = new Worker(new URL('./digest-worker.js', import.meta.url), {
+    execArgv: [],
+    workerData: this.#ring,
+  });
+  readonly #queue = new Semaphore('bytes that wait for a digest', maxQueuedBytes, Number.POSITIVE_INFINITY);
   /** One callback for each message that the thread has not answered. */
   readonly #unanswered: ((digest: string | undefined) => void)[] = [];
-  readonly #open = new Set<number>();
+  readonly #open = new Set<Stream>();
   #lastStream = 0;
   #cause: unknown;
   isRunning = true;
@@ -95,8 +101,8 @@ class Md5Thread {
     return this.#open.size;
   }
 
-  start(): Md5Stream {
-    const stream = ++this.#lastStream;
+  start(kind: DigestKind): DigestStream {
+    const stream = { stream: ++this.#lastStream, kind };
     this.#open.add(stream);
     return {
       update: (bytes, options) => this.#update(stream, bytes, options),
@@ -109,7 +115,7 @@ class Md5Thread {
     await this.#worker.terminate();
   }
 
-  async #update(stream: number, bytes: Uint8Array, options: CallOptions | undefined): Promise<void> {
+  async #update(stream: Stream, bytes: Uint8Array, options: CallOptions | undefined): Promise<void> {
     for (let at = 0; at < bytes.byteLength; at += maxMessageBytes) {
       if (!this.isRunning) this.#throwStopped();
       const piece = bytes.subarray(at, at + maxMessageBytes);
@@ -117,16 +123,16 @@ class Md5Thread {
       const from = this.#ringEnd + piece.byteLength <= this.#ring.byteLength ? this.#ringEnd : 0;
       this.#ringEnd = from + piece.byteLength;
       copyInto(this.#ring, piece, from);
-      this.#send({ stream, from, to: this.#ringEnd }, permit.release);
+      this.#send({ ...stream, from, to: this.#ringEnd }, permit.release);
     }
   }
 
   /** Resolves with the digest, or with undefined if the thread has stopped or the stream has already ended. */
-  async #end(stream: number): Promise<string | undefined> {
-    return this.#open.delete(stream) ? await new Promise((resolve) => this.#send({ stream }, resolve)) : undefined;
+  async #end(stream: Stream): Promise<string | undefined> {
+    return this.#open.delete(stream) ? await new Promise((resolve) => this.#send(stream, resolve)) : undefined;
   }
 
-  #send(message: Md5Message, onAnswer: (digest: string | undefined) => void): void {
+  #send(message: DigestMessage, onAnswer: (digest: string | undefined) => void): void {
     if (this.isRunning) {
       this.#unanswered.push(onAnswer);
       this.#worker.postMessage(message);
@@ -134,6 +140,6 @@ class Md5Thread {
   }
 
   #throwStopped(): never {
-    throw new CopysetError('closed', 'the thread that computed the MD5 has stopped', { cause: this.#cause });
+    throw new CopysetError('closed', 'the thread that computed the digest has stopped', { cause: this.#cause });
   }
 }

@@ -1,10 +1,10 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { expect, onTestFinished, test } from 'vitest';
 import { seededRandom } from '../random.ts';
-import { Md5Threads } from './md5-threads.ts';
+import { DigestThreads } from './digest-threads.ts';
 
-function startThreads(count: number): Md5Threads {
-  const threads = new Md5Threads(count);
+function startThreads(count: number): DigestThreads {
+  const threads = new DigestThreads(count);
   onTestFinished(() => threads.close());
   return threads;
 }
@@ -59,4 +59,12 @@ test('a stream whose thread has stopped fails instead of returning a wrong diges
   await threads.close();
   await expect(stream.update(new Uint8Array(1000))).rejects.toMatchObject({ code: 'closed' });
   await expect(stream.finish()).rejects.toMatchObject({ code: 'closed' });
+});
+
+test('streams that share a thread each get their own CRC64NVME', async () => {
+  const threads = startThreads(1);
+  using one = threads.start('crc64nvme');
+  using other = threads.start('crc64nvme');
+  for (const piece of ['1234', '56789']) for (const stream of [one, other]) await stream.update(Buffer.from(piece));
+  expect([await one.finish(), await other.finish()]).toEqual(['ae8b14860a799888', 'ae8b14860a799888']);
 });

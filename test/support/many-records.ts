@@ -1,0 +1,35 @@
+/** Writes large numbers of records straight into a catalog, because as many requests would take too long. */
+import { present } from '../../src/base/assert.ts';
+import type { UploadId } from '../../src/base/ids.ts';
+import { partCodec, partKey } from '../../src/catalog/records/part.ts';
+import { listParts } from '../../src/catalog/uploads.ts';
+import type { Kv, Put } from '../../src/kv/kv.ts';
+import { elementTexts, type TestS3Api } from './s3-api.ts';
+import type { HeaderList } from './s3-signer.ts';
+
+export async function putRecords(kv: Kv, puts: readonly Put[]): Promise<void> {
+  const size = kv.limits.maxOpsPerCommit;
+  for (let at = 0; at < puts.length; at += size) await kv.commit({ put: puts.slice(at, at + size) });
+}
+
+type Filling = { readonly count: number; readonly path?: string; readonly headers?: HeaderList };
+
+/** Creates an upload with equal parts of 16 KiB. Returns the request target and the document that complete it. */
+export async function fillParts(s3: TestS3Api, { count, path = '/bucket/key', headers }: Filling) {
+  const uploadId = elementTexts((await s3.post(`${path}?uploads`, '', headers)).text, 'UploadId')[0] as UploadId;
+  await s3.put(`${path}?partNumber=1&uploadId=${uploadId}`, Buffer.alloc(16 * 1024, 1));
+  const part = present((await listParts(s3.storage.kv, uploadId))[0], 'the first part');
+  const numbers = Array.from({ length: count }, (_, at) => at + 1);
+  const puts = numbers.map((number) => ({
+    key: partKey(uploadId, number),
+    value: partCodec.encode({ ...part, number }),
+  }));
+  await putRecords(s3.storage.kv, puts);
+  const name = `Checksum${part.checksum?.kind.toUpperCase()}`;
+  const checksum = part.checksum && `<${name}>${Buffer.from(part.checksum.digest).toString('base64')}</${name}>`;
+  const parts = numbers.map(
+    (number) => `<Part><PartNumber>${number}</PartNumber><ETag>&quot;${part.etag}&quot;</ETag>${checksum ?? ''}</Part>`,
+  );
+  const document = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
+  return { uploadId, target: `${path}?uploadId=${uploadId}`, document };
+}
