@@ -84,14 +84,17 @@ const senderKeys = [
   'aws:PrincipalArn',
   'aws:PrincipalType',
   'aws:Referer',
+  'aws:ResourceAccount',
   'aws:SecureTransport',
   'aws:SourceIp',
   'aws:UserAgent',
   'aws:userid',
   'aws:username',
   's3:authType',
+  's3:ResourceAccount',
   's3:signatureAge',
   's3:signatureversion',
+  's3:TlsVersion',
   's3:x-amz-content-sha256',
 ] as const;
 
@@ -101,7 +104,10 @@ const senderKeys = [
  */
 const operationKeys = [
   's3:delimiter',
+  's3:if-match',
+  's3:if-none-match',
   's3:max-keys',
+  's3:ObjectCreationOperation',
   's3:object-lock-legal-hold',
   's3:object-lock-mode',
   's3:object-lock-remaining-retention-days',

@@ -8,8 +8,13 @@ import { ipRange } from '../base/ip-range.ts';
 import { type ContextKey, contextKeyOf, type RequestContext, unread } from './action.ts';
 import { isTagKey } from './tag-keys.ts';
 
-/** `holds` returns undefined if the result depends on the request's body, and that has not been read. */
-export type Condition = { readonly key: ContextKey; readonly holds: (context: RequestContext) => boolean | undefined };
+export type Condition = {
+  readonly key: ContextKey;
+  /** Whether the operator ends with `IfExists`. */
+  readonly isOptional?: boolean;
+  /** Returns undefined if the result depends on the request's body, and that has not been read. */
+  readonly holds: (context: RequestContext) => boolean | undefined;
+};
 
 /** Prepares the comparison with one value of the policy. Undefined if the value is not valid for the operator. */
 type Comparison = (wanted: string) => ((given: string, context: RequestContext) => boolean) | undefined;
@@ -151,7 +156,7 @@ export function parseCondition(
     if (hasVariables || context.steps === undefined) return passes(given);
     return context.steps.remembered(tests, given, () => passes(given));
   };
-  return { key, holds };
+  return { key, isOptional, holds };
 }
 
 function lookUp(key: ContextKey, context: RequestContext): ReturnType<RequestContext> {

@@ -15,9 +15,8 @@ function policyText(...statements: readonly object[]): string {
 }
 
 function isAllowed(text: string, action: Action, resource: Resource): boolean {
-  return (
-    decide(anonymous, action, { resource, policy: parsePolicy(text, 'bucket'), context: emptyContext }) === 'allow'
-  );
+  const policy = parsePolicy(text, 'bucket', { isStored: true });
+  return decide(anonymous, action, { resource, policy, context: emptyContext }) === 'allow';
 }
 
 const object = { bucket: 'bucket', key: 'a/b' };
@@ -140,7 +139,7 @@ describe('invalid policies are rejected with the reason', () => {
     ['everybody and an account', policyText({ ...publicRead, Principal: { AWS: ['*', '1'] } }), 'Principal'],
     ['no principal', policyText({ ...publicRead, Principal: undefined }), 'Principal'],
     ['an unknown action', policyText({ ...publicRead, Action: 's3:GetObjct' }), 's3:GetObjct'],
-    ['an action of another service', policyText({ ...publicRead, Action: 'ec2:*' }), 'ec2:*'],
+    ['a Deny for another service', policyText({ ...publicRead, Effect: 'Deny', Action: 'ec2:*' }), 'ec2:*'],
     ['no action', policyText({ ...publicRead, Action: [] }), 'Action'],
     ['an action that is not a string', policyText({ ...publicRead, Action: [1] }), 'Action'],
     ['no resource', policyText({ ...publicRead, Resource: undefined }), 'Resource'],

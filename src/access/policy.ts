@@ -9,6 +9,7 @@ import { CopysetError } from '../base/errors.ts';
 import { parseJsonWithin } from '../base/json.ts';
 import { type Action, actions, emptyContext, type RequestContext, type Resource } from './action.ts';
 import { type AdminAction, adminActions, readOnlyActions, readOnlyGroup } from './admin-actions.ts';
+import { findMisfit } from './applicability.ts';
 import { type Condition, matchesPattern, parseCondition, substitute, variablesIn } from './conditions.ts';
 import { isExistingTagKey } from './tag-keys.ts';
 import { unsupportedActions } from './unsupported-actions.ts';
@@ -50,7 +51,8 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /**
  * Set `isStored` for a policy that is already in use. Duplicate JSON keys are then tolerated, because earlier versions
- * of Copyset accepted them. So are unknown actions of the admin API, because a newer node may have written them.
+ * of Copyset accepted them. So are unknown actions of the admin API, because a newer node may have written them, and
+ * actions that do not fit their statement.
  */
 type ParseOptions = { readonly isStored?: boolean };
 
@@ -63,7 +65,23 @@ export function parsePolicy(text: string, bucket: string, options: ParseOptions 
       if (pattern === bucket || pattern.startsWith(`${bucket}/`)) return;
       throw malformed(`Resource ${arn} must be ${arnPrefix}${bucket} or begin with ${arnPrefix}${bucket}/`);
     },
+    checkFit: options.isStored ? undefined : (parsed) => checkFit(statement, parsed, bucket),
   }));
+}
+
+/** A pattern of actions needs only one action that fits. Actions that the store lacks are not judged. */
+function checkFit(statement: Fields, parsed: Statement, bucket: string): void {
+  const groups =
+    statement.Action === undefined
+      ? [{ name: 'NotAction', named: [...parsed.actions] }]
+      : texts(statement.Action, 'Action').map((each) => ({
+          name: `Action ${each}`,
+          named: actions.filter(matcherOf(each)),
+        }));
+  for (const { name, named } of groups) {
+    const misfit = named.length === 0 ? undefined : findMisfit(named, parsed, bucket);
+    if (misfit !== undefined) throw malformed(`${name} ${misfit}`);
+  }
 }
 
 /** Parses the policy of an access key, which has no `Principal`. Throws as `parsePolicy` does. */
@@ -79,6 +97,7 @@ type Scope = {
   /** The actions of the admin API that the policy can name. */
   readonly adminActions: readonly AdminAction[];
   readonly checkResource: (pattern: string, arn: string) => void;
+  readonly checkFit?: ((statement: Statement) => void) | undefined;
 };
 
 function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (statement: Fields) => Scope): Policy {
@@ -91,21 +110,24 @@ function parseDocument(text: string, { isStored }: ParseOptions, scopeOf: (state
   const statements = listOf(document.Statement).map((each) => fields(each, 'a Statement'));
   if (statements.length === 0) throw malformed('it needs a Statement');
   const hasVariables = version !== defaultVersion;
-  return { statements: statements.map((each) => parseStatement(each, scopeOf(each), { hasVariables, isStored })) };
+  return { statements: statements.flatMap((each) => parseStatement(each, scopeOf(each), { hasVariables, isStored })) };
 }
 
 const elements = ['Sid', 'Effect', 'Principal', 'Action', 'NotAction', 'Resource', 'NotResource', 'Condition'];
 
 type Dialect = { readonly hasVariables: boolean; readonly isStored: boolean | undefined };
 
-function parseStatement(statement: Fields, scope: Scope, { hasVariables, isStored }: Dialect): Statement {
-  rejectOthers(statement, elements);
+/** Returns nothing for an `Allow` that concerns only other services. */
+function parseStatement(given: Fields, scope: Scope, { hasVariables, isStored }: Dialect): Statement[] {
+  rejectOthers(given, elements);
+  const statement = withoutOtherServices(given);
+  if (statement === undefined) return [];
   const { Effect: effect } = statement;
   if (effect !== 'Allow' && effect !== 'Deny') throw malformed('Effect must be Allow or Deny');
   const isNotResource = oneOf(statement, 'Resource', 'NotResource') === 'NotResource';
   const resourceName = isNotResource ? 'NotResource' : 'Resource';
   const toPattern = hasVariables ? withKnownVariables : withoutVariables;
-  return {
+  const parsed: Statement = {
     effect,
     principals: scope.principals,
     actions: actionsOf(statement, scope, isStored),
@@ -113,6 +135,26 @@ function parseStatement(statement: Fields, scope: Scope, { hasVariables, isStore
     isNotResource,
     conditions: parseConditions(statement.Condition, toPattern),
   };
+  scope.checkFit?.(parsed);
+  return [parsed];
+}
+
+const otherAction = /^(?!s3:|admin:)[a-z\d-]+:/i;
+const otherResource = /^arn:[\w-]+:(?!s3:)[a-z\d-]+:/;
+
+/**
+ * Removes the actions and resources of other services, such as `kms:Decrypt`, from an `Allow`. That cannot grant more.
+ * A `Deny`, `NotAction` and `NotResource` keep them and are refused, because a misspelled service would open access.
+ */
+function withoutOtherServices(statement: Fields): Fields | undefined {
+  if (statement.Effect !== 'Allow' || oneOf(statement, 'Action', 'NotAction') !== 'Action') return statement;
+  const named = texts(statement.Action, 'Action');
+  const Action = named.filter((pattern) => !otherAction.test(pattern));
+  if (Action.length === 0) return undefined;
+  if (oneOf(statement, 'Resource', 'NotResource') !== 'Resource') return { ...statement, Action };
+  const Resource = texts(statement.Resource, 'Resource').filter((arn) => !otherResource.test(arn));
+  // Actions of S3 without any resource of S3 are a mistake, which is reported later.
+  return Resource.length === 0 ? { ...statement, Action } : { ...statement, Action, Resource };
 }
 
 /** Returns the name of whichever of the two elements the statement has. Throws if the statement has both. */

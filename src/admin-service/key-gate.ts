@@ -13,13 +13,12 @@ import { isLoopback } from '../admin/wire.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Clock } from '../base/clock.ts';
 import { CopysetError, toCopysetError } from '../base/errors.ts';
-import { plainAddress } from '../base/ip-range.ts';
 import { RecentIds } from '../base/recent-ids.ts';
 import type { AccessOf } from '../s3/bucket-policies.ts';
 import { HeaderFields, type RequestHead } from '../s3/request.ts';
 import { contextOf } from '../s3/sender-context.ts';
 import { Authenticator, claimedAccessKeyId } from '../s3/signature/authenticate.ts';
-import { type Client, TrustedProxies } from '../s3/trusted-proxies.ts';
+import { type Client, peerOf, TrustedProxies } from '../s3/trusted-proxies.ts';
 import { rightsOf } from './authorize.ts';
 
 export type KeyGateOptions = {
@@ -39,8 +38,7 @@ export function keyGate(options: KeyGateOptions): Gate {
   const parts = { ...options, authenticator: new Authenticator(options), used: new RecentIds(remembered) };
   return ({ method = '', url: target = '', rawHeaders, socket }: IncomingMessage) => {
     const head = { method, target, headers: new HeaderFields(rawHeaders) };
-    const peer = { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket };
-    const client = proxies.clientOf(peer, head.headers);
+    const client = proxies.clientOf(peerOf(socket), head.headers);
     const caller = {
       who: claimedAccessKeyId(head) ?? 'anonymous',
       source: client.address,

@@ -340,7 +340,7 @@ export const options = {
   writeQuorum: optional(integer(1, 5), 'durable copies that a write waits for (W); by default a majority'),
   md5Etags: optional(
     oneOf('on', 'off'),
-    'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`, the default',
+    'whether large objects get an MD5 ETag and a default checksum; `off` is faster, but some clients need `on`',
   ),
   ...hubCommandOptions,
   ...hubOptions,

@@ -5,9 +5,9 @@
 import type { IncomingMessage } from 'node:http';
 import { isLoopback } from '../admin/wire.ts';
 import { CopysetError } from '../base/errors.ts';
-import { plainAddress } from '../base/ip-range.ts';
 import { HeaderFields } from '../s3/request.ts';
 import type { Client, TrustedProxies } from '../s3/trusted-proxies.ts';
+import { peerOf } from '../s3/trusted-proxies.ts';
 
 export type Visit = {
   readonly request: IncomingMessage;
@@ -19,8 +19,7 @@ export type Visit = {
 
 export function visitOf(request: IncomingMessage, proxies: TrustedProxies): Visit {
   const { socket, rawHeaders, headers, url: target = '' } = request;
-  const peer = { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket };
-  const client = proxies.clientOf(peer, new HeaderFields(rawHeaders));
+  const client = proxies.clientOf(peerOf(socket), new HeaderFields(rawHeaders));
   const scheme = client.isSecure ? 'https' : 'http';
   const origin = URL.parse(`${scheme}://${headers.host ?? ''}`)?.origin ?? `${scheme}://unknown`;
   return { request, client, url: new URL(origin + (target.startsWith('/') ? target : '/')) };

@@ -180,7 +180,8 @@ export class Hub implements HubApi {
     request.stopCountingAsLoad();
     outcome.forwardedTo = site;
     const destination = { site, isHome: true, changes: route.isWrite ? name : undefined };
-    const origin = { requestId, clientAddress: client.address, isSecure: client.isSecure, key: outcome.accessKeyId };
+    const { address: clientAddress, isSecure, tlsVersion } = client;
+    const origin = { requestId, clientAddress, isSecure, tlsVersion, key: outcome.accessKeyId };
     return this.#api.forward(head, { ...destination, ...origin, source, signal });
   }
 }

@@ -21,6 +21,7 @@ export type ForwardedRequest = {
   readonly clientAddress: string;
   /** Whether the client uses TLS. */
   readonly isSecure: boolean;
+  readonly tlsVersion?: string | undefined;
   /** The receiving site sets this field if the sender is one of its edges. */
   readonly edge?: ForwardingEdge | undefined;
 };

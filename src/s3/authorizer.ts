@@ -377,7 +377,8 @@ class Rights {
   #isAllowed(permission: Permission, grants: Policy | undefined, awaitsBody = false): boolean {
     const scoped = { ...this.#defaults, ...permission };
     const { action, resource } = scoped;
-    const values = { ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
+    const creates = action === 's3:PutObject' ? { 's3:ObjectCreationOperation': 'true' } : undefined;
+    const values = { ...creates, ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
     const policy = joinPolicies(this.#accessTo(permission).policy, grants);
     const context = contextOf(this.#sender, values, awaitsBody);
     return decide(this.#sender.identity, action, { resource, policy, context }) === 'allow';

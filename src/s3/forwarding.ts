@@ -179,7 +179,9 @@ export function requireCompleteSources({ sources, policies }: Request): void {
 
 export type Sending = Destination &
   Pick<ForwardOptions, 'key' | 'signal'> &
-  Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure'> & { readonly source: BodySource };
+  Pick<ForwardedRequest, 'requestId' | 'domains' | 'clientAddress' | 'isSecure' | 'tlsVersion'> & {
+    readonly source: BodySource;
+  };
 
 /** Sending a body of this size in vain costs less than the round trip in which the other site would ask for it. */
 const smallBodyBytes = 256 * KiB;

@@ -57,8 +57,14 @@ type Filter = Pick<LifecycleRule, 'form' | 'prefix' | 'tags' | 'largerThanBytes'
 
 function parseFilter(rule: XmlElement): Filter {
   const filter = rule.child('Filter');
-  if ((filter === undefined) === (rule.child('Prefix') === undefined))
-    throw s3Error('MalformedXML', 'A rule needs either a Filter or a Prefix. An empty Filter selects all objects');
+  const hasPrefix = rule.child('Prefix') !== undefined;
+  if (filter === undefined && !hasPrefix)
+    throw s3Error(
+      'MalformedXML',
+      'A rule without a Filter is not supported. Add an empty Filter to select all objects',
+    );
+  if (filter !== undefined && hasPrefix)
+    throw s3Error('MalformedXML', 'The Prefix of a rule belongs inside its Filter');
   if (filter === undefined) return { form: 'Prefix', prefix: prefixIn(rule) };
   if (filter.children.length > 1) throw s3Error('MalformedXML', 'Several conditions of a Filter must be inside <And>');
   const and = filter.child('And');

@@ -1,5 +1,6 @@
 /** Policies judge what an operation does, however the request spells it and whichever key sends it. */
 import { describe, expect, test } from 'vitest';
+import { fillParts } from '../../test/support/many-records.ts';
 import {
   type Ask,
   elementTexts,
@@ -345,4 +346,45 @@ describe('the root key', () => {
     const writer = [{ ...everything, Action: 's3:PutObject' }];
     await expectDenied(s3Api, writer, { denied: [get('/bucket/key')], allowed: asRoot(get('/bucket/key')) });
   });
+});
+
+test('a policy can demand that no object is replaced, and still allow uploads in parts', async () => {
+  await using s3Api = await startWithObjects();
+  const { uploadId, target, document } = await fillParts(s3Api, { count: 1, path: '/bucket/parts' });
+  const isNew = ['if-none-match', '*'] as const;
+  const Condition = { Null: { 's3:if-none-match': true }, Bool: { 's3:ObjectCreationOperation': true } };
+  await expectDenied(s3Api, deny(Condition, 's3:PutObject'), {
+    denied: [
+      put('/bucket/key'),
+      put('/bucket/key', ['if-none-match', '"other"']),
+      copy('bucket/key'),
+      post(target, document),
+    ],
+    allowed: [
+      put('/bucket/new', isNew),
+      copy('bucket/key', isNew),
+      post('/bucket/more?uploads'),
+      put(`/bucket/parts?partNumber=2&uploadId=${uploadId}`),
+      post('/bucket/job?copyset-lock'),
+      post(target, document, isNew),
+    ],
+  });
+});
+
+test('a policy can demand that deletes name an ETag', async () => {
+  await using s3Api = await startWithObjects();
+  const etagOf = async (key: string) => (await s3Api.head(`/bucket/${key}`)).headers.get('etag') ?? '';
+  const remove = { method: 'DELETE', target: '/bucket/key' };
+  await expectDenied(s3Api, deny({ Null: { 's3:if-match': true } }, 's3:DeleteObject'), {
+    denied: [remove, deletion('<Key>other</Key>')],
+    allowed: [
+      { ...remove, headers: [['if-match', await etagOf('key')]] },
+      deletion(`<Key>other</Key><ETag>${await etagOf('other')}</ETag>`),
+    ],
+  });
+});
+
+test.each(['aws:ResourceAccount', 's3:ResourceAccount'])('%s is the account of the store', async (name) => {
+  await using s3Api = await startWithObjects();
+  await expectDenied(s3Api, deny(equals(name, testAccountId)), { denied: [get('/bucket/key')], allowed: [] });
 });

@@ -55,6 +55,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
   },
   'aws:PrincipalType': ({ identity }) => principalTypes[identity.kind],
   'aws:Referer': header('referer'),
+  'aws:ResourceAccount': ({ accountId }) => accountId,
   'aws:SecureTransport': ({ client }) => String(client.isSecure),
   'aws:SourceIp': ({ client }) => plainAddress(client.address),
   'aws:UserAgent': header('user-agent'),
@@ -69,6 +70,7 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
     if (formSizes !== undefined) return 'POST';
     return head.headers.has('authorization') ? 'REST-HEADER' : 'REST-QUERY-STRING';
   },
+  's3:ResourceAccount': ({ accountId }) => accountId,
   // `seed` exists only for Signature Version 4. AWS defines the age of a Version 2 signature as 0.
   's3:signatureAge': ({ identity, seed, nowMs }) => {
     if (identity.kind === 'anonymous') return undefined;
@@ -78,6 +80,8 @@ const readers: Readonly<Record<SenderKey, Reader>> = {
     if (identity.kind === 'anonymous') return undefined;
     return seed === undefined ? 'AWS' : 'AWS4-HMAC-SHA256';
   },
+  // A proxy does not report its client's version, so the oldest one that Copyset and its proxies accept is assumed.
+  's3:TlsVersion': ({ client }) => (client.isSecure ? (client.tlsVersion ?? '1.2') : undefined),
   's3:x-amz-content-sha256': signedPayload,
 };
 

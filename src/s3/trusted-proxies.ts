@@ -2,13 +2,24 @@
  * Finds the client behind reverse proxies. Each proxy appends the address of its peer to X-Forwarded-For, after
  * whatever the client sent. The list is therefore read backwards, up to the first address that is not a trusted proxy.
  */
-import { isIP } from 'node:net';
+import { isIP, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
 import { assert } from '../base/assert.ts';
 import { ipRange, plainAddress } from '../base/ip-range.ts';
 import type { HeaderFields } from './request.ts';
 
-/** The sender of a request, and whether it used TLS. */
-export type Client = { readonly address: string; readonly isSecure: boolean };
+/** The sender of a request, and whether it used TLS. `tlsVersion`, such as `1.3`, is unknown behind a proxy. */
+export type Client = { readonly address: string; readonly isSecure: boolean; readonly tlsVersion?: string | undefined };
+
+/** Describes the other end of a connection. The address is `unknown` if the socket is already closed. */
+export function peerOf(socket: Socket): Client {
+  const tlsVersion = tlsVersionOf(socket);
+  return { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket, tlsVersion };
+}
+
+export function tlsVersionOf(socket: Socket): string | undefined {
+  return 'encrypted' in socket ? (socket as TLSSocket).getProtocol()?.replace('TLSv', '') : undefined;
+}
 
 export class TrustedProxies {
   readonly #ranges: readonly ((address: string) => boolean)[];

@@ -30,6 +30,7 @@ const requestCodec = defineRecord('forwarded request', 1, {
   domains: required(5, listField(textField)),
   clientAddress: required(6, textField),
   isSecure: required(7, flagField),
+  tlsVersion: optional(20, textField),
 });
 
 const replyCodec = defineRecord('forwarded reply', 1, {

@@ -60,6 +60,14 @@ describe.skipIf(reason !== false)(reason === false ? 'mc' : `mc, skipped: ${reas
     expect(await mc('diff', source, join(folder, 'back'))).toBe('');
   });
 
+  test.each([
+    ['admin info c', '`copyset status`'],
+    ['watch c/bucket', 'webhook'],
+    ['event add c/bucket arn:minio:sqs::hook:webhook', '--event put,delete'],
+  ])('%s says what to use instead', async (line, replacement) => {
+    expect(await mc('--json', ...line.split(' ')).catch(String)).toContain(replacement);
+  });
+
   test('tags, versions, public access and removal', async () => {
     await mc('tag', 'set', 'c/bucket/CRC32', 'stage=final');
     expect(await mc('tag', 'list', 'c/bucket/CRC32')).toContain('final');

@@ -100,7 +100,7 @@ function compareOne(random: Random): Decision {
   ] as const;
   const decision = decide({ kind: 'user', accessKeyId: 'A', users }, action, {
     resource: { bucket: 'bucket', key },
-    policy: bucketPolicy && parsePolicy(JSON.stringify(bucketPolicy), 'bucket'),
+    policy: bucketPolicy && parsePolicy(JSON.stringify(bucketPolicy), 'bucket', { isStored: true }),
     context: (name) => context.get(name),
   });
   const resource = `arn:aws:s3:::bucket${key === undefined ? '' : `/${key}`}`;

@@ -13,6 +13,7 @@ import { s3Error, toFailure } from '../errors.ts';
 import { type Form, readForm } from '../form/form.ts';
 import { type Destination, hasMoved } from '../forwarding.ts';
 import { hubFailureReply, type SideCall } from '../hub-api.ts';
+import { explainMinioPath, refuseMinioExtension } from '../minio-requests.ts';
 import { actionOf, errorReply, type Reply } from '../operation.ts';
 import { RepeatableBody } from '../repeatable-body.ts';
 import type { RequestHead } from '../request.ts';
@@ -55,12 +56,12 @@ export class Exchange {
   #firstByteMs: number | undefined;
 
   constructor(context: ExchangeContext, transport: Transport) {
-    const { head } = transport;
+    const { head, tlsVersion } = transport;
     this.#context = context;
     this.#transport = transport;
     this.#requestId = context.newRequestId();
     this.#head = head.target.startsWith('/') ? head : { ...head, target: originForm(head.target) };
-    const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined };
+    const peer = { address: transport.remoteAddress, isSecure: context.tls !== undefined, tlsVersion };
     this.#client = transport.client ?? context.s3Api.proxies.clientOf(peer, head.headers);
     this.#startedAtMs = context.clock.monotonicMs();
   }
@@ -83,7 +84,7 @@ export class Exchange {
       if (sending !== undefined) await sending;
       outcome.status = reply.status;
     } catch (thrown) {
-      outcome.error = toCopysetError(thrown);
+      outcome.error = explainMinioPath(this.#head, toCopysetError(thrown));
       await this.#fail(outcome.error, outcome);
     }
     this.#transport.clientWait.work = undefined;
@@ -116,6 +117,7 @@ export class Exchange {
   }
 
   #route(outcome: Outcome): Promise<Reply> {
+    refuseMinioExtension(this.#head);
     this.#context.s3Api.checkHubIsOn(this.#head);
     const route = this.#context.s3Api.routeAtEdge?.(this.#head);
     return route === undefined ? this.#serve(outcome) : this.#serveAtEdge(route, outcome);
@@ -233,8 +235,8 @@ export class Exchange {
     outcome.forwardedTo = destination.site;
     // Waiting for another site is no load on this server. Otherwise a slow site would make it refuse local reads.
     this.#stopCountingAsLoad();
-    const { address: clientAddress, isSecure } = this.#client;
-    const origin = { requestId: this.#requestId, clientAddress, isSecure, key: this.requester?.key };
+    const { address: clientAddress, isSecure, tlsVersion } = this.#client;
+    const origin = { requestId: this.#requestId, clientAddress, isSecure, tlsVersion, key: this.requester?.key };
     return this.#context.s3Api.forward(this.#head, { ...destination, ...origin, source, signal });
   }
 

@@ -55,11 +55,11 @@ class ForwardedTransport implements Transport {
   readonly #interrupted = new AbortController();
 
   constructor(
-    { method, target, headers, site, domains, clientAddress, isSecure, edge }: ForwardedRequest,
+    { method, target, headers, site, domains, clientAddress, isSecure, tlsVersion, edge }: ForwardedRequest,
     body: AsyncIterable<PooledBuffer>,
     { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
   ) {
-    this.client = { address: clientAddress, isSecure };
+    this.client = { address: clientAddress, isSecure, tlsVersion };
     this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge } };
     this.remoteAddress = clientAddress;
     this.clientWait = clientWait;

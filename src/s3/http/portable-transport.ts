@@ -7,6 +7,7 @@ import { freeMemory } from '../../base/read-buffer-pool.ts';
 import type { PooledBuffer } from '../../object/store.ts';
 import type { S3Limits } from '../limits.ts';
 import { HeaderFields, type RequestHead } from '../request.ts';
+import { tlsVersionOf } from '../trusted-proxies.ts';
 import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
 
 type PortableOptions = {
@@ -18,6 +19,7 @@ type PortableOptions = {
 export class PortableTransport implements Transport {
   readonly head: RequestHead;
   readonly remoteAddress: string;
+  readonly tlsVersion: string | undefined;
   readonly clientWait: ClientWait;
   /** Resolves when the response has been sent or the connection is closed. */
   readonly closed: Promise<void>;
@@ -39,6 +41,7 @@ export class PortableTransport implements Transport {
     this.head = { method, target, headers: new HeaderFields(rawHeaders) };
     // The address is undefined if the socket is already closed.
     this.remoteAddress = request.socket.remoteAddress ?? '';
+    this.tlsVersion = tlsVersionOf(request.socket);
     this.#options = options;
     this.#request = request;
     this.#response = response;

@@ -79,3 +79,12 @@ describe('the S3 API with TLS', () => {
     expect((await get(s3Api, { ...trusted, headers: { host: 'test' } })).status).toBe(200);
   });
 });
+
+test('policies see the version of TLS', async () => {
+  await using s3Api = await apiWithKey(testCertificate);
+  const Condition = { NumericLessThan: { 's3:TlsVersion': 1.3 } };
+  const Statement = { Effect: 'Deny', Principal: '*', Action: 's3:*', Resource: 'arn:aws:s3:::bucket/*', Condition };
+  await s3Api.storage.store.changeBucket('bucket', { policy: JSON.stringify({ Statement }) });
+  expect((await get(s3Api)).status).toBe(200);
+  expect((await get(s3Api, { ...trusted, maxVersion: 'TLSv1.2' })).status).toBe(403);
+});

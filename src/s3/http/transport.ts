@@ -18,6 +18,7 @@ export type ReplyHead = Pick<ForwardedReply, 'status' | 'headers' | 'changedKeys
 export type Transport = {
   readonly head: RequestHead;
   readonly remoteAddress: string;
+  readonly tlsVersion?: string | undefined;
   /** Set if the request did not arrive on the S3 port, and its client is already known. */
   readonly client?: Client;
   readonly clientWait: ClientWait;

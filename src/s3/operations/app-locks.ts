@@ -8,11 +8,13 @@ import { printFence } from '../fields/fence.ts';
 import { countField, isoTime } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type Operation, type Reply, textReply } from '../operation.ts';
 import type { BucketTarget, ObjectTarget } from '../request.ts';
+import { createsNoObject } from './permissions.ts';
 
 const onLock = {
   level: 'object',
   when: { query: { 'copyset-lock': true } },
   action: 's3:PutObject',
+  conditionValues: () => createsNoObject,
   body: 'none',
 } as const;
 

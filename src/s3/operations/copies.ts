@@ -33,7 +33,7 @@ import {
 } from '../operation.ts';
 import { type HeaderFields, type ObjectTarget, parseObjectPath } from '../request.ts';
 import { aclPermissions, newObjectAcl } from './acl.ts';
-import { conditionPermissions, newObjectValues, uploadValues } from './permissions.ts';
+import { conditionPermissions, createsNoObject, newObjectValues, uploadValues } from './permissions.ts';
 import { headerTags, tagPermissions } from './tagging.ts';
 
 /** PUT /bucket/key with x-amz-copy-source. */
@@ -175,7 +175,11 @@ const uploadPartCopy = {
   headers: [...sourceConditions, ...encryptionHeaderNames, ...sourceKeyHeaders, 'x-amz-copy-source-range'],
   action: 's3:PutObject',
   additionalPermissions: sourcePermissions,
-  conditionValues: async (request) => ({ ...sourceValues(request.headers), ...(await uploadValues(request)) }),
+  conditionValues: async (request) => ({
+    ...sourceValues(request.headers),
+    ...(await uploadValues(request)),
+    ...createsNoObject,
+  }),
   body: 'none',
   async handle(call) {
     const to = { ...uploadPath(call), number: partNumberField(call.query) };

@@ -13,7 +13,7 @@ import { versionHeaders, versionIdField } from '../fields/values.ts';
 import { type AnyOperation, type Call, emptyReply, type ObjectResult, type Operation, xmlReply } from '../operation.ts';
 import { type BucketTarget, keyFromBytes, type ObjectTarget } from '../request.ts';
 import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
-import { conditionPermissions, etagPermissions } from './permissions.ts';
+import { conditionPermissions, etagPermissions, writeConditionValues } from './permissions.ts';
 
 /** DELETE /bucket/key. Deleting a missing object succeeds. */
 const deleteObject = {
@@ -25,6 +25,7 @@ const deleteObject = {
   action: 's3:DeleteObject',
   versionAction: 's3:DeleteObjectVersion',
   additionalPermissions: conditionPermissions,
+  conditionValues: ({ headers }) => writeConditionValues(writeCondition(headers)),
   body: 'none',
   async handle({ target, query, headers, store, may, origin, signal }) {
     const options = { signal, origin, versionId: versionIdField(query), condition: writeCondition(headers) };
@@ -110,11 +111,12 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
     object.expectOnly('Key', 'VersionId', 'ETag');
     const key = keyFromBytes(utf8(requested.Key));
     const condition = conditionOf(object.textOf('ETag'), undefined, readFence(call.headers));
-    const denied = [{ action, values: { 's3:VersionId': versionId } }, ...etagPermissions(condition)].find(
+    const values = { 's3:VersionId': versionId, ...writeConditionValues(condition) };
+    const denied = [{ action, values }, ...etagPermissions(condition)].find(
       (permission) => !may({ ...permission, resource: { bucket: target.bucket, key } }),
     );
     if (denied !== undefined) throw accessDenied(denied.action);
-    const scope = { resource: { bucket: target.bucket, key }, values: { 's3:VersionId': versionId } };
+    const scope = { resource: { bucket: target.bucket, key }, values };
     const options = { signal, versionId, condition, origin: call.origin, bypassesGovernance: bypasses(call, scope) };
     const deletion = await store.delete(target.bucket, key, options);
     const element = { Deleted: { ...requested, ...marker(deletion) } };

@@ -65,7 +65,13 @@ import type { BucketTarget, ObjectTarget } from '../request.ts';
 import { readXml, type XmlElement, type XmlFields } from '../xml.ts';
 import { aclPermissions, newObjectAcl } from './acl.ts';
 import { groupingValues, prefixElements } from './listings.ts';
-import { conditionPermissions, newObjectValues, uploadValues } from './permissions.ts';
+import {
+  conditionPermissions,
+  createsNoObject,
+  newObjectValues,
+  uploadValues,
+  writeConditionValues,
+} from './permissions.ts';
 import { headerTags, tagPermissions } from './tagging.ts';
 
 /** POST /bucket/key?uploads. */
@@ -89,7 +95,7 @@ const createMultipartUpload = {
     ...aclPermissions(headers),
     ...lockPermissions(headers),
   ],
-  conditionValues: newObjectValues,
+  conditionValues: (request) => ({ ...newObjectValues(request), ...createsNoObject }),
   body: 'none',
   async handle(call) {
     const { headers, store, signal } = call;
@@ -122,7 +128,7 @@ const uploadPart = {
   when: { query: { partNumber: true, uploadId: true } },
   headers: encryptionHeaderNames,
   action: 's3:PutObject',
-  conditionValues: uploadValues,
+  conditionValues: async (request) => ({ ...(await uploadValues(request)), ...createsNoObject }),
   body: 'object',
   async handle(call) {
     const { store, body, headers, requester, signal } = call;
@@ -148,7 +154,10 @@ const completeMultipartUpload = {
   headers: [...writeConditions, ...encryptionHeaderNames, 'x-amz-checksum-type', 'x-amz-mp-object-size'],
   action: 's3:PutObject',
   additionalPermissions: conditionPermissions,
-  conditionValues: uploadValues,
+  conditionValues: async (request) => ({
+    ...(await uploadValues(request)),
+    ...writeConditionValues(writeCondition(request.headers)),
+  }),
   body: 'document',
   checksumIsOfObject: true,
   async handle(call) {

@@ -84,14 +84,16 @@ function webhookOf(arn: string): string {
   throw invalid(`The ARN is not well formed. ${arnAdvice}`);
 }
 
-/** S3 has these events, but the store never has a reason to send them. */
+/** S3 or MinIO has these events, but the store never sends them. */
 const unsupportedEvents =
-  /^s3:(?:ObjectRestore|Replication|ObjectAnnotation|LifecycleTransition|IntelligentTiering|ReducedRedundancy)/;
+  /^s3:(?:Object(?:Restore|Annotation|Accessed)|Replication|\w+Transition|IntelligentTiering|Reduced|Scanner)/;
+const eventAdvice = 'Use s3:ObjectCreated:* and s3:ObjectRemoved:*, which in mc is `--event put,delete`';
 
 function checkEvent(pattern: string): string {
   if (eventNames.some((name) => coversEvent(pattern, name))) return pattern;
-  if (unsupportedEvents.test(pattern)) throw s3Error('NotImplemented', `The event ${pattern} is not supported`);
-  throw invalid(`The event ${pattern} is not supported for notifications`);
+  if (unsupportedEvents.test(pattern))
+    throw s3Error('NotImplemented', `The event ${pattern} is not supported. ${eventAdvice}`);
+  throw invalid(`The event ${pattern} is not supported for notifications. ${eventAdvice}`);
 }
 
 function parseFilter(rule: XmlElement): Pick<NotificationRule, 'prefix' | 'suffix'> {

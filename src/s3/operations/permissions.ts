@@ -17,6 +17,7 @@ import { headerTags } from './tagging.ts';
 export function newObjectValues(request: Pick<RequestInput, 'headers' | 'nowMs'>): ConditionValues {
   return {
     ...aclValues(request),
+    ...writeConditionValues(writeCondition(request.headers)),
     ...lockValues(headerLock(request.headers), request.nowMs),
     requestTags: headerTags(request.headers),
     ...encryptionValues(newEncryption(request.headers)),
@@ -63,6 +64,20 @@ export function hubPermissions(action: Action, target: Target): readonly Permiss
   const writesDocument = action === 's3:PutObject' && target.level === 'object' && isDocumentKey(target.key);
   return writesDocument ? [{ action: 's3:ReplicateObject' }] : [];
 }
+
+/**
+ * Only `If-None-Match: *` gives its key a value, because a list of ETags does not keep an object from being replaced.
+ */
+export function writeConditionValues(condition: WriteCondition | undefined): ConditionValues {
+  const { ifMatch, ifNoneMatch } = condition ?? {};
+  return {
+    's3:if-match': ifMatch === '*' ? ifMatch : ifMatch?.join(),
+    's3:if-none-match': ifNoneMatch === '*' ? ifNoneMatch : undefined,
+  };
+}
+
+/** The value for requests that need s3:PutObject but create no object, and so cannot be conditional. */
+export const createsNoObject: ConditionValues = { 's3:ObjectCreationOperation': 'false' };
 
 /** The additional permissions of a write that is conditional on If-Match or If-None-Match. */
 export function conditionPermissions(headers: HeaderFields): readonly Permission[] {

@@ -34,6 +34,14 @@ export function readRoleRequest(parameters: URLSearchParams, own: string): RoleR
   return { roleArn, name, sessionName, seconds, policy: parameters.get('Policy') ?? undefined };
 }
 
+/** MinIO's clients send no role. Their signatures may be malformed as well, so this check comes first. */
+export function requireRole(parameters: URLSearchParams): void {
+  if (parameters.get('RoleArn')) return;
+  throw invalid(
+    'A request without RoleArn is not supported. Create a role with `copyset role create`, and send its ARN',
+  );
+}
+
 function invalid(message: string) {
   return stsError('ValidationError', message);
 }

@@ -23,7 +23,7 @@ import { joinTinyPieces } from '../tiny-pieces.ts';
 import type { Client } from '../trusted-proxies.ts';
 import type { XmlFields } from '../xml.ts';
 import { stsError, stsReply } from './protocol.ts';
-import { type RoleRequest, readRoleRequest } from './role-request.ts';
+import { type RoleRequest, readRoleRequest, requireRole } from './role-request.ts';
 
 export type StsCall = CallOptions & {
   readonly head: RequestHead;
@@ -62,7 +62,7 @@ export class TokenService {
     };
     const [operation, run] = Object.entries(operations).find(([name]) => name === parameters.get('Action')) ?? [];
     if (run === undefined || operation === undefined)
-      throw stsError('InvalidAction', `Action must be one of ${Object.keys(operations).join(', ')}`);
+      throw stsError('InvalidAction', `This action is not supported; use one of ${Object.keys(operations).join(', ')}`);
     Object.assign(call.outcome, { operation, action: `sts:${operation}` });
     return stsReply(operation, await run(), call.requestId);
   }
@@ -77,6 +77,7 @@ export class TokenService {
   }
 
   async #assumeRole(request: Request): Promise<XmlFields> {
+    requireRole(request.parameters);
     const signed = await this.#authenticate(request);
     const { kind, accessKeyId, session } = signed.identity;
     const asked = readRoleRequest(request.parameters, 'ExternalId');
@@ -97,6 +98,7 @@ export class TokenService {
   }
 
   async #assumeRoleWithWebIdentity(request: Request): Promise<XmlFields> {
+    requireRole(request.parameters);
     const asked = readRoleRequest(request.parameters, 'WebIdentityToken');
     // Clients send the content of the token's file as it is, with its last line break.
     const token = request.parameters.get('WebIdentityToken')?.trim() ?? '';
