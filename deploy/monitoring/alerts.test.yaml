@@ -252,6 +252,16 @@ tests:
         exp_samples:
           - { labels: '{alertname="CopysetLifecycleBehind"}', value: 1 }
 
+  - name: object lock refuses a delete
+    interval: 1m
+    input_series:
+      - { series: 'copyset_object_lock_refusals_total{job="copyset"}', values: "0 0 1 1" }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - { labels: '{alertname="CopysetObjectLockRefusals"}', value: 1 }
+
   - name: a mass deletion is reported at once
     interval: 1m
     input_series:

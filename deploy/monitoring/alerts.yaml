@@ -265,6 +265,13 @@ groups:
           summary: "The lifecycle rules of bucket {{ $labels.bucket }} are not being applied"
           runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetlifecyclebehind
 
+      - alert: CopysetObjectLockRefusals
+        expr: sum by (job) (increase(copyset_object_lock_refusals_total[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A client has tried to delete versions that object lock protects, or to shorten their retention"
+          runbook: /usr/share/doc/copyset/docs/operating/alerts.md#copysetobjectlockrefusals
+
       - alert: CopysetMassDeletion
         expr: max by (job, bucket) (copyset_mass_deletion_objects) > 0
         labels: { severity: critical }

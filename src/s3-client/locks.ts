@@ -41,6 +41,8 @@ export type AcquireOptions = CallOptions & {
   readonly ttlMs?: number | undefined;
   /** How long to wait for the lock. By default there is no limit; 0 makes one attempt. */
   readonly waitMs?: number | undefined;
+  /** How long the store may be unavailable without a break. The default is `waitMs`, or a minute without that. */
+  readonly maxOutageMs?: number | undefined;
   /** Describes the holder in listings. The default is the host name and the process id. */
   readonly label?: string | undefined;
   /** Receives the reason for each failed attempt while the client waits. */
@@ -49,8 +51,8 @@ export type AcquireOptions = CallOptions & {
 
 export type LockClient = Disposable & {
   /**
-   * Waits while the lock is held or the store is unavailable. After `waitMs`, it rejects with the last reason, which is
-   * `conflict` if the lock is held. Waiting clients are served in no particular order.
+   * Waits while the lock is held or the store is unavailable. After `waitMs` or `maxOutageMs`, it rejects with the last
+   * reason, which is `conflict` if the lock is held. Waiting clients are served in no particular order.
    */
   acquire(bucket: string, name: string, options?: AcquireOptions): Promise<Lock>;
   /** Lists the locks that are held, sorted by name. */
@@ -63,6 +65,7 @@ export type LockClient = Disposable & {
 const shares = { renewal: 0.2, request: 0.25, loss: 0.75 } as const;
 const pausesMs = { first: 20, max: 500, afterFailedRenewal: 100 } as const;
 const minAcquireTimeoutMs = 5_000;
+const defaultMaxOutageMs = 60_000;
 const listTimeoutMs = 30_000;
 const maxReplyBytes = 8 * 2 ** 20;
 
@@ -102,7 +105,9 @@ async function waitForGrant(endpoints: Endpoints, path: { bucket: string; key: s
   // The id makes it safe to repeat a request whose reply was lost.
   const query = { 'copyset-lock': '', ttl: String(ttlMs / 1000), holder: `${label}:${newId(random)}` };
   const request = { method: 'POST', ...path, query } as const;
-  const endMs = clock.monotonicMs() + waitMs;
+  const { maxOutageMs = options.waitMs ?? defaultMaxOutageMs } = options;
+  let answeredMs = clock.monotonicMs();
+  const endMs = answeredMs + waitMs;
   for (let pauseMs: number = pausesMs.first; ; pauseMs = Math.min(pausesMs.max, 1.5 * pauseMs)) {
     const sentMs = clock.monotonicMs();
     try {
@@ -116,7 +121,9 @@ async function waitForGrant(endpoints: Endpoints, path: { bucket: string; key: s
     } catch (error) {
       throwIfAborted(signal);
       const mayPass = isCopysetError(error, 'conflict') || isTransient(error);
-      if (!mayPass || endpoints.isClosed || clock.monotonicMs() >= endMs) throw error;
+      if (isCopysetError(error, 'conflict')) answeredMs = clock.monotonicMs();
+      const isOver = clock.monotonicMs() >= Math.min(endMs, answeredMs + maxOutageMs);
+      if (!mayPass || endpoints.isClosed || isOver) throw error;
       options.onWait?.(error as CopysetError);
     }
     await clock.sleep(Math.min((0.5 + random.float() / 2) * pauseMs, endMs - clock.monotonicMs()), { signal });

@@ -162,6 +162,8 @@ export type ObjectResult = {
   readonly versionId: string | undefined;
   readonly code?: string;
   readonly reason?: string;
+  /** Whether object lock has caused the error. */
+  readonly isLocked?: boolean;
 };
 
 export function emptyReply(status: number, headers: Readonly<Record<string, string>> = {}): Reply {

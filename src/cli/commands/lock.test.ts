@@ -1,7 +1,7 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { runCommand } from '../../../test/support/run-command.ts';
 import { startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
 import { systemClock } from '../../base/clock.ts';
@@ -80,4 +80,18 @@ test('an upload that began under an earlier grant is not resumed', async () => {
   await setQuota(api.storage.context.kv, 'bucket', 100 * MiB, { clock: systemClock });
   await first.release();
   expect(await run(args, (await acquire('upload')).variables)).toMatchObject({ code: 0 });
+});
+
+test.each([
+  ['lock', 's3://bucket/job', '--', 'true'],
+  ['wait', 's3://bucket/key'],
+])('%s gives up after a minute without its server', async (...args) => {
+  const gone = await startTestS3Api();
+  const variables = { AWS_ENDPOINT_URL: `http://127.0.0.1:${gone.server.address.port}` };
+  await gone.server.abort();
+  const realMs = systemClock.monotonicMs.bind(systemClock);
+  const startMs = realMs();
+  using _ = vi.spyOn(systemClock, 'monotonicMs').mockImplementation(() => startMs + 100 * (realMs() - startMs));
+  expect(await run(args, variables)).toMatchObject({ code: 3, err: expect.stringContaining('start the server') });
+  expect(systemClock.monotonicMs() - startMs).toBeGreaterThan(60_000);
 });

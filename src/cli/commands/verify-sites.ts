@@ -10,7 +10,7 @@ import { parseBucket } from '../s3-location.ts';
 
 export const siteVerify = defineCommand({
   name: 'site verify',
-  text: 'prove that sites have equal copies of their buckets, or list the differences; exits with 3 if any are left',
+  text: 'prove that sites have equal copies of their buckets, or list the differences; exits with 3 unless they are',
   arguments: [{ name: 'name', text: 'the site to compare this one with; by default all others', optional: true }],
   options: ['verifiedBucket', 'repair', 'dir', 'json'],
   run: async ({ args: [site], options: { verifiedBucket, repair, dir } }, { connect, output }) => {
@@ -27,7 +27,7 @@ export const siteVerify = defineCommand({
       if (!repair && !output.lines) output.note('Run the command again with --repair to fix the differences.');
       return exitCodes.notMet;
     }
-    return results.some(({ state }) => state === 'failed') ? exitCodes.failed : exitCodes.ok;
+    return results.some(({ state }) => state === 'failed') ? exitCodes.notMet : exitCodes.ok;
   },
 });
 

@@ -18,6 +18,8 @@ import { withHint } from '../report-error.ts';
 import { parseS3Location, printS3Location, type S3Location } from '../s3-location.ts';
 
 const firstPauseMs = 50;
+/** Without --timeout, the command gives up when its server has not answered for this long. */
+const maxOutageMs = 60_000;
 const maxPauseMs = 1000;
 
 export const wait = defineCommand({
@@ -69,14 +71,18 @@ async function* watch(
   options: CallOptions,
 ): AsyncGenerator<string | Reached> {
   let client: Connection | undefined;
+  let answeredMs = systemClock.monotonicMs();
   try {
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
       try {
         // The client's own retries would hide the reason for the delay.
         client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 });
         yield await check(client, goal, options);
+        answeredMs = systemClock.monotonicMs();
       } catch (error) {
         if (options.signal?.aborted === true || !isTemporary(error)) throw error;
+        if (error.details.status === 503) answeredMs = systemClock.monotonicMs();
+        if (options.signal === undefined && systemClock.monotonicMs() - answeredMs > maxOutageMs) throw error;
         // A server that is found through its data directory may have another port after a restart.
         client?.close();
         client = undefined;

@@ -124,7 +124,8 @@ async function deleteOne(call: Call<BucketTarget>, object: XmlElement): Promise<
   } catch (error) {
     const { code, message } = toFailure(error);
     const element = { Error: { ...requested, Code: code, Message: message } };
-    return { element, error, result: { key: requested.Key, action, versionId, code, reason: message } };
+    const locked = isCopysetError(error, 'object.locked') && { isLocked: true };
+    return { element, error, result: { key: requested.Key, action, versionId, code, reason: message, ...locked } };
   }
 }
 

@@ -10,6 +10,7 @@ import type { Metrics } from '../../observe/metrics/metrics.ts';
 import { MetricRegistry } from '../../observe/metrics/registry.ts';
 import type { RequestRecord } from '../../s3/http/request-record.ts';
 import type { Storage } from '../../storage/storage.ts';
+import { objectLockMetrics } from './object-lock-metrics.ts';
 import { auditEntries } from './request-audit.ts';
 import { boundedWriter, logRequest } from './request-log.ts';
 import { processMetrics, requestMetrics } from './request-metrics.ts';
@@ -68,6 +69,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
   const count = requestMetrics(metrics);
   const traffic = new TrafficHistory(clock);
   const countSts = stsMetrics(metrics);
+  const countLocked = objectLockMetrics(metrics);
   const readProcess = processMetrics(metrics);
   const status = options.isEdge === true ? undefined : statusMetrics(metrics, clock);
   let shown: AdminService | undefined;
@@ -88,6 +90,7 @@ export async function startMonitoring(options: MonitoringOptions): Promise<Monit
       count(request);
       traffic.add(request);
       countSts(request);
+      countLocked(request);
       logRequest(log, request);
       for (const entry of auditEntries(request, auditWrites === 'on')) audit(entry);
     },

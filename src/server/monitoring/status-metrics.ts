@@ -15,6 +15,7 @@ import { defineEdges } from './edge-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
 import { defineLinks, defineRoles, defineVerifications } from './link-metrics.ts';
+import { defineObjectLock } from './object-lock-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
 import type { StatusGauge } from './status-gauge.ts';
 import { defineTargets } from './target-metrics.ts';
@@ -48,6 +49,7 @@ export function statusMetrics(metrics: Metrics, clock: Clock): StatusMetrics {
     { value: heldLocks },
   ]);
   defineLifecycle(gauge);
+  defineObjectLock(gauge);
   defineRecovery(gauge);
   defineClocks(gauge);
   defineEncryption(gauge);
