@@ -1,6 +1,10 @@
-/** Generates the OpenAPI 3.1 document of the admin API from the table of operations. */
+/**
+ * Generates the OpenAPI 3.1 document of the admin API from the table of operations. `npm run docs` derives the schemas
+ * of the results from the types in contract.ts.
+ */
 import { toJsonSchema } from '@valibot/to-json-schema';
 import { errorCodes } from '../base/errors.ts';
+import generated from './generated/results.json' with { type: 'json' };
 import { inputSchema } from './input.ts';
 import { type OperationName, operationNames, operationOf } from './operations.ts';
 import { maxInputBytes, pathPrefix } from './wire.ts';
@@ -8,6 +12,7 @@ import { maxInputBytes, pathPrefix } from './wire.ts';
 const errorReference = { $ref: '#/components/schemas/Error' };
 
 const schemas = {
+  ...generated.schemas,
   Error: {
     type: 'object',
     required: ['code', 'message', 'details'],
@@ -16,14 +21,6 @@ const schemas = {
       message: { type: 'string' },
       details: { type: 'object', properties: { field: { type: 'string' }, action: { type: 'string' } } },
     },
-  },
-  Line: {
-    description: 'One line of a stream. A stream whose last line has neither `end` nor `error` was interrupted.',
-    oneOf: [
-      { type: 'object', required: ['value'], properties: { value: {} } },
-      { type: 'object', required: ['end'], properties: { end: { const: true } } },
-      { type: 'object', required: ['error'], properties: { error: errorReference } },
-    ],
   },
 };
 
@@ -64,12 +61,14 @@ function describe(name: OperationName): object {
     target: 'draft-2020-12',
     ignoreActions: ['check'],
   });
+  // If an operation is missing here, run `npm run docs`.
+  const result: object = generated.results[name];
   const success =
     reply === 'value'
-      ? { description: 'The result.', content: { 'application/json': { schema: {} } } }
+      ? { description: 'The result.', content: { 'application/json': { schema: result } } }
       : {
           description: 'A stream with one JSON value on each line.',
-          content: { 'application/x-ndjson': { schema: { $ref: '#/components/schemas/Line' } } },
+          content: { 'application/x-ndjson': { schema: lineOf(result) } },
         };
   const failed = Object.keys(failures).map((status) => [status, { $ref: `#/components/responses/${status}` }]);
   return {
@@ -80,5 +79,16 @@ function describe(name: OperationName): object {
     'x-needs-administrator': needsAdministrator,
     requestBody: { required: true, content: { 'application/json': { schema } } },
     responses: { 200: success, ...Object.fromEntries(failed) },
+  };
+}
+
+function lineOf(value: object): object {
+  return {
+    description: 'One line of a stream. A stream whose last line has neither `end` nor `error` was interrupted.',
+    oneOf: [
+      { type: 'object', required: ['value'], properties: { value } },
+      { type: 'object', required: ['end'], properties: { end: { const: true } } },
+      { type: 'object', required: ['error'], properties: { error: errorReference } },
+    ],
   };
 }

@@ -16,7 +16,8 @@ type Schema = {
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
 };
-type Paths = Record<string, { post: { requestBody: { content: Record<string, { schema: Schema }> } } }>;
+type Content = { content: Record<string, { schema: Schema }> };
+type Paths = Record<string, { post: { requestBody: Content; responses: Record<string, Content> } }>;
 
 let store: RemoteStore;
 let paths: Paths;
@@ -83,6 +84,11 @@ describe.each(operationNames)('%s', (name) => {
   test(`is ${changes ? 'denied' : 'allowed'} to a read-only key, and allowed to an administrator`, async () => {
     await (changes ? expectDenied : expectAdmitted)(name, keys.reader);
     await expectAdmitted(name, keys.administrator);
+  });
+
+  test('has a schema for its result', () => {
+    const content = paths[`/v1/${name}`]?.post.responses[200]?.content;
+    expect(JSON.stringify(content)).toMatch(/"(schema|value)":\{"(\$ref|type|anyOf)"/);
   });
 
   test('depends on its own action only', async () => {

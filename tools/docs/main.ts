@@ -1,6 +1,7 @@
 /**
  * Generates the parts of documents that are derived from code (`npm run docs`); a test checks that they are current. A
- * part is between the markers `<!-- printed: name -->` and `<!-- end -->`.
+ * part is between the markers `<!-- printed: name -->` and `<!-- end -->`. The schemas of the admin API's results are
+ * generated here, too.
  */
 
 import { readFile, writeFile } from 'node:fs/promises';
@@ -15,6 +16,7 @@ import { modules } from '../layers.ts';
 import type { Module } from '../lower-layers.ts';
 import { root } from '../process.ts';
 import { printDiagram } from './module-diagram.ts';
+import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
 import {
   printCodes,
   printFixedReplies,
@@ -122,6 +124,7 @@ export function insertPart(text: string, { path, name }: GeneratedPart, content:
 }
 
 if (import.meta.main) {
+  await writeFile(root + resultSchemasPath, printResultSchemas());
   for (const part of generatedParts) {
     const text = await readFile(root + part.path, 'utf8');
     await writeFile(root + part.path, insertPart(text, part, await part.print()));
