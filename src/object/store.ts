@@ -37,7 +37,7 @@ import type { CannedAcl, ObjectOwnership } from '../base/acl.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { Requester } from '../base/async/fair-shares.ts';
 import type { Awaitable } from '../base/async/promises.ts';
-import type { ChecksumKind, ChecksumValue, ObjectChecksum } from '../base/checksum.ts';
+import type { ChecksumKind, ObjectChecksum } from '../base/checksum.ts';
 import type { UploadId } from '../base/ids.ts';
 import type { Attributed, BucketChangeOptions, NotificationRule } from '../base/notifications.ts';
 import type { ObjectLockSetting, VersionLock } from '../base/object-lock.ts';
@@ -47,6 +47,7 @@ import type { HubOwners, OwnersChange } from '../hub-format/owners.ts';
 import type { Announced } from './announcement.ts';
 import type { AppLocks, Fence } from './app-lock-contract.ts';
 import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
+import type { Completion } from './completion.ts';
 import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
 import type { ServerCalls } from './forwarded-request.ts';
 import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
@@ -55,6 +56,7 @@ import type { RangeRequest, ReadRange } from './ranges.ts';
 import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
 import type { WithStandby } from './standby-transfer.ts';
 
+export type { CompletedPart, Completion } from './completion.ts';
 export type { Body, BodySeal, BodySource, FileRange, ObjectHeaders, Piece, PooledBuffer, RangeRequest, ReadRange };
 
 export type ObjectInfo = Expiring & {
@@ -294,21 +296,6 @@ export type UploadPage = {
   readonly uploads: readonly UploadInfo[];
   readonly commonPrefixes: readonly string[];
   readonly next: { readonly key: string; readonly id: UploadId | undefined } | undefined;
-};
-
-/** A part that a completion request lists. If `checksum` is given, it must match the stored part's checksum. */
-export type CompletedPart = {
-  readonly number: number;
-  readonly etag: string;
-  readonly checksum?: ChecksumValue | undefined;
-};
-
-export type Completion = CustomerKey & {
-  readonly parts: readonly CompletedPart[];
-  /** Expected checksum of the whole object. */
-  readonly checksum?: ChecksumValue | undefined;
-  /** Expected size of the whole object. */
-  readonly bytes?: number | undefined;
 };
 
 /** The object to copy, as a whole or in part. */

@@ -165,5 +165,5 @@ export function withCanonicalQuery(target: string): string {
   const [path, query] = target.split('?');
   const parameters = new URLSearchParams(query);
   parameters.sort();
-  return `${path}?${parameters}`;
+  return `${path}?${parameters.toString()}`;
 }

@@ -27,7 +27,9 @@ export async function startCrc64(
 ): Promise<Crc64Hasher> {
   if (digestThreads === undefined || (declaredBytes ?? Infinity) <= smallBodyBytes) {
     const inline = await startChecksum('crc64nvme');
-    const update = (bytes: Uint8Array) => void inline.update(bytes);
+    const update = (bytes: Uint8Array): undefined => {
+      inline.update(bytes);
+    };
     return { update, finish: async () => inline.digest(), [Symbol.dispose]: () => undefined };
   }
   const stream = digestThreads.start('crc64nvme');
