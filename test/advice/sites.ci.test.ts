@@ -108,7 +108,7 @@ test('differences are repaired, deletes are undone, and an overdue verification 
   await replicate(a, [b]);
   await b.stop();
   const unverified = await runHere('site', 'verify', '--dir', a.directory);
-  expect(unverified).toMatchObject({ code: 3, out: expect.stringContaining('NOT VERIFIED') });
+  expect(unverified).toMatchObject({ code: 3, out: expect.stringContaining('Cannot reach site b') });
   await withCatalog(b.directory, async (kv) => {
     const { entries } = await kv.range({ ...versionsOf((await findBucket(kv, Bucket)).record.id, 'first'), limit: 1 });
     await kv.commit({ delete: entries.map(({ key }) => key) });
