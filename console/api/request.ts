@@ -15,6 +15,17 @@ export class ApiError extends Error {
   }
 }
 
+/** The server has refused an operation that would weaken a guarantee. With `force`, it accepts the `losses`. */
+export class NeedsForce extends ApiError {
+  /** Each loss is a full sentence. */
+  readonly losses: readonly string[];
+
+  constructor(status: number, { code, message }: WireError, losses: readonly string[]) {
+    super(status, code, message);
+    this.losses = losses;
+  }
+}
+
 export function isDenied(error: unknown): boolean {
   return error instanceof ApiError && error.status === 403;
 }
@@ -47,6 +58,8 @@ export async function errorOf(response: Response): Promise<ApiError> {
     : fromWire(response.status, error);
 }
 
-export function fromWire(status: number, { code, message, details }: WireError): ApiError {
+export function fromWire(status: number, error: WireError): ApiError {
+  const { code, message, details } = error;
+  if (Array.isArray(details.losses)) return new NeedsForce(status, error, details.losses);
   return new ApiError(status, code, message, typeof details.hint === 'string' ? details.hint : undefined);
 }

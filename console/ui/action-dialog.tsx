@@ -1,9 +1,10 @@
-import { Button, Group, Modal, Stack, Text, TextInput } from '@mantine/core';
+import { Button, Checkbox, Group, Modal, Stack, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import { type ReactNode, type SubmitEvent, useEffect, useState } from 'react';
 import { refresh } from '../api/query-client.ts';
+import { NeedsForce } from '../api/request.ts';
 import { Command } from './command.tsx';
-import { ErrorNotice } from './notice.tsx';
+import { ErrorNotice, ListNotice } from './notice.tsx';
 
 type Props = {
   readonly title: string;
@@ -15,11 +16,16 @@ type Props = {
   readonly confirmName?: string | undefined;
   readonly isDisabled?: boolean | undefined;
   readonly isWide?: boolean;
-  /** If this succeeds, the page's data is loaded again and the dialog closes. Otherwise the dialog shows the error. */
-  readonly run: () => Promise<unknown>;
+  /**
+   * If this succeeds, the page's data is loaded again and the dialog closes. Otherwise the dialog shows the error. If
+   * the server needs force, the dialog shows the losses, and `force` is true once the user has accepted them.
+   */
+  readonly run: (options: { readonly force: boolean }) => Promise<unknown>;
   readonly onClose: () => void;
   readonly children?: ReactNode;
 };
+
+type Refusal = { readonly command: string; readonly losses: readonly string[]; readonly isAccepted: boolean };
 
 /** A dialog that asks before an action. It is open for as long as it is rendered. */
 export function ActionDialog({
@@ -34,13 +40,19 @@ export function ActionDialog({
   children,
 }: Props) {
   const [typed, setTyped] = useState('');
+  const [lastRefusal, setRefusal] = useState<Refusal>();
+  // The losses are those of one command. If the user changes the form, the server must be asked again without force.
+  const refusal = lastRefusal?.command === command ? lastRefusal : undefined;
   const action = useMutation({ mutationFn: run, gcTime: 0, onSettled: () => void refresh() });
   const isDestructive = confirmName !== undefined;
-  const isReady = !isDisabled && (!isDestructive || typed === confirmName);
+  const isReady = !isDisabled && (!isDestructive || typed === confirmName) && refusal?.isAccepted !== false;
+  const onError = (error: Error) => {
+    if (error instanceof NeedsForce) setRefusal({ command, losses: error.losses, isAccepted: false });
+  };
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     event.stopPropagation();
-    if (isReady && !action.isPending) action.mutate(undefined, { onSuccess: onClose });
+    if (isReady && !action.isPending) action.mutate({ force: refusal !== undefined }, { onSuccess: onClose, onError });
   };
   return (
     <Dialog title={title} onClose={onClose} isWide={isWide}>
@@ -59,20 +71,21 @@ export function ActionDialog({
               autoComplete="off"
             />
           )}
+          {refusal && <Losses refusal={refusal} onChange={setRefusal} />}
           <Stack gap={4}>
             <Text size="xs" c="dimmed">
               The same on the command line
             </Text>
-            <Command>{command}</Command>
+            <Command>{refusal ? `${command} --force` : command}</Command>
           </Stack>
-          <ErrorNotice error={action.error} />
+          {!(action.error instanceof NeedsForce) && <ErrorNotice error={action.error} />}
           <Group justify="flex-end" gap="xs">
             <Button variant="default" onClick={onClose}>
               Cancel
             </Button>
             <Button
               type="submit"
-              color={isDestructive ? 'red' : 'brand'}
+              color={isDestructive || refusal ? 'red' : 'brand'}
               disabled={!isReady}
               loading={action.isPending}
             >
@@ -82,6 +95,21 @@ export function ActionDialog({
         </Stack>
       </form>
     </Dialog>
+  );
+}
+
+function Losses({ refusal, onChange }: { readonly refusal: Refusal; readonly onChange: (refusal: Refusal) => void }) {
+  return (
+    <>
+      <div role="alert">
+        <ListNotice tone="warn" title="Nothing has changed, because this weakens a guarantee." items={refusal.losses} />
+      </div>
+      <Checkbox
+        label="I accept this"
+        checked={refusal.isAccepted}
+        onChange={({ target }) => onChange({ ...refusal, isAccepted: target.checked })}
+      />
+    </>
   );
 }
 

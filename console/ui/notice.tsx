@@ -1,3 +1,4 @@
+import { List, Text } from '@mantine/core';
 import { CircleAlert, CircleCheck, Info, TriangleAlert } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { ApiError } from '../api/request.ts';
@@ -14,6 +15,28 @@ export function Notice({ tone = 'neutral', children }: { readonly tone?: Tone; r
       <Icon size={17} aria-hidden />
       <div style={{ flex: 1, minWidth: 0 }}>{typeof children === 'string' ? <Prose>{children}</Prose> : children}</div>
     </div>
+  );
+}
+
+type ListProps = { readonly tone: Tone; readonly title: string; readonly items: readonly string[] };
+
+/** A conclusion with its details below it. */
+export function ListNotice({ tone, title, items }: ListProps) {
+  return (
+    <Notice tone={tone}>
+      <Text fw={items.length > 0 ? 600 : 400}>
+        <Prose>{title}</Prose>
+      </Text>
+      {items.length > 0 && (
+        <List size="sm" spacing={4} mt={6}>
+          {items.map((item) => (
+            <List.Item key={item}>
+              <Prose>{item}</Prose>
+            </List.Item>
+          ))}
+        </List>
+      )}
+    </Notice>
   );
 }
 

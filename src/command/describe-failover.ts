@@ -8,6 +8,11 @@ import { counted } from '../base/counted.ts';
 import { printTime } from './describe-links.ts';
 import { printBytes, printDuration } from './print.ts';
 
+/** Identifies a step in all reports. Two sites can have targets of the same name, and a bucket's `from` can change. */
+export function keyOfStep({ what, name, from }: FailoverStep): string {
+  return `${what} ${name} ${what === 'bucket' ? '' : from}`;
+}
+
 /** Describes a step of the plan with what it may lose, or a step that has ended with its result. */
 export function describeStep(step: FailoverStep, nowMs: number): string {
   const [conclusion, ...details] = linesOf(step, nowMs);
@@ -114,13 +119,17 @@ export type CommandLine = { readonly words: readonly string[]; readonly storeFla
 export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }: CommandLine): string[] {
   const command = ['copyset', ...words, ...storeFlags].join(' ');
   const open = steps.filter(({ result, kind }) => (result === 'previewed' || result === 'refused') && kind !== 'none');
+  const toRun = open.some(({ kind }) => kind === 'forced')
+    ? `Nothing has changed. To accept this, run:\n\n  ${command} --force`
+    : `Nothing has changed. To carry this out, run:\n\n  ${command}`;
+  return [...(open.length > 0 ? [toRun] : []), ...describeFollowUp(steps, storeFlags)];
+}
+
+/** Returns the paragraphs that say what to do about the steps that have ended. A command follows an empty line. */
+export function describeFollowUp(steps: readonly FailoverStep[], storeFlags: readonly string[]): string[] {
   const forced = steps.find(({ what, kind, result }) => what === 'bucket' && kind === 'forced' && result === 'done');
   const failures = steps.filter(({ result }) => result === 'failed').length;
   const paragraphs = [
-    open.length > 0 &&
-      (open.some(({ kind }) => kind === 'forced')
-        ? `Nothing has changed. To accept this, run:\n\n  ${command} --force`
-        : `Nothing has changed. To carry this out, run:\n\n  ${command}`),
     forced !== undefined && describeReturn(forced),
     steps.some(({ rejoin }) => rejoin !== undefined && rejoin.setAside + rejoin.undoneDeletes > 0) &&
       `To see what was set aside, run:\n\n  ${['copyset unreplicated', ...storeFlags].join(' ')}`,

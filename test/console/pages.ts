@@ -24,6 +24,16 @@ export async function shownCommand({ page }: Visit): Promise<string> {
   return (await page.getByRole('dialog').locator('.command code').last().textContent()) ?? '';
 }
 
+/** Submits the open dialog, expects a refusal that names the loss, and accepts it. The dialog stays open. */
+export async function acceptLosses({ page }: Visit, confirmName: string, loss: string): Promise<void> {
+  const submit = page.getByRole('dialog').locator('button[type=submit]');
+  await page.getByLabel('to confirm').fill(confirmName);
+  await submit.click();
+  await page.getByRole('alert').getByText(loss).waitFor();
+  expect(await submit.isDisabled()).toBe(true);
+  await page.getByLabel('I accept this').check();
+}
+
 /** Closes the open dialog, and runs its command in a real shell. Returns the output. */
 export async function runShownCommand(visit: Visit, directory: string): Promise<string> {
   const command = await shownCommand(visit);

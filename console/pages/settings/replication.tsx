@@ -19,16 +19,19 @@ export function Replication({ status: { name: bucket, sites = [] } }: { readonly
   const group = store?.group;
   const links = store && replicationOf(store).find((each) => each.bucket === bucket)?.links;
   const [home = group?.self, ...replicas] = sites;
+  const isDropped = store?.dropped?.some((copy) => copy.bucket === bucket) === true;
   const mayChange =
     useCan('admin:replicateBucket', { bucket }) && group !== undefined && group.sites.length > 1 && home === group.self;
   return (
     <Setting
       title="Replication"
       description="Other sites keep their own copies, so the bucket survives the loss of a site."
-      edit={mayChange && ((onClose) => <EditSites current={replicas} {...{ bucket, group, onClose }} />)}
+      edit={mayChange && !isDropped && ((onClose) => <EditSites current={replicas} {...{ bucket, group, onClose }} />)}
     >
       {sites.length === 0 ? (
-        <Text>Only in this site</Text>
+        <Text>
+          {isDropped ? 'Read-only, because the bucket is no longer replicated to this site' : 'Only in this site'}
+        </Text>
       ) : (
         <Group gap={6}>
           <Badge tone="accent">{home} (home)</Badge>
@@ -42,11 +45,11 @@ export function Replication({ status: { name: bucket, sites = [] } }: { readonly
           })}
         </Group>
       )}
-      {store !== undefined && (sites.length > 0 || group === undefined) && (
+      {store !== undefined && (sites.length > 0 || group === undefined || isDropped) && (
         <Text c="dimmed" mt={sites.length === 0 ? -10 : 0}>
           {home !== group?.self && `Only the home, ${home}, can change this. `}
           <Anchor component={Link} href="/sites" underline="always">
-            {group === undefined ? 'Connect a second site' : 'Show the links'}
+            {isDropped ? 'Show the dropped copies' : group === undefined ? 'Connect a second site' : 'Show the links'}
           </Anchor>
         </Text>
       )}
@@ -70,8 +73,10 @@ function EditSites({ bucket, current, group, onClose }: Editor<readonly string[]
           ? sh`copyset bucket replicate ${bucket} --stop`
           : sh`copyset bucket replicate ${bucket} --sites ${sites.join()}`
       }
-      run={() =>
-        isStopping ? callAdmin('stopReplicating', { bucket }) : callAdmin('replicateBucket', { bucket, sites })
+      run={({ force }) =>
+        isStopping
+          ? callAdmin('stopReplicating', { bucket, force })
+          : callAdmin('replicateBucket', { bucket, sites, force })
       }
       onClose={onClose}
     >
@@ -86,7 +91,7 @@ function EditSites({ bucket, current, group, onClose }: Editor<readonly string[]
       </Checkbox.Group>
       {dropped.length > 0 && (
         <Notice tone="warn">
-          The copy in {dropped.join(' and ')} stays as an independent bucket, and receives no more changes.
+          The copy in {dropped.join(' and ')} becomes read-only, and receives no more changes.
         </Notice>
       )}
     </ActionDialog>

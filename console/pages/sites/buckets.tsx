@@ -15,7 +15,7 @@ import { Empty } from '../../ui/empty.tsx';
 import { Named } from '../../ui/named.tsx';
 import { Section } from '../../ui/page.tsx';
 import { Badge } from '../../ui/state.tsx';
-import { FailoverDialog } from './failover.tsx';
+import { BucketFailoverDialog } from './failover.tsx';
 import { describeWatermark, replicationOf, toneOf } from './links.ts';
 import { ReplicateDialog } from './replicate.tsx';
 
@@ -83,7 +83,7 @@ function Name({ status: { bucket, writers, failsOverAutomatically, readsLatest }
 const holds = {
   moving: 'writes wait while the home moves',
   'taking-over': 'writes wait while this site takes over',
-  restored: 'writes are refused after a restore',
+  restored: 'requests are refused after a restore',
 } as const;
 
 function Roles({ status: { sites, home, writers, standby, hold } }: Row) {
@@ -135,7 +135,7 @@ function FailoverButton({ status: { bucket, home, hold }, self }: Row & { readon
       look="small"
       needs={{ action: 'admin:takeOverBucket', bucket }}
       applies={home !== self || hold === 'restored' || hold === 'taking-over'}
-      dialog={(onClose) => <FailoverDialog self={self} buckets={[bucket]} onClose={onClose} />}
+      dialog={(onClose) => <BucketFailoverDialog bucket={bucket} self={self} onClose={onClose} />}
     />
   );
 }
@@ -182,12 +182,14 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           label="Stop replicating"
           command={sh`copyset bucket replicate ${bucket} --stop`}
           confirmName={bucket}
-          run={() => callAdmin('stopReplicating', { bucket })}
+          run={({ force }) => callAdmin('stopReplicating', { bucket, force })}
           onClose={onClose}
         >
           <Text>
-            {isHome ? 'Each of the other sites keeps' : 'This site keeps'} an independent copy, which gets no further
-            changes. No object is deleted, but a copy that is not in sync may lack some.
+            {isHome
+              ? 'The other sites keep read-only copies, which get no further changes.'
+              : 'This site’s copy becomes an independent bucket, which accepts writes and gets no further changes.'}{' '}
+            No object is deleted, but a copy that is not in sync may lack some.
           </Text>
         </ActionDialog>
       ),

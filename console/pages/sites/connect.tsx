@@ -31,8 +31,8 @@ function InviteDialog({ group, onClose }: InGroup & Closable) {
   const [as, setAs] = useInputState('');
   const showResult = useShowResult();
   const replace = group?.sites.some((site) => site.name === name && name !== group.self) === true;
-  const run = async () => {
-    const invited = await callAdmin('inviteSite', { name, replace, ...(group === undefined && { as }) });
+  const run = async ({ force }: { readonly force: boolean }) => {
+    const invited = await callAdmin('inviteSite', { name, replace, force, ...(group === undefined && { as }) });
     showResult({ title: `The invitation for site ${name}`, body: <Invitation {...invited} name={name} /> });
   };
   const flags = group === undefined ? sh` --as ${as || 'NAME'}` : replace ? ' --replace' : '';

@@ -1,149 +1,163 @@
-/** The dialog of a failover. It begins with the dry run, and forces only what the dry run has shown as forced. */
-import { Checkbox, List, Text } from '@mantine/core';
+/** The dialogs of a failover and a failback. Each begins with the plan, and uses force only if the plan needs it. */
+import { Checkbox, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { useState } from 'react';
-import { mapBounded } from '../../../src/base/async/promises.ts';
-import {
-  type BucketOutcome,
-  describeBucket,
-  describeGroup,
-  type GroupOutcome,
-} from '../../../src/command/describe-failover.ts';
-import { callAdmin } from '../../api/admin.ts';
+import { type ReactNode, useState } from 'react';
+import type { FailoverReport, FailoverStep } from '../../../src/admin/failover-service.ts';
+import { counted } from '../../../src/base/counted.ts';
+import { keyOfStep } from '../../../src/command/describe-failover.ts';
+import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { ApiError } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';
 import { Loaded } from '../../ui/loaded.tsx';
 import { Notice } from '../../ui/notice.tsx';
-import { Prose } from '../../ui/prose.tsx';
 import { useShowResult } from '../../ui/result.tsx';
+import { Plan, Result } from './failover-steps.tsx';
 
-/** A browser opens six connections to a server, and the page needs some of them. */
-const maxParallel = 4;
+type Closable = { readonly onClose: () => void };
+type Mode = { readonly dryRun: boolean; readonly force: boolean };
 
-type Outcome = BucketOutcome | GroupOutcome;
+export function SiteFailoverDialog({ from, onClose }: { readonly from: string } & Closable) {
+  return (
+    <PlanDialog
+      title={`Take over from site ${from}`}
+      label="Take over"
+      noun="failover"
+      command={sh`copyset failover --from ${from}`}
+      confirmName={from}
+      ifEmpty={`Nothing in the sites that answer depends on site ${from}.`}
+      call={(mode, signal) => streamAdmin('failOver', { from, ...mode }, signal)}
+      onClose={onClose}
+    />
+  );
+}
 
-type Props = {
-  readonly self: string;
-  readonly buckets: readonly string[];
-  /** The site whose buckets these are, if the user takes over all of them. */
-  readonly from?: { readonly site: string; readonly isGroupHome: boolean };
-  readonly onClose: () => void;
+export function BucketFailoverDialog({
+  bucket,
+  self,
+  onClose,
+}: Readonly<Record<'bucket' | 'self', string>> & Closable) {
+  return (
+    <PlanDialog
+      title={`Fail over ${bucket} to site ${self}`}
+      label="Move the home"
+      noun="failover"
+      command={sh`copyset failover ${bucket}`}
+      confirmName={bucket}
+      call={(mode, signal) => moveBucket(bucket, mode, signal)}
+      onClose={onClose}
+    />
+  );
+}
+
+/** Uses the operations for single buckets, which a key that is no administrator may call. */
+async function* moveBucket(bucket: string, { dryRun, force }: Mode, signal?: AbortSignal) {
+  const takeOver = await (dryRun
+    ? callAdmin('previewTakeOver', { bucket }, signal)
+    : callAdmin('takeOverBucket', { bucket, force }, signal));
+  const { from, to, kind } = takeOver;
+  const result = dryRun ? 'previewed' : 'done';
+  yield { isPlan: dryRun, steps: [{ what: 'bucket', name: bucket, from, to, kind, result, takeOver }] } as const;
+}
+
+export function FailbackDialog({ self, onClose }: { readonly self: string } & Closable) {
+  const [stay, setStay] = useState(false);
+  return (
+    <PlanDialog
+      title={`Bring site ${self} back`}
+      label="Fail back"
+      noun="failback"
+      command={stay ? 'copyset failback --stay' : 'copyset failback'}
+      confirmName={self}
+      ifEmpty="The sites that answer have nothing to give back to this one."
+      call={({ dryRun }, signal) => streamAdmin('failBack', { stay, dryRun }, signal)}
+      onClose={onClose}
+    >
+      <Checkbox
+        label="Move nothing back"
+        description="This site only rejoins. The other sites keep what they have taken over."
+        checked={stay}
+        onChange={({ target }) => setStay(target.checked)}
+      />
+    </PlanDialog>
+  );
+}
+
+type PlanProps = Closable & {
+  readonly title: string;
+  /** The text of the button, unless a step is forced. */
+  readonly label: string;
+  readonly noun: 'failover' | 'failback';
+  /** The command without `--force`. The plan is loaded again when it changes. */
+  readonly command: string;
+  readonly confirmName: string;
+  /** The text in place of a plan that has no steps. */
+  readonly ifEmpty?: string;
+  readonly call: (mode: Mode, signal?: AbortSignal) => AsyncIterable<FailoverReport>;
+  readonly children?: ReactNode;
 };
 
-export function FailoverDialog({ self, onClose, ...given }: Props) {
-  const [{ buckets, from }] = useState(given);
+function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }: PlanProps) {
   const [accepted, setAccepted] = useState('');
+  const [stepsLeft, setStepsLeft] = useState<number>();
   const showResult = useShowResult();
-  const dryRun = useQuery({
-    queryKey: ['failover', buckets, from],
-    queryFn: ({ signal }) => preview(buckets, from?.isGroupHome === true, signal),
+  const plan = useQuery({
+    queryKey: ['plan', command],
+    queryFn: ({ signal }) => collectSteps(call({ dryRun: true, force: false }, signal)),
     refetchOnWindowFocus: false,
     gcTime: 0,
   });
-  const steps = dryRun.data ?? [];
-  const forced = steps.filter(isForced);
-  const forcedNames = forced.map((step) => ('bucket' in step ? step.bucket : '.')).join();
-  const isAccepted = accepted === forcedNames;
-  const command = from ? sh`copyset failover --from ${from.site}` : sh`copyset failover ${buckets[0] ?? ''}`;
+  const steps = plan.data ?? [];
+  // The user accepts certain steps, so a new plan with other forced steps must be accepted again.
+  const forcedSteps = steps
+    .filter((step) => isOpen(step) && step.kind === 'forced')
+    .map(keyOfStep)
+    .join();
+  const force = forcedSteps !== '';
   const run = async () => {
-    const outcomes = await takeOver(steps);
-    const title = outcomes.every(({ result }) => result === 'done')
-      ? 'The failover is done'
-      : 'The failover has failed';
-    showResult({ title, body: <Result outcomes={outcomes} self={self} /> });
+    const reports = call({ dryRun: false, force });
+    const ended = await collectSteps(reports, setStepsLeft).finally(() => setStepsLeft(undefined));
+    if (ended.some(({ result }) => result === 'refused'))
+      throw new ApiError(409, 'changed', 'Nothing has changed, because a step needs force now', 'read the new plan');
+    const title = `The ${noun} ${ended.some(({ result }) => result === 'failed') ? 'is incomplete' : 'is done'}`;
+    showResult({ title, body: <Result steps={ended} /> });
   };
   return (
     <ActionDialog
-      title={from ? `Take over from site ${from.site}` : `Fail over ${buckets[0]} to site ${self}`}
-      label={forced.length > 0 ? 'Force the failover' : 'Move the home'}
-      command={forced.length > 0 ? `${command} --force` : command}
-      confirmName={from?.site ?? buckets[0]}
-      isDisabled={
-        dryRun.isFetching || !steps.some(({ result }) => result !== 'failed') || (forced.length > 0 && !isAccepted)
-      }
+      {...dialog}
+      label={force ? 'Force the failover' : label}
+      command={force ? `${command} --force` : command}
+      isDisabled={plan.isFetching || plan.isError || !steps.some(isOpen) || (force && accepted !== forcedSteps)}
       isWide
       run={run}
-      onClose={onClose}
     >
-      <Text c="dimmed">This is the dry run. Nothing has changed yet.</Text>
-      <Loaded query={dryRun}>{(outcomes) => <Reports outcomes={outcomes} />}</Loaded>
-      {forced.length > 0 && (
+      {children}
+      <Text c="dimmed" role="status">
+        {stepsLeft === undefined ? 'This is the plan. Nothing has changed yet.' : `${counted(stepsLeft, 'step')} left`}
+      </Text>
+      <Loaded query={plan}>{() => (steps.length > 0 ? <Plan steps={steps} /> : <Notice>{ifEmpty}</Notice>)}</Loaded>
+      {force && (
         <Checkbox
-          label="I accept this, and I keep clients away from the old home"
-          description="If the home is only overloaded, try again first."
-          checked={isAccepted}
-          onChange={({ target }) => setAccepted(target.checked ? forcedNames : '')}
+          label="I accept this, and I keep clients away from the old site"
+          description="If that site is only overloaded, try again first."
+          checked={accepted === forcedSteps}
+          onChange={({ target }) => setAccepted(target.checked ? forcedSteps : '')}
         />
       )}
     </ActionDialog>
   );
 }
 
-function isForced(outcome: Outcome): boolean {
-  return outcome.result !== 'failed' && outcome.kind === 'forced';
+function isOpen({ result }: FailoverStep): boolean {
+  return result === 'previewed';
 }
 
-/** One bucket that fails must not keep the others from moving, so an error becomes an outcome. */
-function failure(error: unknown) {
-  if (!(error instanceof ApiError)) throw error;
-  return { result: 'failed', error } as const;
-}
-
-async function preview(buckets: readonly string[], movesGroup: boolean, signal: AbortSignal): Promise<Outcome[]> {
-  const previewed = <Value,>(value: Value) => ({ result: 'previewed', ...value }) as const;
-  const outcomes = await mapBounded(buckets, maxParallel, (bucket) =>
-    callAdmin('previewTakeOver', { bucket }, signal).then(previewed, (error) => ({ bucket, ...failure(error) })),
-  );
-  if (!movesGroup) return outcomes;
-  return [...outcomes, await callAdmin('takeOverGroup', { dryRun: true }, signal).then(previewed, failure)];
-}
-
-function takeOver(steps: readonly Outcome[]): Promise<Outcome[]> {
-  const finished = <Value,>(value: Value) => ({ result: 'done', ...value }) as const;
-  return mapBounded(steps, maxParallel, async (step): Promise<Outcome> => {
-    if (step.result === 'failed') return step;
-    const force = isForced(step);
-    if (!('bucket' in step)) return callAdmin('takeOverGroup', { force }).then(finished, failure);
-    const { bucket } = step;
-    return callAdmin('takeOverBucket', { bucket, force }).then(finished, (error) => ({ bucket, ...failure(error) }));
-  });
-}
-
-function Reports({ outcomes }: { readonly outcomes: readonly Outcome[] }) {
-  return outcomes.map((outcome) => {
-    const text = 'bucket' in outcome ? describeBucket(outcome, Date.now()) : describeGroup(outcome);
-    const [conclusion = '', ...details] = text.trimEnd().split('\n  ');
-    return (
-      <Notice key={conclusion} tone={outcome.result === 'failed' ? 'bad' : isForced(outcome) ? 'warn' : 'good'}>
-        <Text fw={details.length > 0 ? 600 : 400}>
-          <Prose>{conclusion}</Prose>
-        </Text>
-        {details.length > 0 && (
-          <List size="sm" spacing={4} mt={6}>
-            {details.map((line) => (
-              <List.Item key={line}>
-                <Prose>{line}</Prose>
-              </List.Item>
-            ))}
-          </List>
-        )}
-      </Notice>
-    );
-  });
-}
-
-function Result({ outcomes, self }: { readonly outcomes: readonly Outcome[]; readonly self: string }) {
-  return (
-    <>
-      <Reports outcomes={outcomes} />
-      {outcomes.some(({ result }) => result === 'failed') && <Text>It is safe to try again.</Text>}
-      {outcomes.some(isForced) && (
-        <Text>
-          Send the clients to site {self} now. When the old home is back, it overwrites nothing. If its link has
-          stopped, choose “Rejoin” on its Sites page.
-        </Text>
-      )}
-    </>
-  );
+/** Resolves with the last state of each step. `onProgress` gets the number of steps that have not ended. */
+async function collectSteps(reports: AsyncIterable<FailoverReport>, onProgress?: (stepsLeft: number) => void) {
+  const latest = new Map<string, FailoverStep>();
+  for await (const { steps } of reports) {
+    for (const step of steps) latest.set(keyOfStep(step), step);
+    onProgress?.([...latest.values()].filter(isOpen).length);
+  }
+  return [...latest.values()];
 }

@@ -1,7 +1,6 @@
 /** The sites of the group. */
 import { Group, NumberInput, Text } from '@mantine/core';
 import { useState } from 'react';
-import type { StoreStatus } from '../../../src/admin/contract.ts';
 import type { GroupSiteStatus, GroupStatus } from '../../../src/admin/group-service.ts';
 import { MiB } from '../../../src/base/units.ts';
 import { printSkew } from '../../../src/command/describe-links.ts';
@@ -16,13 +15,12 @@ import { Section } from '../../ui/page.tsx';
 import { useShowResult } from '../../ui/result.tsx';
 import { Badge } from '../../ui/state.tsx';
 import { InviteButton } from './connect.tsx';
-import { FailoverDialog } from './failover.tsx';
+import { SiteFailoverDialog } from './failover.tsx';
 import { describeBandwidth, siteTones } from './links.ts';
 
-type Props = { readonly store: StoreStatus; readonly group: GroupStatus };
 type Closable = { readonly onClose: () => void };
 
-export function Members({ store, group }: Props) {
+export function Members({ group }: { readonly group: GroupStatus }) {
   const columns: readonly Column<GroupSiteStatus>[] = [
     { head: 'Site', cell: ({ name, addresses }) => <Named detail={addresses.join(', ')}>{name}</Named> },
     { head: 'State', cell: ({ state }) => <Badge tone={siteTones[state]}>{state.replace('-', ' ')}</Badge> },
@@ -36,7 +34,7 @@ export function Members({ store, group }: Props) {
       head: 'Actions',
       isHeadHidden: true,
       right: true,
-      cell: (site) => <ActionMenu of={`site ${site.name}`} actions={actionsOn(site, { store, group })} />,
+      cell: (site) => <ActionMenu of={`site ${site.name}`} actions={actionsOn(site, group)} />,
     },
   ];
   return (
@@ -69,21 +67,16 @@ export function Members({ store, group }: Props) {
   );
 }
 
-function actionsOn(site: GroupSiteStatus, { store: { replication = [] }, group }: Props): Action[] {
+function actionsOn(site: GroupSiteStatus, group: GroupStatus): Action[] {
   const { name } = site;
   const [isSelf, isAtHome] = [name === group.self, group.self === group.home];
-  // A bucket whose failover was interrupted has its new home already, but accepts no writes yet.
-  const taken = replication.filter(({ home, hold }) => home === name || hold === 'taking-over');
-  const from = { site: name, isGroupHome: group.home === name };
   return [
     {
       id: `take-over:${name}`,
       label: 'Take over from this site',
-      needs: { action: 'admin:takeOverBucket' },
-      applies: !isSelf && (taken.length > 0 || from.isGroupHome),
-      dialog: (onClose) => (
-        <FailoverDialog self={group.self} buckets={taken.map(({ bucket }) => bucket)} from={from} onClose={onClose} />
-      ),
+      needs: { action: 'admin:failOver', administrator: true },
+      applies: !isSelf,
+      dialog: (onClose) => <SiteFailoverDialog from={name} onClose={onClose} />,
     },
     {
       id: `limit:${name}`,
@@ -142,13 +135,13 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
       label={isMember ? 'Remove' : 'Withdraw'}
       command={sh`copyset site remove ${name}`}
       confirmName={isMember ? name : undefined}
-      run={() => callAdmin('removeSite', { name })}
+      run={({ force }) => callAdmin('removeSite', { name, force })}
       onClose={onClose}
     >
       {isMember && (
         <Text>
-          All buckets drop the site, and nothing is deleted. If it is the home of a bucket, the replicas become
-          independent buckets; to avoid that, fail over first. The site still knows the root key and the access keys.
+          All buckets drop the site, and nothing is deleted. Its copies become read-only when it hears of that. It keeps
+          its targets and edges, and still knows the root key and the access keys.
         </Text>
       )}
     </ActionDialog>
@@ -157,8 +150,8 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
 
 function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
   const showResult = useShowResult();
-  const run = async () => {
-    const { home, isHomeInformed } = await callAdmin('leaveGroup', {});
+  const run = async ({ force }: { readonly force: boolean }) => {
+    const { home, isHomeInformed } = await callAdmin('leaveGroup', { force });
     const advice = `Site ${home} did not answer. Run \`copyset site remove ${self}\` there.`;
     if (!isHomeInformed)
       showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });
@@ -172,7 +165,7 @@ function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
       run={run}
       onClose={onClose}
     >
-      <Text>This site keeps its buckets and keys, but they no longer replicate.</Text>
+      <Text>This site keeps its buckets and keys, but its copies of replicated buckets become read-only.</Text>
     </ActionDialog>
   );
 }

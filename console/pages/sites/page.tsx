@@ -16,9 +16,11 @@ import { Results } from '../../ui/result.tsx';
 import { Buckets } from './buckets.tsx';
 import { Conflicts } from './conflicts.tsx';
 import { InviteButton, JoinButton } from './connect.tsx';
+import { Dropped } from './dropped.tsx';
 import { Edges } from './edges.tsx';
 import { replicationOf } from './links.ts';
 import { Members } from './members.tsx';
+import { NextStep } from './next-step.tsx';
 import { Picture } from './picture.tsx';
 import { Targets } from './targets.tsx';
 import { Undo } from './undo.tsx';
@@ -40,11 +42,12 @@ export function SitesPage() {
             {group === undefined ? <Alone /> : <Links store={store} group={group} />}
             <Jobs own={rejoin} running={store.jobs.filter(({ kind }) => kind === 'rejoin')} />
             {group && <Buckets store={store} group={group} rejoin={rejoin} />}
+            <Dropped dropped={store.dropped ?? []} />
             <Unreplicated unreplicated={store.unreplicated ?? []} />
             <Conflicts counts={store.conflicts ?? []} />
             <Undo kept={store.kept ?? []} />
             {group && <Verifications replication={store.replication ?? []} self={group.self} />}
-            {group && <Members store={store} group={group} />}
+            {group && <Members group={group} />}
             <Targets store={store} />
             <Edges edges={store.edges ?? []} />
           </Results>
@@ -58,6 +61,7 @@ export function SitesPage() {
 const shownElsewhere: readonly IssueCode[] = [
   'replication.conflicts',
   'replication.differs',
+  'replication.dropped',
   'replication.unverified',
   'replication.set_aside',
 ];
@@ -72,6 +76,7 @@ function Links({ store, group }: { readonly store: StoreStatus; readonly group: 
     <Section
       title="Links"
       description="Everything that was written before “safe up to” is durable where the arrow ends."
+      actions={<NextStep store={store} group={group} />}
     >
       <Picture group={group} replication={replicationOf(store)} />
       {texts.slice(0, maxProblems).map((text) => (

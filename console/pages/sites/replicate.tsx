@@ -47,13 +47,13 @@ export function ReplicateDialog({ group, before, onClose }: Props) {
       command={command.filter(Boolean).join(' ')}
       confirmName={before?.sites.some((name) => peers.includes(name) && !sites.includes(name)) ? bucket : undefined}
       isDisabled={bucket === '' || sites.length === 0}
-      run={() => callAdmin('replicateBucket', { bucket, sites, ...change })}
+      run={({ force }) => callAdmin('replicateBucket', { bucket, sites, ...change, force })}
       onClose={onClose}
     >
       {before === undefined && <BucketChoice value={bucket} onChange={setBucket} />}
       <Checkbox.Group
         label="Sites that get a copy"
-        description={before && 'A site that you leave out keeps an independent copy, which gets no further changes.'}
+        description={before && 'A site that you leave out keeps a read-only copy, which gets no further changes.'}
         value={sites}
         onChange={setSites}
       >

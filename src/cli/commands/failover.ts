@@ -8,7 +8,13 @@ import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { type CommandLine, describeRisks, describeStep, nextSteps } from '../../command/describe-failover.ts';
+import {
+  type CommandLine,
+  describeRisks,
+  describeStep,
+  keyOfStep,
+  nextSteps,
+} from '../../command/describe-failover.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
 
@@ -97,7 +103,7 @@ async function show(reports: AsyncIterable<FailoverReport>, wording: Wording, { 
     if (!output.lines) terminal.out(text);
   };
   for await (const { isPlan, steps } of reports) {
-    for (const step of steps) latest.set(`${step.what} ${step.name} ${step.what === 'bucket' ? '' : step.from}`, step);
+    for (const step of steps) latest.set(keyOfStep(step), step);
     const lines = steps.map((step) => describeStep(step, systemClock.wallMs())).join('');
     const risks = describeRisks(steps).map((risk) => `  ${risk}\n`);
     if (!isPlan) print(lines);
