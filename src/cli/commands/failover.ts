@@ -6,7 +6,7 @@ import type { TakeOver } from '../../admin/replication-status.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { CopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
 import {
   type CommandLine,
@@ -63,6 +63,7 @@ type Mode = { readonly dryRun: boolean; readonly force: boolean };
 
 /** Moves buckets with the operations for single buckets, which a key for only these buckets may call. */
 async function* moveBuckets(service: AdminService, buckets: readonly string[], { dryRun, force }: Mode) {
+  const generalErrors: CopysetError[] = [];
   const attempt = async (
     name: string,
     result: FailoverStep['result'],
@@ -73,6 +74,7 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
       return { what: 'bucket', name, from: takeOver.from, to: takeOver.to, kind: takeOver.kind, result, takeOver };
     } catch (error) {
       throwIfBug(error);
+      if (isCopysetError(error, 'access.denied') || isCopysetError(error, 'not_serving')) generalErrors.push(error);
       const { code, message } = toCopysetError(error);
       return { what: 'bucket', name, from: '', to: '', kind: 'none', result: 'failed', error: { code, message } };
     }
@@ -80,6 +82,8 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
   const previews = await mapBounded(buckets, maxParallel, (bucket) =>
     attempt(bucket, 'previewed', service.previewTakeOver({ bucket })),
   );
+  // A wrong key or directory is an error of the whole command, and running it again would not help.
+  if (generalErrors.length === buckets.length) throw generalErrors[0];
   const steps = previews.map((step) =>
     step.kind === 'forced' && !force && !dryRun ? { ...step, result: 'refused' as const } : step,
   );
