@@ -42,18 +42,22 @@ test('a replica takes over from a home that is down, and the former home rejoins
   await put(a, 'unreplicated');
   await a.stop();
   await b.start();
-  await followAdvice('site.home_unreachable', b.directory);
-  // The command only shows what a failover would lose, and prints the one that does it.
-  const after = async (printed: string) => {
-    const [, command = ''] = /^ +copyset (failover .*--force.*)$/m.exec(printed) ?? [];
-    expect(await runHere(...command.split(' ')), printed).toMatchObject({ code: 0 });
-  };
-  await followAdvice('replication.home_unreachable', b.directory, { after });
+  await followAdvice('replication.home_unreachable', b.directory);
 
   await a.start();
   await followAdvice('replication.stopped', a.directory);
   await followAdvice('replication.set_aside', a.directory);
   expect(await keysIn(a.client(), Bucket)).toEqual(['first', 'unreplicated']);
+});
+
+test("the group's home is taken over, and comes back", async () => {
+  await using sites = await startJoinedSites(['a', 'b']);
+  const { a, b } = sites;
+  await a.stop();
+  await followAdvice('site.home_unreachable', b.directory);
+  await a.start();
+  await followAdvice('site.failed_over', a.directory);
+  expect(await a.admin.listSites()).toMatchObject({ home: 'a' });
 });
 
 test('a restored home goes back to its old copy', async () => {
@@ -75,25 +79,31 @@ test('a restored home goes back to its old copy', async () => {
 test('a site is rebuilt, and the copy of its bucket becomes independent', async () => {
   await using sites = await startJoinedSites(['a', 'b']);
   const { a, b } = sites;
-  await replicate(b, [a]);
-  await b.stop();
-  await b.erase();
-  await b.start();
+  const loseData = async () => {
+    await b.stop();
+    await b.erase();
+    await b.start();
+  };
+  await loseData();
   const after = (printed: string) => b.admin.joinSite({ invitation: /site join (\S+)/.exec(printed)?.[1] ?? '' });
   await followAdvice('site.unreachable', a.directory, { choose: 'invite', after });
+
+  await replicate(b, [a]);
+  await loseData();
+  await a.admit(b, { replace: true });
   await followAdvice('replication.stopped', a.directory, { choose: '--stop' });
   await put(a, 'accepted');
 });
 
-test('a standby that is down is replaced or given up, is removed from the group, and leaves it', async () => {
+test('a slow standby is replaced and leaves the group, and writes go on without a standby that is down', async () => {
   await using sites = await startJoinedSites(['a', 'b', 'c']);
   const { a, b, c } = sites;
   await replicate(a, [b, c]);
-  await b.stop();
+  await a.admin.limitSite({ name: 'b', bytesPerSecond: 1024 });
+  await a.client().putObject({ Bucket, Key: 'large', Body: randomBytes(1_000_000) });
   await a.admin.replicateBucket({ bucket: Bucket, standby: 'b' });
   await followAdvice('replication.standby_not_ready', a.directory, { fill: { SITE: 'c' } });
-  await followAdvice('site.unreachable', c.directory, { choose: 'remove', places: { a: a.directory } });
-  await b.start();
+  await a.admin.removeSite({ name: 'b' });
   await followAdvice('site.removed', b.directory);
 
   await c.stop();

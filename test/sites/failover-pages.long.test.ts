@@ -1,4 +1,4 @@
-/** Runs the commands of failover.md and of the rarer cases in site-down.md, and HAProxy as the third page has it. */
+/** Runs the commands of failover.md and site-down.md, and HAProxy as the third page has it. */
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -12,6 +12,8 @@ import { OperatedSites, patiently, readCommands } from './operated-sites.ts';
 
 const missing = isFullRun ? (whyNoEtcd() ?? installIfPossible('haproxy', 'haproxy')) : 'only in the full run';
 const runbook = await readCommands('site-down.md');
+const guide = await readCommands('failover.md');
+const afterRestore = 'A home that was restored from an old copy';
 
 async function startHaproxy(sites: OperatedSites): Promise<RunningProxy> {
   const page = await readFile(new URL('../../docs/operating/clients-and-failover.md', import.meta.url), 'utf8');
@@ -30,7 +32,7 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     const etcd = await startEtcd();
     onTestFinished(() => etcd.stop());
     await using sites = await OperatedSites.start('--arbiter', `etcd://${etcd.endpoint}`);
-    const printed = await sites.runAll([...(await readCommands('failover.md')).values()].flat());
+    const printed = await sites.runAll([...guide].flatMap(([title, lines]) => (title === afterRestore ? [] : lines)));
     expect(printed).toContain('standby west (ready), automatic failover');
     await using proxy = await startHaproxy(sites);
     const client = tlsClient(proxy.endpoint, { ...sites.addresses('east') }, 1);
@@ -41,14 +43,16 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     client.destroy();
     expect([await sites.has('west', 'before'), await sites.has('west', 'after')]).toEqual([true, true]);
     const status = await sites.run({ site: 'west', line: 'status' });
-    expect(status).toEqual({ code: 3, text: expect.stringContaining('s3://runs is unprotected') });
+    expect(status).toEqual({ code: 3, text: expect.stringContaining('writes to s3://runs can be lost') });
 
     await sites.start('east');
     await expect.poll(async () => (await sites.bucket('west'))?.standby?.state, patiently).toBe('ready');
-    await sites.runAll(runbook.get('7. Fail back'));
+    await sites.runAll(runbook.get('The return'));
+    expect(await sites.bucket('east')).toMatchObject({ home: 'east' });
+    await expect.poll(async () => (await sites.bucket('east'))?.standby?.state, patiently).toBe('ready');
     await sites.kill('west');
     await expect(sites.put('east', 'refused')).rejects.toThrow();
-    await sites.runAll(runbook.get('The standby is down'));
+    await sites.runAll([{ site: 'east', line: 'failover --from west --force' }]);
     await sites.put('east', 'accepted');
   });
 
@@ -63,17 +67,17 @@ describe.skipIf(missing)(`the pages about failover${missing ? `, skipped: ${miss
     await restore();
     await sites.start('east');
     await expect.poll(async () => (await sites.bucket('east'))?.hold, patiently).toBe('restored');
-    await sites.runAll(runbook.get('A home that was restored from an old copy'));
-    await sites.until('east', 'in-sync');
-    await sites.runAll(runbook.get('7. Fail back'));
+    await sites.runAll(guide.get(afterRestore));
+    await sites.runAll(runbook.get('The return'));
+    expect(await sites.bucket('east')).toMatchObject({ home: 'east' });
+    await sites.until('west', 'in-sync');
 
     await sites.kill('east');
-    await sites.runAll(runbook.get('3. Fail over'));
+    await sites.runAll(runbook.get('The outage'));
     await sites.erase('east');
     await sites.start('east');
-    await sites.runAll(runbook.get('The site is lost for good'));
-    await sites.until('east', 'in-sync');
-    await sites.runAll(runbook.get('7. Fail back'));
+    await sites.runAll(runbook.get("If the site's data is lost"));
+    expect(await sites.bucket('east')).toMatchObject({ home: 'east' });
     expect(await sites.has('east', 'forgotten')).toBe(true);
   });
 });

@@ -121,16 +121,19 @@ test('a site that is no longer the home of this replica neither writes nor forwa
   await expect(home.storage.store.head('bucket', 'key')).rejects.toMatchObject({ code: 'not_found' });
 });
 
-test('a write succeeds although the replica cannot catch up, and parts and refusals never wait', async () => {
+test('a write waits until the replica will show its result, and parts and bad requests never wait', async () => {
   const { progress, s3 } = await start();
-  progress.caughtUp = new Promise(() => undefined);
+  const caughtUp = Promise.withResolvers<void>();
+  progress.caughtUp = caughtUp.promise;
   const [id] = elementTexts((await s3.post('/bucket/key?uploads')).text, 'UploadId');
   expect((await s3.put(`/bucket/key?partNumber=1&uploadId=${id}`, 'data')).status).toBe(200);
   expect((await s3.put('/bucket?versioning', 'garbage')).status).toBe(400);
   expect(progress.catchUps).toBe(0);
   const write = s3.put('/bucket/key', 'data');
   await expect.poll(() => progress.catchUps).toBe(1);
-  expect((await clock.expiring(10_000, write)).status).toBe(200);
+  expect(await Promise.race([write, s3.get('/bucket').then(() => 'waiting')])).toBe('waiting');
+  caughtUp.resolve();
+  expect((await write).status).toBe(200);
 });
 
 test('a slow operation catches up after it has ended, not when its reply begins', async () => {

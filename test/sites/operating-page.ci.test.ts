@@ -26,7 +26,7 @@ test('the commands of the page work', async () => {
   expect(commands).toHaveLength(page.match(/^ {4}copyset /gm)?.length ?? 0);
   let printed = '';
   for (const [, line = '', place] of commands) {
-    if (place === 'the new west') {
+    if (line.endsWith('--replace')) {
       await west.stop();
       await west.erase();
       await west.start();

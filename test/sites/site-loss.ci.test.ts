@@ -23,7 +23,7 @@ test('a site that has stopped is reported at once, and a black hole within ten s
 
   await b.site.stop();
   expect(await verdictOf(a.site)).toBe(cut);
-  expect((await a.site.admin.status({})).problems[0]).toContain('the standby, site b, does not confirm');
+  expect((await a.site.admin.status({})).problems[0]).toContain('Writes to s3://runs fail, because it is the standby');
   await b.site.start();
   await expect.poll(verdicts, patiently).toEqual([healthy, healthy]);
 

@@ -126,8 +126,8 @@ export class MemorySite implements AsyncDisposable {
     };
   }
 
-  async invite(name: string, { replace = false } = {}): Promise<{ invitation: string }> {
-    return { invitation: (await this.admin.inviteSite({ name, as: this.name, replace })).invitation };
+  async invite(name: string, { replace = false, force = false } = {}): Promise<{ invitation: string }> {
+    return { invitation: (await this.admin.inviteSite({ name, as: this.name, replace, force })).invitation };
   }
 
   async admit(...others: readonly MemorySite[]): Promise<void> {

@@ -75,7 +75,7 @@ export function welcomeToGroup(
   const steps =
     bucket === undefined || replica === undefined
       ? 'No bucket is replicated. `copyset bucket replicate BUCKET --sites b` changes that.\n'
-      : replicationSteps(bucket, replica) + failoverSteps(bucket, sites[0] as RunningSite, replica);
+      : replicationSteps(bucket, replica) + failoverSteps(sites[0] as RunningSite, replica);
   return `Copyset is running. Data directory: ${options.directory} (${counted(sites.length, 'site')})
 
 ${table.replace(/^(?=.)/gm, '  ')}
@@ -113,13 +113,17 @@ Without the AWS CLI, write \`copyset\` in place of \`aws s3\`. Then kill site ${
 `;
 }
 
-function failoverSteps(bucket: string, home: RunningSite, { name, dir }: RunningSite): string {
+function failoverSteps(home: RunningSite, { name, dir }: RunningSite): string {
   return `
 Or lose site ${home.name}, see what a failover to site ${name} would cost, and make it:
 
-  kill -9 ${home.pid}; copyset failover ${bucket} --dry-run --dir ${shellWord(dir)}
-  copyset failover ${bucket} --force --dir ${shellWord(dir)}
+  kill -9 ${home.pid}; copyset failover --from ${home.name} --dir ${shellWord(dir)}
+  copyset failover --from ${home.name} --force --dir ${shellWord(dir)}
   copyset dev --dir ${shellWord(home.dir)}
+
+In another shell, move everything back to site ${home.name}:
+
+  copyset failback --dir ${shellWord(home.dir)}
 `;
 }
 

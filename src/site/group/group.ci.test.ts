@@ -151,8 +151,9 @@ test('a rebuilt site keeps its name and gets a new number, and a site that leave
   await using sites = await startGroup();
   const { a, b, c } = sites;
   await expect(a.invite('c')).rejects.toThrow('add --replace');
+  await expect(a.invite('c', { replace: true })).rejects.toThrow('Site c answers');
   const rebuilt = await sites.start('c');
-  await rebuilt.admin.joinSite(await a.invite('c', { replace: true }));
+  await rebuilt.admin.joinSite(await a.invite('c', { replace: true, force: true }));
   await poll(() => entryAt(b, 'c')).toMatchObject({ number: 4, state: 'connected' });
   await poll(() => c.status()).toMatchObject({ isRemoved: true });
 
@@ -202,5 +203,5 @@ test('the status reports a skewed clock, a silent site and the limit', async () 
   await poll(() => entryAt(b, 'c')).toMatchObject({ state: 'connecting' });
   b.offsetMs = 5_000;
   await poll(() => entryAt(b, 'c')).toMatchObject({ state: 'unreachable', lastContactMs: expect.any(Number) });
-  expect((await b.status()).problems[0]).toContain('`copyset site remove c` at site a');
+  expect((await b.status()).problems[0]).toContain('Cannot reach site c');
 });
