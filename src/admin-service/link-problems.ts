@@ -59,7 +59,9 @@ export function judgeLinks(
     degradation: degradations[0],
     issues: [
       ...listSome(
-        stopped.filter(({ to, bucket }) => !outages.awaitsFailback(to, bucket)).map(describeStopped),
+        stopped
+          .filter(({ to, bucket }) => !outages.awaitsFailback(to, bucket) && !outages.withoutHome.includes(bucket))
+          .map(describeStopped),
         (more) => `${counted(more, 'more link has', 'more links have')} stopped.`,
       ),
       ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),

@@ -8,7 +8,7 @@ import { type Issue, issue, type Offer } from '../admin/issues.ts';
 import { type BucketReplicationStatus, bucketsOf, nameBuckets } from '../admin/replication-status.ts';
 import { counted } from '../base/counted.ts';
 import type { Attachment } from '../site/attachments/attachments.ts';
-import { needsRejoin } from '../site/link/problems.ts';
+import { needsFailover, needsRejoin } from '../site/link/problems.ts';
 
 type Buckets = readonly BucketReplicationStatus[];
 
@@ -24,9 +24,11 @@ export type Outages = {
   readonly down: readonly string[];
   /** Whether `copyset failback` in the site will mend its replica of the bucket. */
   awaitsFailback(site: string, bucket: string): boolean;
+  /** The buckets whose home answers, but has lost them. A failover mends their links. */
+  readonly withoutHome: readonly string[];
 };
 
-export const noOutages: Outages = { issues: [], down: [], awaitsFailback: () => false };
+export const noOutages: Outages = { issues: [], down: [], awaitsFailback: () => false, withoutHome: [] };
 
 export function judgeOutages(facts: OutageFacts): Outages {
   const { group, replication } = facts;
@@ -36,12 +38,18 @@ export function judgeOutages(facts: OutageFacts): Outages {
   const silent = group.sites.filter(({ state, isRefusing }) => state === 'unreachable' && isRefusing !== true);
   const down = [...new Set([...silent.map(({ name }) => name), ...removed])];
   const present = group.sites.filter(({ state }) => state === 'this-site' || state === 'connected');
+  const withoutHome = replication.filter(({ bucket, home, links }) =>
+    links.some(({ from, to, problem }) => from === home && to === group.self && needsFailover(bucket, problem)),
+  );
+  const byLostHome = Map.groupBy(withoutHome, ({ home }) => home);
   return {
     issues: [
       ...down.map((site) => describeOutage(site, facts)),
-      ...present.flatMap(({ name }) => describeReturn(name, facts)),
+      ...byLostHome.entries().map(([site, buckets]) => describeLostHome(site, buckets)),
+      ...present.flatMap(({ name }) => (byLostHome.has(name) ? [] : describeReturn(name, facts))),
     ],
     down,
+    withoutHome: bucketsOf(withoutHome),
     awaitsFailback: (site, bucket) =>
       present.some(({ name }) => name === site) &&
       replication.some((status) => status.bucket === bucket && status.formerHome === site && hasDiverged(status, site)),
@@ -82,12 +90,15 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
   ].filter((sentence) => sentence !== false);
   const advise = (offer: Offer) => {
     if (homed.length + blocked.length > 0 || isGroupHome || canMoveSome) return adviseFailover(site, homed, offer);
-    if (hasMoved)
-      return `Nothing more needs to be done now. When it is back, run ${offer('copyset failback', { site })} there.`;
+    const meanwhile =
+      undecided.length + unreadable.length === 0
+        ? ''
+        : `If those cannot wait, the plan of a failover from site ${site} names a command for each bucket. `;
+    if (hasMoved) return `${meanwhile}When it is back, run ${offer('copyset failback', { site })} there.`;
     const invite = offer(`copyset site invite ${site} --replace`, { site: group.home });
     return (
-      'Replication continues by itself when it is back. If its data is lost, let a new store take its place with ' +
-      `${invite}${group.self === group.home ? '' : ` at site ${group.home}`}.`
+      `${meanwhile}Replication continues by itself when it is back. If its data is lost, let a new store take its ` +
+      `place with ${invite}${group.self === group.home ? '' : ` at site ${group.home}`}.`
     );
   };
   const codes: readonly (readonly [boolean, IssueCode])[] = [
@@ -98,6 +109,17 @@ function describeOutage(site: string, facts: OutageFacts): Issue {
   const buckets = bucketsOf([...homed, ...blocked, ...undecided, ...unreadable, ...unprotected]);
   const code = codes.find(([applies]) => applies)?.[1] ?? 'site.unreachable';
   return issue(code, { site, buckets }, (offer) => `${effects.join(' ')} ${advise(offer)}`);
+}
+
+function describeLostHome(site: string, buckets: Buckets): Issue {
+  return issue(
+    'replication.stopped',
+    { site, buckets: bucketsOf(buckets) },
+    (offer) =>
+      `Site ${site} is the home of ${nameBuckets(buckets)}, but has lost data that this site has received. It was ` +
+      'probably rebuilt, or restored from an old copy. To go on with the copies in the other sites, and give up the ' +
+      `writes that only site ${site} had, run ${offer(`copyset failover --from ${site} --force`)}.`,
+  );
 }
 
 function adviseFailover(site: string, homed: Buckets, offer: Offer): string {

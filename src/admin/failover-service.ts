@@ -43,11 +43,13 @@ export type FailoverService = {
     options?: CallOptions,
   ): AsyncIterable<FailoverReport>;
   /**
-   * Rejoins the replicas of this site that need it, and takes back everything that a failover has moved away. No step
-   * is forced. With `stay`, nothing moves, and the other sites keep what they have taken for good.
+   * Rejoins the replicas of this site that need it, and takes back everything that a failover has moved away. With
+   * `stay`, nothing moves back, and the other sites keep what they have taken for good. It needs `force` only if this
+   * site is still the home of a bucket that it has lost. If it finds nothing to do while a site does not answer, it
+   * rejects with `site.unreachable`.
    */
   failBack(
-    input: { readonly stay?: boolean; readonly dryRun?: boolean },
+    input: { readonly stay?: boolean; readonly force?: boolean; readonly dryRun?: boolean },
     options?: CallOptions,
   ): AsyncIterable<FailoverReport>;
 };

@@ -210,7 +210,7 @@ export const operations: { readonly [Name in OperationName]: Operation<InputOf<N
   failBack: {
     ...job,
     summary: 'Rejoin the buckets of this site, and take back what a failover has moved away',
-    input: { stay: flag, dryRun: flag },
+    input: { stay: flag, force: flag, dryRun: flag },
     needsAdministrator: true,
   },
   stopReplicating: { ...change, summary: 'End the replication of a bucket', input: { bucket, force: flag } },

@@ -8,9 +8,9 @@ import { counted } from '../base/counted.ts';
 import { printTime } from './describe-links.ts';
 import { printBytes, printDuration } from './print.ts';
 
-/** Identifies a step in all reports. Two sites can have targets of the same name, and a bucket's `from` can change. */
-export function keyOfStep({ what, name, from }: FailoverStep): string {
-  return `${what} ${name} ${what === 'bucket' ? '' : from}`;
+/** Identifies a step in all reports. Two sites can have targets of the same name, and a bucket can move twice. */
+export function keyOfStep({ what, name, from, to }: FailoverStep): string {
+  return `${what} ${name} ${what === 'bucket' ? to : from}`;
 }
 
 /** Describes a step of the plan with what it may lose, or a step that has ended with its result. */
@@ -28,7 +28,8 @@ function linesOf(step: FailoverStep, nowMs: number): string[] {
   const { what, from, to, kind, result, takeOver } = step;
   const isDone = result === 'done';
   if (result === 'failed') return [`FAILED: ${step.error?.message}`];
-  if (result === 'skipped') return ['stays as it is.', step.reason ?? ''];
+  if (result === 'skipped')
+    return [what === 'standby' ? `keeps waiting for site ${from}.` : 'stays as it is.', step.reason ?? ''];
   if (what === 'rejoin') return step.rejoin === undefined ? plannedRejoin(step) : describeRejoin(step.rejoin, from);
   if (what === 'standby')
     return isDone
@@ -128,9 +129,12 @@ export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }:
 /** Returns the paragraphs that say what to do about the steps that have ended. A command follows an empty line. */
 export function describeFollowUp(steps: readonly FailoverStep[], storeFlags: readonly string[]): string[] {
   const forced = steps.find(({ what, kind, result }) => what === 'bucket' && kind === 'forced' && result === 'done');
+  const isReturned = steps.some(
+    ({ from, to, kind }) => kind === 'planned' && from === forced?.to && to === forced.from,
+  );
   const failures = steps.filter(({ result }) => result === 'failed').length;
   const paragraphs = [
-    forced !== undefined && describeReturn(forced),
+    forced !== undefined && !isReturned && describeReturn(forced),
     steps.some(({ rejoin }) => rejoin !== undefined && rejoin.setAside + rejoin.undoneDeletes > 0) &&
       `To see what was set aside, run:\n\n  ${['copyset unreplicated', ...storeFlags].join(' ')}`,
     failures > 0 && `${counted(failures, 'step has', 'steps have')} failed. It is safe to run the command again.`,

@@ -25,6 +25,9 @@ export class UnreplicatedSums {
     const sentences = (Object.keys(verbs) as Outcome[])
       .filter((outcome) => this.counts[outcome] > 0)
       .map((each) => `${verbs[each]} ${counted(this.counts[each], 'write')} (${printBytes(this.#bytes[each])}).`);
-    return sentences.join(' ') || 'This site has no such writes.';
+    return (
+      sentences.join(' ') ||
+      'This site has set no such writes aside. After an outage, `copyset failback` must run first.'
+    );
   }
 }

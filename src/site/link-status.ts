@@ -1,6 +1,6 @@
 /** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
 
-import { type Issue, issue, offerFrom } from '../admin/issues.ts';
+import { type Issue, issue, type Offer } from '../admin/issues.ts';
 import type { BucketReplicationStatus, LinkState, LinkStatus } from '../admin/replication-status.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketId } from '../base/ids.ts';
@@ -18,7 +18,6 @@ import {
   sourcesOf,
 } from '../catalog/replicated.ts';
 import { readRecord } from '../catalog/stored.ts';
-import { homeWasRestored } from './link/problems.ts';
 import { pendingOf } from './link/record-progress.ts';
 import { isSilent, readOwnReport } from './link/reports.ts';
 import { isInLog } from './log/trim-log.ts';
@@ -69,9 +68,13 @@ function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly L
   const { home, self, hold } = bucket.sites;
   const about = { site: home, buckets: [bucket.name] };
   if (hold === 'restored') {
-    const message = `${homeWasRestored(bucket.name, home).message}.`;
-    const known = [`copyset failover ${bucket.name} --force`];
-    return issue('replication.home_restored', about, (offer) => offerFrom(message, known, offer));
+    const [site] = bucket.sites.replicas;
+    const text = (offer: Offer) =>
+      `This site has lost changes of bucket ${bucket.name} that other sites have received, so it refuses requests. ` +
+      'It was probably restored from an old copy. To keep those changes, run ' +
+      `${offer(`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
+      'in all sites instead, force a failover of the bucket here.';
+    return issue('replication.home_restored', about, text);
   }
   const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
   if (!isHomeSilent) return undefined;

@@ -134,8 +134,8 @@ export type Replication = {
   takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;
   /**
    * Makes this site's copy an independent bucket that accepts writes. No object is deleted. If this site is the home,
-   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and has no home any
-   * more.
+   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete, and is dropped or
+   * the last one.
    */
   stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
   /**

@@ -51,6 +51,7 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
   });
   const group: Group = new Group({ ...options, kv: context.kv, random: context.random }, edges, {
     lossesWithout: (site, each) => replication.lossesWithout(site, each),
+    survey: (each) => replication.survey(each),
     followGroup: (each) => replication.followGroup(each),
   });
   starting.defer(() => group.stop());
@@ -68,7 +69,7 @@ export async function startSites(options: SitesOptions, call: CallOptions): Prom
     s3 = apis;
   };
   const forwarded = answerForwarded((...request) => s3.forSites(...request), clock);
-  const failoverParts = { clock, peers, group, replication, attachments };
+  const failoverParts = { kv: context.kv, clock, peers, group, replication, attachments };
   const methods = [...replication.methods, ...edges.methods, ...attachments.methods];
   await group.start([...methods, serveSteps(failoverParts), forwarded], call);
   attachments.start();

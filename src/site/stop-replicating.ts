@@ -61,9 +61,9 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
   }
   const losses = [
     dropped === undefined &&
-      (await mayHaveHome(parts, bucket, options)) &&
-      `Bucket ${name} would accept writes here and in its home, site ${home}, and neither would see those of the ` +
-        `other. If site ${home} is down, run \`copyset failover --from ${home}\` instead.`,
+      ((await mayHaveHome(parts, bucket, options)) || sites.replicas.length > 1) &&
+      `Bucket ${name} would accept writes here and in its other sites, and neither would see those of the other. If ` +
+        `site ${home} is down or has lost the bucket, run \`copyset failover --from ${home}\` instead.`,
     isIncomplete === true &&
       !(await isEmpty(parts.context.kv, bucket, options)) &&
       `This copy of bucket ${name} is incomplete. A scan copies objects out of order, so it may have a checkpoint's ` +

@@ -60,7 +60,7 @@ test("the group's home is taken over, and comes back", async () => {
   expect(await a.admin.listSites()).toMatchObject({ home: 'a' });
 });
 
-test('a restored home goes back to its old copy', async () => {
+test('a restored home gives way to its replica', async () => {
   await using sites = await startJoinedSites(['a', 'b']);
   const { a, b } = sites;
   await replicate(a, [b]);
@@ -72,11 +72,11 @@ test('a restored home goes back to its old copy', async () => {
   await a.stop();
   await restore();
   await a.start();
-  await followAdvice('replication.home_restored', a.directory);
-  await put(a, 'accepted');
+  await followAdvice('replication.home_restored', a.directory, { places: { b: b.directory } });
+  await untilHas(a, 'forgotten');
 });
 
-test('a site is rebuilt, and the copy of its bucket becomes independent', async () => {
+test('a site is rebuilt, and another one takes over its bucket', async () => {
   await using sites = await startJoinedSites(['a', 'b']);
   const { a, b } = sites;
   const loseData = async () => {
@@ -91,7 +91,7 @@ test('a site is rebuilt, and the copy of its bucket becomes independent', async 
   await replicate(b, [a]);
   await loseData();
   await a.admit(b, { replace: true });
-  await followAdvice('replication.stopped', a.directory, { choose: '--stop' });
+  await followAdvice('replication.stopped', a.directory);
   await put(a, 'accepted');
 });
 

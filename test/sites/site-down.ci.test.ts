@@ -78,7 +78,7 @@ test('one command handles the outage of a site with ten buckets, and one its ret
   onTestFinished(() => rm(nas, { recursive: true, force: true }));
   await createBuckets(sites);
   await east.admin.addTarget({ name: 'nas', bucket: 'plain', url: nas });
-  await using edge = await TestEdge.start(east.admin, 'lyon', ['plain']);
+  await using edge = await TestEdge.start(east.admin, 'lyon', ['plain'], { upstream: undefined });
   const before = await Promise.all([east, west, north].map(rolesAt));
   const plan = () => copyset(west, 'copyset failover --from east --dry-run');
   await expect.poll(async () => (await plan()).text, patiently).toMatch(/Edge lyon.*\nTarget nas/);
@@ -120,7 +120,7 @@ test('one command handles the outage of a site with ten buckets, and one its ret
   expect((await east.admin.listSites()).home).toBe('east');
   expect((await east.admin.listTargets()).map(({ name }) => name)).toEqual(['nas']);
 
-  await expect.poll(() => advice(east), patiently).toEqual(['copyset unreplicated']);
+  await expect.poll(() => advice(east), patiently).toEqual(['copyset unreplicated --restore,copyset unreplicated']);
   expect((await copyset(east, 'copyset unreplicated')).text).toContain('s3://plain/unreplicated');
   expect(await copyset(east, 'copyset unreplicated --restore')).toMatchObject({ code: 0 });
   await expect.poll(() => keysIn(north.client(), 'plain'), patiently).toEqual(['early', 'late', 'unreplicated']);
@@ -136,8 +136,10 @@ test('a site that was moved away from can leave everything where it is', async (
   await using sites = await startJoinedSites(['east', 'west']);
   const { east, west } = sites;
   await east.client().createBucket({ Bucket: 'runs' });
-  await east.admin.replicateBucket({ bucket: 'runs', sites: ['west'] });
-  expect(await copyset(west, 'copyset failover --from east')).toMatchObject({ code: 0 });
+  await east.admin.replicateBucket({ bucket: 'runs', sites: ['west'], standby: 'west' });
+  await expect.poll(async () => (await rolesAt(west))[0]?.standby?.state, patiently).toBe('ready');
+  const moved = await copyset(west, 'copyset failover --from east');
+  expect(moved).toEqual({ code: 0, text: expect.stringContaining('Site east becomes its standby, so writes fail') });
   await remedyByHand('site.failed_over', east.directory, () => copyset(east, 'copyset failback --stay'));
   expect(await rolesAt(east)).toMatchObject([{ home: 'west' }]);
   expect((await east.admin.listSites()).home).toBe('west');
@@ -166,4 +168,30 @@ test('a home is removed only by force, and serves no writes when it returns', as
   await expect(put(east, 'runs', 'commit')).rejects.toThrow('read-only');
   await followAdvice('replication.dropped', east.directory);
   await put(east, 'runs', 'separate');
+});
+
+test('a rebuilt site gets back a multi-primary bucket, and cannot bring its own bucket of that name', async () => {
+  await using sites = await startJoinedSites(['east', 'west']);
+  const { east, west } = sites;
+  await east.client().createBucket({ Bucket: 'runs' });
+  await put(east, 'runs', 'early');
+  await east.admin.replicateBucket({ bucket: 'runs', sites: ['west'], isMultiPrimary: true });
+  await expect.poll(async () => (await rolesAt(west))[0]?.writers, patiently).toHaveLength(2);
+  await east.stop();
+  expect(await copyset(west, 'copyset failover --from east --force')).toMatchObject({ code: 0 });
+  expect((await copyset(west, 'copyset failback')).text).toContain('Site east may have taken over');
+
+  await east.erase();
+  await east.start();
+  await east.client().createBucket({ Bucket: 'runs' });
+  await expect(west.admit(east, { replace: true })).rejects.toThrow('Both would accept writes');
+  await east.client().deleteBucket({ Bucket: 'runs' });
+  await west.admit(east, { replace: true });
+  expect(await copyset(east, 'copyset failback')).toEqual({
+    code: 3,
+    text: expect.stringContaining('failback --force'),
+  });
+  expect(await copyset(east, 'copyset failback --force')).toMatchObject({ code: 0 });
+  expect(await rolesAt(east)).toMatchObject([{ home: 'east', writers: ['east', 'west'] }]);
+  expect(await keysIn(east.client(), 'runs')).toEqual(['early']);
 });

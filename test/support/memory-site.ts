@@ -103,7 +103,11 @@ export class MemorySite implements AsyncDisposable {
         ...alone,
       },
       { refresh: async () => false, findCaller: () => undefined },
-      { lossesWithout: async () => [], followGroup: async () => undefined },
+      {
+        lossesWithout: async () => [],
+        survey: async () => ({ answering: new Set(), buckets: [] }),
+        followGroup: async () => undefined,
+      },
     );
     this.#running = { group, box: new SecretBox({ dataKey, rootSecret: key.secretAccessKey }) };
     await group.start([], {});

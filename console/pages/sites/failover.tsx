@@ -69,8 +69,8 @@ export function FailbackDialog({ self, onClose }: { readonly self: string } & Cl
       noun="failback"
       command={stay ? 'copyset failback --stay' : 'copyset failback'}
       confirmName={self}
-      ifEmpty="The sites that answer have nothing to give back to this one."
-      call={({ dryRun }, signal) => streamAdmin('failBack', { stay, dryRun }, signal)}
+      ifEmpty="The other sites have nothing to give back to this one."
+      call={(mode, signal) => streamAdmin('failBack', { stay, ...mode }, signal)}
       onClose={onClose}
     >
       <Checkbox
@@ -125,7 +125,7 @@ function PlanDialog({ label, noun, command, ifEmpty, call, children, ...dialog }
   return (
     <ActionDialog
       {...dialog}
-      label={force ? 'Force the failover' : label}
+      label={force ? `Force the ${noun}` : label}
       command={force ? `${command} --force` : command}
       isDisabled={plan.isFetching || plan.isError || !steps.some(isOpen) || (force && accepted !== forcedSteps)}
       isWide

@@ -49,13 +49,13 @@ const failback = defineCommand({
   name: 'failback',
   text: 'bring this site back after a failover: rejoin its buckets, and take back what other sites have taken over',
   arguments: [],
-  options: ['stay', 'dryRun', 'dir', 'config', 'json'],
+  options: ['stay', 'dryRun', 'forceFailover', 'dir', 'config', 'json'],
   run: async ({ options, origins }, context) => {
-    const { stay, dryRun, dir } = options;
+    const { stay, dryRun, forceFailover: force, dir } = options;
     const words = stay ? ['failback', '--stay'] : ['failback'];
-    const ifEmpty = 'The sites that answer have nothing to give back to this one. Run this in the site that was down.';
+    const ifEmpty = 'The other sites have nothing to give back to this one. Run this in the site that was down.';
     const line = { words, storeFlags: storeFlags({ options, origins }), ifEmpty };
-    return await show(context.connect(dir).failBack({ stay, dryRun }), line, context);
+    return await show(context.connect(dir).failBack({ stay, force, dryRun }), line, context);
   },
 });
 
@@ -65,7 +65,7 @@ type Mode = { readonly dryRun: boolean; readonly force: boolean };
 async function* moveBuckets(service: AdminService, buckets: readonly string[], { dryRun, force }: Mode) {
   const generalErrors: CopysetError[] = [];
   const attempt = async (
-    name: string,
+    { name, to }: Pick<FailoverStep, 'name' | 'to'>,
     result: FailoverStep['result'],
     work: Promise<TakeOver>,
   ): Promise<FailoverStep> => {
@@ -76,11 +76,11 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
       throwIfBug(error);
       if (isCopysetError(error, 'access.denied') || isCopysetError(error, 'not_serving')) generalErrors.push(error);
       const { code, message } = toCopysetError(error);
-      return { what: 'bucket', name, from: '', to: '', kind: 'none', result: 'failed', error: { code, message } };
+      return { what: 'bucket', name, from: '', to, kind: 'none', result: 'failed', error: { code, message } };
     }
   };
   const previews = await mapBounded(buckets, maxParallel, (bucket) =>
-    attempt(bucket, 'previewed', service.previewTakeOver({ bucket })),
+    attempt({ name: bucket, to: '' }, 'previewed', service.previewTakeOver({ bucket })),
   );
   // A wrong key or directory is an error of the whole command, and running it again would not help.
   if (generalErrors.length === buckets.length) throw generalErrors[0];
@@ -89,8 +89,8 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
   );
   yield { isPlan: true, steps };
   const open = dryRun ? [] : steps.filter(({ result }) => result === 'previewed');
-  const moved = await mapBounded(open, maxParallel, ({ name: bucket, kind }) =>
-    attempt(bucket, 'done', service.takeOverBucket({ bucket, force: kind === 'forced' })),
+  const moved = await mapBounded(open, maxParallel, (step) =>
+    attempt(step, 'done', service.takeOverBucket({ bucket: step.name, force: step.kind === 'forced' })),
   );
   for (const step of moved) yield { isPlan: false, steps: [step] };
 }

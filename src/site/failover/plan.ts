@@ -48,9 +48,15 @@ function stepsWithout(from: string, bucket: SurveyedBucket, { group, answering }
     const reason = whyWritersStay(bucket, { from, to });
     return reason === undefined ? [] : [{ ...step, kind: 'none', result: 'skipped', reason }];
   }
-  if (home === from) return [step];
-  const waitsForIt = isSilent && standby?.site === from && standby.state !== 'behind';
-  return waitsForIt ? [{ ...step, what: 'standby', to: home, kind: 'forced' }] : [];
+  const waitsForIt = standby?.site === from && standby.state !== 'behind';
+  if (isSilent && waitsForIt) return [{ ...step, what: 'standby', to: home, kind: 'forced' }];
+  // A standby that runs would get ready again at once, so it can be suspended only after it has stopped.
+  const becomesStandby = home === from && standby?.site === to && copies.get(from) === 'writing';
+  const reason =
+    `Site ${from} ${becomesStandby ? 'becomes' : 'is'} its standby, so writes fail while that site is down. If you ` +
+    'stop it, run this command again with --force.';
+  const note = { ...step, what: 'standby', kind: 'none', result: 'skipped', reason } as const;
+  return [...(home === from ? [step] : []), ...(waitsForIt || becomesStandby ? [note] : [])];
 }
 
 /** Says what fails in a multi-primary bucket while a writer is down. Returns undefined if nothing does. */
@@ -77,13 +83,23 @@ export function planFailback(situation: Situation, { stay }: { readonly stay: bo
   // A former home that has just returned may not have found its unreplicated writes yet.
   const mustRejoin = (bucket: SurveyedBucket) =>
     bucket.copies.get(self) === 'incomplete' && (wasHome(bucket) || diverged.includes(bucket.name));
+  // A site that was rebuilt is still named as the home of the buckets that no failover has moved. Another site takes
+  // those first, because this one can get a copy only as a replica.
+  const rescues = buckets
+    .filter(({ roles, copies }) => roles.home === self && !copies.has(self))
+    .flatMap(({ name, copies }): FailoverStep[] => {
+      const [to] = [...copies.keys()].sort();
+      return to === undefined ? [] : [{ ...planned, what: 'bucket', name, from: self, to, kind: 'forced' }];
+    });
   const move = (what: FailoverStep['what'], name: string, from: string): FailoverStep =>
     stay ? { ...planned, what, name, from, to: from, kind: 'none' } : { ...planned, what, name, from, to: self };
   return [
+    ...rescues,
     ...buckets
       .filter(mustRejoin)
       .map(({ name, roles }): FailoverStep => ({ ...planned, what: 'rejoin', name, from: roles.home, to: self })),
     ...buckets.filter(wasHome).map(({ name, roles }) => move('bucket', name, roles.home)),
+    ...rescues.map(({ name, to }) => move('bucket', name, to)),
     ...(group.formerHome === self ? [move('group', '', group.home)] : []),
     ...attachments
       .filter(({ formerSite }) => formerSite === self)

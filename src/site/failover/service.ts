@@ -18,34 +18,39 @@ import { type FailoverParts, perform } from './steps.ts';
 const maxParallel = 16;
 
 /** The steps of one stage run at the same time. A bucket moves after its rejoin, and targets follow their buckets. */
-const stages: readonly (readonly FailoverStep['what'][])[] = [
-  ['rejoin'],
-  ['bucket', 'standby'],
-  ['group'],
-  ['target', 'edge'],
+const stages: readonly ((step: FailoverStep) => boolean)[] = [
+  ({ what, kind }) => what === 'rejoin' || what === 'standby' || (what === 'bucket' && kind === 'forced'),
+  ({ what, kind }) => what === 'bucket' && kind !== 'forced',
+  ({ what }) => what === 'group',
+  ({ what }) => what === 'target' || what === 'edge',
 ];
 
 export function failoverService(parts: FailoverParts): FailoverService {
   return {
-    async *failOver({ from, force, dryRun }, options = {}) {
+    async *failOver({ from, ...mode }, options = {}) {
       const situation = await readSituation(parts, options);
       const drafted = planFailover(situation, checkSource(from, situation));
       const steps = await mapBounded(drafted, maxParallel, (step) => preview(parts, step, situation, options));
-      const isOpen = ({ result }: FailoverStep) => result === 'previewed';
-      const isRefused =
-        force !== true && dryRun !== true && steps.some((step) => isOpen(step) && step.kind === 'forced');
-      yield {
-        isPlan: true,
-        steps: steps.map((step) => (isRefused && isOpen(step) ? { ...step, result: 'refused' } : step)),
-      };
-      if (dryRun !== true && !isRefused) yield* runSteps(parts, { steps, stay: false }, options);
+      yield* carryOut(parts, steps, mode, options);
     },
-    async *failBack({ stay = false, dryRun }, options = {}) {
-      const steps = planFailback(await readSituation(parts, options), { stay });
-      yield { isPlan: true, steps };
-      if (dryRun !== true) yield* runSteps(parts, { steps, stay }, options);
+    async *failBack(mode, options = {}) {
+      const situation = await readSituation(parts, options);
+      const drafted = planFailback(situation, { stay: mode.stay === true });
+      if (drafted.length === 0) requireAllSites(situation);
+      const steps = await mapBounded(drafted, maxParallel, async (step) =>
+        step.kind === 'forced' ? await preview(parts, step, situation, options) : step,
+      );
+      yield* carryOut(parts, steps, mode, options);
     },
   };
+}
+
+/** A site that reaches no other one does not know of its failover, so an empty plan would be a false all-clear. */
+function requireAllSites({ group, answering }: Situation): void {
+  const silent = group.sites.map(({ name }) => name).filter((name) => !answering.has(name));
+  if (silent.length === 0) return;
+  const problem = `Site ${silent.join(' and site ')} may have taken over from this site, but cannot be reached`;
+  throw new CopysetError('site.unreachable', `${problem}. Keep clients away from this site, and try again`);
 }
 
 async function readSituation({ group, replication, attachments }: FailoverParts, options: CallOptions) {
@@ -95,20 +100,27 @@ async function preview(parts: FailoverParts, step: FailoverStep, { answering }: 
   return first;
 }
 
-type Plan = { readonly steps: readonly FailoverStep[]; readonly stay: boolean };
+type Mode = { readonly force?: boolean; readonly dryRun?: boolean; readonly stay?: boolean };
 
-async function* runSteps(
+/** Reports the plan, and then each step that has ended. */
+async function* carryOut(
   parts: FailoverParts,
-  { steps, stay }: Plan,
+  steps: readonly FailoverStep[],
+  { force = false, dryRun = false, stay = false }: Mode,
   options: CallOptions,
 ): AsyncGenerator<FailoverReport> {
+  const open = steps.filter(({ result }) => result === 'previewed');
+  const isRefused = !force && !dryRun && open.some(({ kind }) => kind === 'forced');
+  const refuse = (step: FailoverStep): FailoverStep => (open.includes(step) ? { ...step, result: 'refused' } : step);
+  yield { isPlan: true, steps: isRefused ? steps.map(refuse) : steps };
+  if (dryRun || isRefused) return;
   const slots = new Semaphore('steps of a failover', maxParallel, Number.POSITIVE_INFINITY);
   const run = (step: FailoverStep) => {
-    const action = stay && step.what !== 'rejoin' ? 'stay' : 'run';
+    const action = stay && step.kind === 'none' ? 'stay' : 'run';
     return slots.use(1, () => perform(parts, { step, action }, options), options);
   };
   for (const stage of stages) {
-    const running = steps.filter(({ what, result }) => stage.includes(what) && result === 'previewed').map(run);
+    const running = open.filter(stage).map(run);
     // The steps are awaited in order, so a later step that fails meanwhile must not count as an unhandled rejection.
     const allEnded = Promise.allSettled(running);
     for (const step of running) yield { isPlan: false, steps: [await step] };

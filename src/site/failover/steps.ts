@@ -7,6 +7,9 @@ import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
 import { textField } from '../../catalog/codec/fields.ts';
 import { required } from '../../catalog/codec/record.ts';
+import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { readRecord } from '../../catalog/stored.ts';
+import type { Kv } from '../../kv/kv.ts';
 import type { Attachments } from '../attachments/attachments.ts';
 import type { Group } from '../group/group.ts';
 import { question } from '../link/messages.ts';
@@ -15,6 +18,7 @@ import type { PeerMethod, Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';
 
 export type FailoverParts = {
+  readonly kv: Kv;
   readonly clock: Clock;
   readonly peers: Peers;
   readonly group: Group;
@@ -27,6 +31,9 @@ export type Task = { readonly step: FailoverStep; readonly action: 'preview' | '
 
 /** The messages are JSON, because the steps are also the result of the admin API. */
 const runTask = question('failover-step', { task: required(1, textField) }, { step: required(1, textField) });
+
+const maxReplicaWaitMs = 10_000;
+const pollMs = 100;
 
 /** Resolves with the step and its result. Only a bug or the caller's signal makes it reject. */
 export async function perform(parts: FailoverParts, task: Task, options: CallOptions): Promise<FailoverStep> {
@@ -61,7 +68,7 @@ async function preview(parts: FailoverParts, step: FailoverStep, options: CallOp
     const takeOver = await parts.replication.previewTakeOver(step.name, options);
     return { ...step, kind: takeOver.kind, takeOver };
   }
-  if (step.what === 'group') return { ...step, ...(await parts.group.takeOver({ dryRun: true }, options)) };
+  if (step.what === 'group') return { ...step, kind: (await parts.group.takeOver({ dryRun: true }, options)).kind };
   if (step.what !== 'target' && step.what !== 'edge') return step;
   const reason = await parts.attachments.whyNot(await findAttachment(parts, step, options), options);
   return reason === undefined ? step : { ...step, result: 'skipped', reason: `${reason}.` };
@@ -73,6 +80,7 @@ async function run(parts: FailoverParts, step: FailoverStep, options: CallOption
   const force = step.kind === 'forced';
   switch (what) {
     case 'bucket': {
+      await waitForReplica(parts, name, options);
       const takeOver = await parts.replication.takeOver(name, { ...options, force, isTemporary: true });
       return { kind: takeOver.kind, takeOver };
     }
@@ -82,7 +90,7 @@ async function run(parts: FailoverParts, step: FailoverStep, options: CallOption
     case 'rejoin':
       return { rejoin: await parts.replication.rejoin(name, options) };
     case 'group':
-      return await parts.group.takeOver({ force, isTemporary: true }, options);
+      return { kind: (await parts.group.takeOver({ force, isTemporary: true }, options)).kind };
     case 'target':
     case 'edge':
       await parts.attachments.take(await findAttachment(parts, step, options), { ...options, force });
@@ -110,6 +118,15 @@ async function stay(parts: FailoverParts, step: FailoverStep, options: CallOptio
   else if (step.what === 'group') await parts.group.forgetFormerHome(options);
   else await parts.attachments.keep(await findAttachment(parts, { ...step, from: step.to }, options), options);
   return {};
+}
+
+/** A site that has just joined, or whose bucket has just got a new home, creates its replica within seconds. */
+async function waitForReplica({ kv, clock }: FailoverParts, name: string, options: CallOptions): Promise<void> {
+  for (let waitedMs = 0; waitedMs < maxReplicaWaitMs; waitedMs += pollMs) {
+    const bucket = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+    if (bucket !== undefined && bucket.sites?.dropped === undefined) return;
+    await clock.sleep(pollMs, options);
+  }
 }
 
 async function findAttachment({ attachments }: FailoverParts, step: FailoverStep, options: CallOptions) {

@@ -105,7 +105,7 @@ export class Group {
     this.#methods = [
       answering(greeting, (request, peer, call) => this.#greetings.answer(request, peer, call)),
       answering(copying, (request, peer, call) => this.#greetings.answerCopy(request, peer, call)),
-      answering(joining, (request, peer, call) => answerJoin(records, request, peer, call)),
+      answering(joining, (request, peer, call) => answerJoin(this.#departures, request, peer, call)),
       answering(handingOver, (request, peer, call) => answerHandOver(records, request, peer, call)),
       ...methods,
     ];

@@ -16,6 +16,7 @@ import {
 } from '../../catalog/format-level.ts';
 import { accessKeyCodec, accessKeyKey, isRoleId, roleName } from '../../catalog/records/access-key.ts';
 import { type GroupRecord, groupCodec, groupKey } from '../../catalog/records/group.ts';
+import { sitesOf } from '../../catalog/replicated.ts';
 import { absent } from '../../catalog/stored.ts';
 import { nodeName } from '../../config/value.ts';
 import { agreeOnKey, publicKeyOf } from '../../encryption/key-agreement.ts';
@@ -27,6 +28,7 @@ import { printInvitation } from './invitation.ts';
 import type { SiteListener } from './listener.ts';
 import type { JoinRequest, SharedKey, Welcome } from './messages.ts';
 import { admissionKey, invitationKey } from './pair-keys.ts';
+import type { Dependents } from './parts.ts';
 import { findPeer, membersOf, nextNumber, requireHome, selfOf, withoutSite, withSite } from './site-list.ts';
 
 type InviteInput = Parameters<GroupService['inviteSite']>[0];
@@ -118,7 +120,7 @@ async function found({ parts }: GroupRecords, group: GroupRecord, options: CallO
 
 /** Answers a site that calls with an invitation. The same site can repeat the call if its join was interrupted. */
 export async function answerJoin(
-  records: GroupRecords,
+  { records, dependents }: { readonly records: GroupRecords; readonly dependents: Dependents },
   request: JoinRequest,
   peer: Peer,
   options: CallOptions,
@@ -128,7 +130,7 @@ export async function answerJoin(
   const admit = (group: GroupRecord) =>
     withNewSite(withSite(group, group.self, support), { peer, request, random, nowMs: Math.round(clock.wallMs()) });
   const { group: before, secrets: own } = await records.require(options);
-  admit(before);
+  const name = admit(before).sites.find(({ id }) => id === request.siteId)?.name ?? '';
   if (own.isBoundToRootKey === true && request.canBindToRootKey !== true)
     throw new CopysetError('site.refused', "The group's root key was replaced. Upgrade the joining site first");
   const level = await readFormatLevel(kv, options);
@@ -143,8 +145,9 @@ export async function answerJoin(
   }
   const state = await records.require(options);
   const { group, secrets, position } = state;
-  if (isReal)
-    log.info('Site has joined the group.', { site: group.sites.find(({ id }) => id === request.siteId)?.name });
+  if (isReal) log.info('Site has joined the group.', { site: name });
+  const buckets =
+    isReal || !before.sites.some((site) => site.name === name) ? [] : (await dependents.survey(options)).buckets;
   return {
     home: group.home,
     sites: withSite(group, group.self, support).sites,
@@ -154,6 +157,7 @@ export async function answerJoin(
     accessKeyId: secrets.accessKeyId,
     rootKeyId: rootKeyIdOf(secrets.secretAccessKey),
     isBoundToRootKey: secrets.isBoundToRootKey,
+    bucketNames: buckets.filter(({ roles }) => sitesOf(roles).includes(name)).map((bucket) => bucket.name),
     admissionKey: isReal ? admissionKey(state, request.siteId) : undefined,
     secretAccessKey: isReal ? secrets.secretAccessKey : undefined,
   };

@@ -10,6 +10,7 @@
  * repeated, the home recognizes the site, while no other site can use the invitation again.
  */
 import { rootKeyIdOf } from '../../access/data-key.ts';
+import { nameBuckets } from '../../admin/replication-status.ts';
 import { present } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { hex } from '../../base/bytes.ts';
@@ -135,6 +136,14 @@ async function checkCompatible({ parts }: GroupRecords, { terms, keys, home }: O
     throw refuse(`This site names its blocks with ${own}, but the group uses ${theirs}. ${advice}`);
   }
   const buckets = await listBuckets(kv, options);
+  // A dropped copy is read-only, and its home can take it back.
+  const rivals = buckets.filter(({ name, sites }) => terms.bucketNames?.includes(name) && sites?.dropped === undefined);
+  if (rivals.length > 0)
+    throw refuse(
+      `The group replicates ${nameBuckets(rivals.map(({ name }) => ({ bucket: name })))} to the site that this one ` +
+        'replaces, and this site has its own buckets with those names. Both would accept writes. Join with an empty ' +
+        'store, which gets the objects from the other sites',
+    );
   const { key, accountId } = account.current;
   const hasRootKey = key.accessKeyId === terms.accessKeyId && rootKeyIdOf(key.secretAccessKey) === terms.rootKeyId;
   const isConfigured = account.saveRootKey === undefined;

@@ -143,6 +143,8 @@ const welcomeFields = {
   /** The secret of the root key. It is absent, like the admission key, if the request was only checked. */
   secretAccessKey: optional(9, textField),
   isBoundToRootKey: optional(10, flagField),
+  /** Only in the answer to a check: the buckets whose roles already list the name that the site gets. */
+  bucketNames: optional(11, texts),
 };
 
 export type JoinRequest = RecordOf<typeof joinFields>;

@@ -29,7 +29,7 @@ export type OtherCallers = {
 };
 
 /** The replicated buckets of this site, which depend on the list of sites. */
-export type Dependents = Pick<Replication, 'lossesWithout' | 'followGroup'>;
+export type Dependents = Pick<Replication, 'lossesWithout' | 'survey' | 'followGroup'>;
 
 export type GroupParts = {
   readonly kv: Kv;

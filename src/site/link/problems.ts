@@ -11,7 +11,7 @@ export function notShared(bucket: string, site: string): CopysetError {
     `Site ${site} no longer replicates bucket ${bucket}. The bucket may have been deleted there, or the site was`,
     `rebuilt. To make another site the home, and give up the writes that only site ${site} had, run`,
     `\`copyset failover ${bucket} --force\` there. To keep a copy as an independent bucket, run`,
-    `\`copyset bucket replicate ${bucket} --stop\` in its site`,
+    `\`copyset bucket replicate ${bucket} --stop --force\` in its site`,
   );
 }
 
@@ -88,9 +88,13 @@ export function remediesIn(reason: string, { bucket, replica }: LinkEnds): Remed
   const known = [
     { line: `copyset bucket rejoin ${bucket}`, site: replica },
     { line: `copyset failover ${bucket} --force`, site: replica },
-    { line: `copyset bucket replicate ${bucket} --stop`, site: replica },
   ];
   return known.filter(({ line }) => reason.includes(`\`${line}\``));
+}
+
+/** Whether a link of the bucket has stopped because its source was restored, or no longer has the bucket. */
+export function needsFailover(bucket: string, reason: string | undefined): boolean {
+  return reason?.includes(`\`copyset failover ${bucket} --force\``) === true;
 }
 
 /** Whether a link of the bucket has stopped for a reason that only a rejoin ends. */

@@ -262,7 +262,8 @@ export class Ledger {
     if (after.lineage === before.lineage) return;
     const homesRoles = this.holdingsOf(before.home).bucket?.sites;
     const hasHome = homesRoles?.lineage === before.lineage && this.isInGroupOf(site, before.home);
-    const isAllowed = before.dropped === undefined && hasHome ? this.forcedStops : this.stops;
+    const isLastCopy = !hasHome && before.replicas.length === 1;
+    const isAllowed = before.dropped === undefined && !isLastCopy ? this.forcedStops : this.stops;
     if (!isAllowed.has(site)) this.#fail(`site ${site} becomes a second writable bucket`);
     this.#note('independent bucket', '');
     this.risks.separations.set(after.lineage, { site, kept: this.#keptBy(site) });

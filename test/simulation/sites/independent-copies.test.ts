@@ -49,7 +49,7 @@ test('a restored home becomes independent only by force, and nobody is told to d
     await expect(replicate()).rejects.toThrow('that copy may be newer');
     expect(await sites.stoppedIn('b')).toContain('copyset failover runs --force');
 
-    await sites.replication('b').stopReplicating(bucket);
+    await sites.replication('b').stopReplicating(bucket, { force: true });
     await replicate();
     await sites.until('b has diverged', async () => (await sites.stoppedIn('b'))?.includes('rejoin') === true);
     await sites.replication('b').rejoin(bucket);

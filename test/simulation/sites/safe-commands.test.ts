@@ -93,6 +93,7 @@ describe('the removal of a site', () => {
       await sites.clock.sleep(20_000);
       for (const site of ['a', 'b', 'c'])
         await expect(sites.write(site, 'commit', site, create)).rejects.toMatchObject({ code: 'site.not_home' });
+      await expect(sites.replication('c').stopReplicating(bucket)).rejects.toThrow('add --force');
       await sites.replication('b').takeOver(bucket, force);
       await sites.write('b', 'commit', 'b', create);
       await sites.settled('b', 'c');
