@@ -44,7 +44,9 @@ export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOu
         (more) => `${counted(more, 'more problem affects', 'more problems affect')} buckets.`,
       ),
       ...byStandby(blocked).map(([site, buckets]) => describeBlocked(site, buckets)),
-      ...byStandby(unprotected).map(([site, buckets]) => describeUnprotected(site, buckets)),
+      ...byStandby(unprotected.filter((each) => !blocked.includes(each))).map(([site, buckets]) =>
+        describeUnprotected(site, buckets),
+      ),
       ...(arbiter?.failure === undefined ? [] : [describeArbiter(arbiter.url, arbiter.failure)]),
     ],
   };
@@ -68,7 +70,7 @@ function describeShared(same: readonly BucketIssue[]): Issue[] {
 
 function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boolean {
   if (standby === undefined || standby.state === 'behind') return false;
-  return links.some(({ to, state }) => to === standby.site && (state === 'unreachable' || state === 'stopped'));
+  return links.some(({ to, state }) => to === standby.site && ['unreachable', 'stopped', 'scanning'].includes(state));
 }
 
 function describeBlocked(site: string, buckets: Buckets): Issue {

@@ -8,6 +8,9 @@ import type { Snapshot, StoredSnapshot } from './snapshot.ts';
 /** The later and the earlier date of a store. They differ while it doubts its clock. */
 export type Dates = { readonly laterMs: number; readonly earlierMs: number };
 
+/** After a restart, the earlier date can be up to a minute before that of the previous snapshot. */
+const restartMarginMs = 2 * 60_000;
+
 /** Returns the order and the dates of a new snapshot. `previous` is the newest one so far. */
 export function datesAfter(previous: Snapshot | undefined, { laterMs, earlierMs }: Dates) {
   const followingMs = (previous?.atMs ?? 0) + 1;
@@ -60,7 +63,9 @@ export function snapshotsAt(snapshots: readonly Snapshot[], atMs: number): Snaps
   if (latest === undefined) return [];
   const following = snapshots.slice(snapshots.indexOf(latest) + 1);
   // If the store has doubted its clock ever since, no later snapshot has confirmed or corrected those dates.
-  const isInDoubt = latest.earlierMs === undefined && following.every(({ earlierMs }) => earlierMs !== undefined);
+  // Snapshots that were made during one and the same doubt are right or wrong together.
+  const sharesDoubt = latest.earlierMs !== undefined && (following[0]?.earlierMs ?? 0) < latest.atMs - restartMarginMs;
+  const isInDoubt = !sharesDoubt && following.every(({ earlierMs }) => earlierMs !== undefined);
   const rival = following.findLast((each) => (isInDoubt ? (each.earlierMs ?? each.atMs) : each.atMs) <= atMs);
   return rival === undefined ? [latest] : [latest, rival];
 }

@@ -8,6 +8,8 @@ import { counted } from '../base/counted.ts';
 import { printTime } from './describe-links.ts';
 import { printBytes, printDuration } from './print.ts';
 
+const maxSkewMs = 5_000;
+
 /** Identifies a step in all reports. Two sites can have targets of the same name, and a bucket can move twice. */
 export function keyOfStep({ what, name, from, to }: FailoverStep): string {
   return `${what} ${name} ${what === 'bucket' ? to : from}`;
@@ -85,12 +87,24 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   return [
     watermarkMs === undefined
       ? `Safe: nothing for sure, because site ${via ?? to} has no watermark from site ${from}.`
-      : `Safe: everything that site ${from} acknowledged before ${at(watermarkMs)}.`,
+      : describeWatermark(from, { watermarkMs, lastContactMs }, at),
     ...(lastContactMs === undefined
       ? []
       : [`Known to be missing: ${pending}, as of the last contact at ${at(lastContactMs)}.`]),
     `Unknown: what site ${from} has acknowledged since. Such writes are missing here, and such deletes are undone.`,
   ];
+}
+
+/** The watermark is a time on the old home's clock, so it can be later than the last contact only if that is wrong. */
+function describeWatermark(
+  site: string,
+  times: { watermarkMs: number; lastContactMs?: number | undefined },
+  at: (ms: number) => string,
+) {
+  const { watermarkMs, lastContactMs = watermarkMs } = times;
+  if (watermarkMs - lastContactMs < maxSkewMs)
+    return `Safe: everything that site ${site} acknowledged before ${at(watermarkMs)}.`;
+  return `Safe: unknown, because the clock of site ${site} was at least ${printDuration(watermarkMs - lastContactMs)} ahead.`;
 }
 
 function describeOthers({ via, to, silentSites }: TakeOver): string[] {

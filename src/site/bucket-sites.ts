@@ -15,7 +15,7 @@ import { isReplica, isReplicated, requireHome, sharedSettings, sitesOf, sourcesO
 import { asRead, readRecord, transact } from '../catalog/stored.ts';
 import { checkBucketName } from '../object/names.ts';
 import { catchUpWith } from './catch-up.ts';
-import { changedRoles, checkRoles, guaranteesLost } from './core/change-roles.ts';
+import { changedRoles, checkRoles, guaranteesLost, outdatedSites } from './core/change-roles.ts';
 import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
 import { raiseLevels } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
@@ -76,7 +76,9 @@ async function trySetRoles(
   if (losses.length > 0) {
     // The refusal names everything that `--force` would accept.
     const refusals = await checkOffers().then(() => [], sentencesOfRefusal);
-    throw needsForce([...losses, ...(await standbyRisks(parts, record, planned, options)), ...refusals]);
+    const leftOut = record.sites?.replicas.filter((site) => !planned.replicas.includes(site)) ?? [];
+    const risks = [...outdatedSites(group, leftOut), ...(await standbyRisks(parts, record, planned, options))];
+    throw needsForce([...losses, ...risks, ...refusals]);
   }
   await checkOffers();
   if (removesOnlyAtHome(record)) await raiseLevels(parts, added, options);

@@ -6,7 +6,6 @@ import type { CallOptions } from '../base/async/abort.ts';
 import type { BucketId } from '../base/ids.ts';
 import { listBuckets } from '../catalog/buckets.ts';
 import { logHeadCodec, logHeadKey } from '../catalog/records/bucket-log.ts';
-import type { BucketSites } from '../catalog/records/bucket-sites.ts';
 import { type LinkReport, noReport } from '../catalog/records/link.ts';
 import {
   isReplicated,
@@ -48,7 +47,7 @@ export async function readStatus(
       writers,
       hold,
       formerHome: sites.former?.home,
-      standby: standby && { site: standby.site, state: standbyStateOf(standby, links) },
+      standby: standby && { site: standby.site, state: standby.state },
       ...(verifications.length > 0 && { verifications }),
       readsLatest: sites.readsLatest === true,
       failsOverAutomatically: sites.failsOverAutomatically === true,
@@ -57,11 +56,6 @@ export async function readStatus(
     });
   }
   return statuses;
-}
-
-/** A standby that scans was rebuilt or restored, so it lacks writes although the roles still call it ready. */
-function standbyStateOf({ site, state }: NonNullable<BucketSites['standby']>, links: readonly LinkStatus[]) {
-  return state === 'ready' && links.some((link) => link.to === site && link.state === 'scanning') ? 'arming' : state;
 }
 
 function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {

@@ -9,7 +9,7 @@ import { findBucket, isEmpty } from '../catalog/buckets.ts';
 import type { BucketRecord } from '../catalog/records/bucket.ts';
 import { isHome, isReplicated, type ReplicatedBucket } from '../catalog/replicated.ts';
 import { collectWrites } from './bucket-sites.ts';
-import { guaranteesLost } from './core/change-roles.ts';
+import { guaranteesLost, outdatedSites } from './core/change-roles.ts';
 import { hasSameSiteRole, independent } from './core/roles.ts';
 import { rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
@@ -57,7 +57,8 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
     ];
   if (home === self && dropped === undefined) {
     const after = independent(sites, '');
-    return [...guaranteesLost(name, sites, after), ...(await standbyRisks(parts, bucket, after, options))];
+    const outdated = outdatedSites(await parts.readGroup(options), sites.replicas);
+    return [...guaranteesLost(name, sites, after), ...outdated, ...(await standbyRisks(parts, bucket, after, options))];
   }
   const losses = [
     dropped === undefined &&

@@ -54,6 +54,14 @@ test('a date in the past that was believed makes no earlier snapshot look old', 
 test.each([
   { wrong: 'a believed date in the future', days: [0, 4, 1, 2, 3], at: 5 },
   { wrong: 'a believed date in the past', days: [0, 1, 2, -365], at: 1.5 },
+  {
+    wrong: 'two doubts in opposite directions',
+    days: [
+      [1, -364],
+      [366, 1],
+    ] as [number, number][],
+    at: 2,
+  },
   { wrong: 'a doubted date that no backup has followed', days: [0, [366, 1] as [number, number]], at: 2 },
 ])('--at names both snapshots that may fit after $wrong, and chooses neither', async ({ days, at }) => {
   await expect((await backUpOn(...days)).chosen(at)).rejects.toThrow(/both snapshot \w{8} .* and snapshot \w{8} /);

@@ -109,6 +109,8 @@ export function dropped(own: BucketSites, last: Roles, lineage: string): BucketS
   return {
     ...independent(own, lineage),
     isIncomplete,
+    // Version 0.2 does not know the field `dropped`. The hold keeps the copy read-only after a rollback.
+    hold: 'taking-over',
     dropped: { home, epoch, epochSite, changeCount, lineage: last.lineage },
   };
 }

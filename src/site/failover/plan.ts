@@ -49,8 +49,9 @@ function stepsWithout(from: string, bucket: SurveyedBucket, { group, answering }
     return reason === undefined ? [] : [{ ...step, kind: 'none', result: 'skipped', reason }];
   }
   const waitsForIt = standby?.site === from && standby.state !== 'behind';
-  if (isSilent && waitsForIt) return [{ ...step, what: 'standby', to: home, kind: 'forced' }];
-  // A standby that runs would get ready again at once, so it can be suspended only after it has stopped.
+  if (waitsForIt && (isSilent || standby.state === 'arming'))
+    return [{ ...step, what: 'standby', to: home, kind: 'forced' }];
+  // A standby that is up to date would get ready again at once, so it can be suspended only after it has stopped.
   const becomesStandby = home === from && standby?.site === to && copies.get(from) === 'writing';
   const reason =
     `Site ${from} ${becomesStandby ? 'becomes' : 'is'} its standby, so writes fail while that site is down. If you ` +
@@ -83,12 +84,12 @@ export function planFailback(situation: Situation, { stay }: { readonly stay: bo
   // A former home that has just returned may not have found its unreplicated writes yet.
   const mustRejoin = (bucket: SurveyedBucket) =>
     bucket.copies.get(self) === 'incomplete' && (wasHome(bucket) || diverged.includes(bucket.name));
-  // A site that was rebuilt is still named as the home of the buckets that no failover has moved. Another site takes
+  // A site that was rebuilt or restored is still the home of the buckets that no failover has moved. Another site takes
   // those first, because this one can get a copy only as a replica.
   const rescues = buckets
-    .filter(({ roles, copies }) => roles.home === self && !copies.has(self))
+    .filter(({ roles, copies }) => roles.home === self && (copies.get(self) ?? 'restored') === 'restored')
     .flatMap(({ name, copies }): FailoverStep[] => {
-      const [to] = [...copies.keys()].sort();
+      const [to] = [...copies.keys()].filter((site) => site !== self).sort();
       return to === undefined ? [] : [{ ...planned, what: 'bucket', name, from: self, to, kind: 'forced' }];
     });
   const move = (what: FailoverStep['what'], name: string, from: string): FailoverStep =>

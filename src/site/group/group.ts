@@ -148,7 +148,13 @@ export class Group {
     const group = (await this.#records.read(options))?.record;
     const peerOf = ({ name, number }: GroupRecord['sites'][number]) => ({ name, number });
     if (group === undefined || selfOf(group).isRemoved === true) return undefined;
-    return { self: peerOf(selfOf(group)), sites: membersOf(group).map(peerOf), forcedOut: forcedOutOf(group) };
+    const outdated = peersOf(group).flatMap(({ name, formatLevel }) => (formatLevel === undefined ? [name] : []));
+    return {
+      self: peerOf(selfOf(group)),
+      sites: membersOf(group).map(peerOf),
+      forcedOut: forcedOutOf(group),
+      outdated,
+    };
   }
 
   /** A sentence that says that this site was removed, or undefined if it was a member at this node's last read. */

@@ -4,14 +4,17 @@
  * began. The result is stored in the link's report, from which every node reads the status of links and versions.
  */
 import type { CallOptions } from '../../base/async/abort.ts';
+import type { BucketSites } from '../../catalog/records/bucket-sites.ts';
 import type { LinkReport } from '../../catalog/records/link.ts';
 import type { LogPosition } from '../../catalog/records/log-position.ts';
-import type { ReplicatedBucket } from '../../catalog/replicated.ts';
+import { type ReplicatedBucket, readLinkReports } from '../../catalog/replicated.ts';
 import type { Coverage } from '../log/log-writer.ts';
 import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
 import type { SiteParts } from '../parts.ts';
 import type { Peer } from '../peers.ts';
+import { changeSites } from '../roles/store-roles.ts';
 import type { Progress } from './messages.ts';
+import { rolesChanged } from './problems.ts';
 import { changeReport } from './reports.ts';
 
 type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
@@ -28,6 +31,7 @@ export async function recordProgress(
   const verdict = applied && (await judgePosition(log, applied, options));
   const valid = verdict === 'valid' ? applied : undefined;
   const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
+  await demoteForgetfulStandby(parts, { ...link, progress }, options);
   const report = await changeReportOf(parts, link, options, (before) => {
     // The stored watermark counts only if the position has not moved back. A replica that was restored from an old copy
     // reports an earlier position, and must lose its watermark.
@@ -48,6 +52,22 @@ export async function recordProgress(
     };
   });
   return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };
+}
+
+/**
+ * A standby that scans or whose position has moved back was rebuilt or restored, and lacks acknowledged writes. It must
+ * not count as ready until it has confirmed them again. Writes go on waiting for it.
+ */
+async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
+  const { bucket, peer, progress } = report;
+  const { home, self, standby } = bucket.sites;
+  if (home !== self || standby?.site !== peer.name || standby.state !== 'ready') return;
+  const before = (await readLinkReports(parts.context.kv, bucket, options)).get(peer.name)?.record;
+  if (!progress.isScanning && (progress.applied?.sequence ?? 0) >= (before?.applied?.sequence ?? 0)) return;
+  const demoted = { site: peer.name, state: 'arming' } as const;
+  const demote = (own: BucketSites) => ({ sites: { ...own, standby: demoted, changeCount: own.changeCount + 1 } });
+  await changeSites(parts, bucket, demote, options);
+  throw rolesChanged(bucket.name);
 }
 
 /**

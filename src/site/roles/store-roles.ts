@@ -215,7 +215,7 @@ function outdatedKeys({ id, sites: before }: BucketRecord, { sites: after, start
 function logTransition({ log }: SiteParts, { name: bucket, sites: before }: BucketRecord, after: BucketSites): void {
   const { home, epoch, hold, replicas } = after;
   if (hold === 'restored' && before?.hold !== hold)
-    log.error('This site has forgotten changes of a bucket, and accepts no writes to it.', { bucket });
+    log.error('This site has forgotten changes of a bucket, and serves no requests for it.', { bucket });
   else if (after.dropped !== undefined)
     log.warn('A bucket is read-only, because it is no longer replicated to this site.', { bucket });
   else if (before !== undefined && before.home !== home && replicas.length > 0)

@@ -116,7 +116,7 @@ describe('a forced failover', () => {
       await sites.settled('a', 'b', 'c');
       await restore();
       await expect(sites.write('a', 'commit', 'second', { ifNoneMatch: '*' })).rejects.toThrow('was restored');
-      expect((await sites.status('a')).problem).toContain('copyset failover runs --force');
+      expect((await sites.status('a')).problem).toContain('copyset failover --from a --force');
       await sites.replication('b').takeOver(bucket, force);
       await sites.settled('a', 'b', 'c');
       expect(await sites.text('a', 'commit')).toBe('first');

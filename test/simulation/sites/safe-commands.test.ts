@@ -167,6 +167,20 @@ describe('after a restore', () => {
       expect(await sites.stoppedIn('a'), 'nothing is set aside without an operator').toContain('rejoin');
     }));
 
+  test('a standby whose position has moved back is not ready until it has caught up', () =>
+    tellRoles({ roles: { standby: 'b' } }, async (sites) => {
+      // The home keeps its log for the site that is down, so the standby needs no scan.
+      sites.site('c').crash();
+      const restore = await sites.backUp('b');
+      await sites.write('a', 'large', 'x'.repeat(20_000));
+      await sites.settled('a', 'b');
+      sites.network.bytesPerSecond = 100;
+      await restore();
+      await sites.until('site b knows', async () => (await sites.status('b')).standby?.state === 'arming', 20_000);
+      sites.home.crash();
+      expect((await sites.replication('b').previewTakeOver(bucket)).isLossless).toBe(false);
+    }));
+
   test('a home serves no reads, from its first request on', () =>
     tellRoles({ replicas: ['b'] }, async (sites) => {
       await (await forgetWrite(sites, 'a'))();
@@ -185,7 +199,7 @@ describe('after a restore', () => {
       b.disks = emptyDisks();
       sites.network.bytesPerSecond = 100;
       await b.start();
-      await sites.until('site b scans', async () => (await sites.link('a')).state === 'scanning');
-      expect((await sites.status('a')).standby?.state).toBe('arming');
+      await sites.until('site a knows', async () => (await sites.status('a')).standby?.state === 'arming', 20_000);
+      expect((await sites.link('a')).state).toBe('scanning');
     }));
 });
