@@ -130,7 +130,7 @@ describe.skipIf(noBrowser || !isFullRun)(`the page Sites with three sites${needs
     expect(await textOf(east.client(), 'runs', 'second')).toBe('two');
   });
 
-  test('shows a new plan if a site goes down after its planned move was shown, and can leave all as it is', async () => {
+  test('shows a new plan if a site goes down during the dialog, and can leave everything where it is', async () => {
     await untilInSync(west, 'runs', 1);
     await using visit = await open(west);
     const { page } = visit;

@@ -188,7 +188,7 @@ function actionsOn(status: BucketReplicationStatus, group: GroupStatus, rejoin: 
           <Text>
             {isHome
               ? 'The other sites keep read-only copies, which get no further changes.'
-              : 'This site’s copy becomes an independent bucket, which accepts writes and gets no further changes.'}{' '}
+              : 'This site’s copy becomes an independent bucket, which gets no further changes.'}{' '}
             No object is deleted, but a copy that is not in sync may lack some.
           </Text>
         </ActionDialog>

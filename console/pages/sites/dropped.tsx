@@ -15,7 +15,7 @@ export function Dropped({ dropped }: { readonly dropped: readonly DroppedCopy[] 
   return (
     <Section
       title="Dropped copies"
-      description="These buckets are no longer replicated to this site, so they are read-only here. Their home can add this site again."
+      description="These copies are no longer replicated, so they are read-only. Their home can add this site again."
       isFlush
     >
       <DataTable label="Dropped copies" columns={columns} rows={dropped} keyOf={({ bucket }) => bucket} />

@@ -83,7 +83,8 @@ async function* moveBuckets(service: AdminService, buckets: readonly string[], {
     attempt({ name: bucket, to: '' }, 'previewed', service.previewTakeOver({ bucket })),
   );
   // A wrong key or directory is an error of the whole command, and running it again would not help.
-  if (generalErrors.length === buckets.length) throw generalErrors[0];
+  const [generalError] = generalErrors;
+  if (generalError !== undefined && generalErrors.length === buckets.length) throw generalError;
   const steps = previews.map((step) =>
     step.kind === 'forced' && !force && !dryRun ? { ...step, result: 'refused' as const } : step,
   );
