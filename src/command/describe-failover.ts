@@ -102,9 +102,9 @@ function describeWatermark(
   at: (ms: number) => string,
 ) {
   const { watermarkMs, lastContactMs = watermarkMs } = times;
-  if (watermarkMs - lastContactMs < maxSkewMs)
-    return `Safe: everything that site ${site} acknowledged before ${at(watermarkMs)}.`;
-  return `Safe: unknown, because the clock of site ${site} was at least ${printDuration(watermarkMs - lastContactMs)} ahead.`;
+  const aheadMs = watermarkMs - lastContactMs;
+  if (aheadMs < maxSkewMs) return `Safe: everything that site ${site} acknowledged before ${at(watermarkMs)}.`;
+  return `Safe: unknown, because the clock of site ${site} was at least ${printDuration(aheadMs)} ahead.`;
 }
 
 function describeOthers({ via, to, silentSites }: TakeOver): string[] {

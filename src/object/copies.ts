@@ -87,8 +87,8 @@ async function tryCopy(
   const bucket = await findBucket(context.kv, to.bucket, options);
   const condition = toCondition(options.condition);
   checkLock(context, bucket.record, options);
-  const sharesBlocks =
-    (chooseEncryption(bucket.record, options.encryption) === undefined) === (source.encryption === undefined);
+  const wanted = chooseEncryption(bucket.record, options.encryption);
+  const sharesBlocks = (wanted === undefined) === (source.encryption === undefined);
   const isSameFile = sharesBlocks && isHubFile({ key: to.key, metadata: (options.headers ?? source).metadata });
   const contentId = isSameFile ? source.contentId : undefined;
   // Only the commit knows whether the quota has counted this content already.
@@ -96,21 +96,17 @@ async function tryCopy(
   const found = await checkPreconditions(context, bucket.record, write, options);
   const { bytes, parts, partBytes } = source;
   const { websiteRedirect, tags = source.tags, acl, checksumKind } = options;
-  const wanted = chooseEncryption(bucket.record, options.encryption);
   const draft = { key: to.key, bytes, tags, modifiedAtMs: context.stamps.nowMs(), encryption: wanted };
   const target = { bucket: bucket.record, current: found.current?.record };
   const reservedId = options.announce && reserveId(context.stamps, target);
   const announced = await announceWrite({ bucket: bucket.record, draft, reservedId }, options);
   const claimed = options.headers && claimedHash(options.headers);
-  const verify = async (call: CallOptions) => {
-    if (claimed === undefined || claimed === claimedHash(source)) return;
-    await verifyClaimedHash(context, claimed, [{ ...original.readable, bytes: source.bytes }], call);
-  };
   return withSession(
     context,
     bucket.record,
     async (session, call) => {
-      await verify(call);
+      if (claimed !== undefined && claimed !== claimedHash(source))
+        await verifyClaimedHash(context, claimed, [{ ...original.readable, bytes }], call);
       const { content, etag, encryption } = await copyData(
         context,
         session,
