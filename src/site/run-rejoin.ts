@@ -12,7 +12,7 @@ import { requestRejoin } from './link/rejoin.ts';
 import { readOwnReport } from './link/reports.ts';
 import type { SiteParts } from './parts.ts';
 import { askAbout, withCurrentRoles } from './roles/agree.ts';
-import { setAsideBucketName } from './unreplicated/holding-buckets.ts';
+import { findHolderName } from './unreplicated/holding-buckets.ts';
 
 const pollMs = 100;
 /** The wait fails if the link has had a problem for this long. */
@@ -34,11 +34,12 @@ export async function rejoin(parts: SiteParts, name: string, options: CallOption
   await withCurrentRoles(parts, name, begin, options);
   const link = await waitForEnd(context, name, options);
   const { setAside = 0, undoneDeletes = 0 } = link.rejoin ?? {};
-  const changedSettings = Object.entries(sharedSettings((await findBucket(context.kv, name, options)).record))
+  const { record: rejoined } = await findBucket(context.kv, name, options);
+  const changedSettings = Object.entries(sharedSettings(rejoined))
     .filter(([setting, value]) => JSON.stringify(value) !== JSON.stringify(before.get(setting)))
     .map(([setting]) => setting)
     .filter((setting) => setting !== 'settingsCount' && setting !== 'lockTerm');
-  return { setAside, setAsideIn: setAsideBucketName(name), undoneDeletes, changedSettings };
+  return { setAside, setAsideIn: await findHolderName(context.kv, rejoined, options), undoneDeletes, changedSettings };
 }
 
 async function waitForEnd({ kv, clock }: ObjectContext, name: string, options: CallOptions): Promise<LinkRecord> {

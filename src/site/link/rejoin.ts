@@ -27,7 +27,7 @@ import type { Commit, Put } from '../../kv/kv.ts';
 import type { ObjectContext } from '../../object/context.ts';
 import { isSameWrite } from '../core/merge.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
-import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
+import { findHolderName, isHolderOf } from '../unreplicated/holding-buckets.ts';
 import { type LocalVersion, readLocal } from './apply-changes.ts';
 import type { LinkRun } from './link-run.ts';
 
@@ -157,9 +157,9 @@ function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDelete
 
 async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
   const { kv, random, stamps } = run.parts.context;
-  const name = setAsideBucketName(run.bucket.name);
+  const name = await findHolderName(kv, run.bucket, run.call);
   const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
-  if (stored?.record.isRootOnly === true) return stored;
+  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) return stored;
   if (stored !== undefined)
     throw new CopysetError(
       'site.refused',

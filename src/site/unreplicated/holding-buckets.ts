@@ -5,9 +5,9 @@ import { CopysetError, isCopysetError } from '../../base/errors.ts';
 import { sha256 } from '../../base/hash.ts';
 import { listBuckets, removeBucket } from '../../catalog/buckets.ts';
 import { planUsage } from '../../catalog/quotas.ts';
-import type { BucketRecord } from '../../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import type { VersionRecord } from '../../catalog/records/version.ts';
-import { type Stored, transact, unchanged } from '../../catalog/stored.ts';
+import { readRecord, type Stored, transact, unchanged } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import { setAsideSuffix } from '../../object/names.ts';
 
@@ -17,11 +17,35 @@ export type Holding = { readonly holder: BucketRecord; readonly original: Bucket
 const maxStemLength = 63 - setAsideSuffix.length;
 const digestLength = 8;
 
-/** Names the bucket that holds the writes of `bucket`. A name that is cut gets a digest, to stay unique. */
+/** Returns the usual name of the holder of `bucket`. A name that is cut gets a digest, to stay unique. */
 export function setAsideBucketName(bucket: string): string {
   if (bucket.length <= maxStemLength) return bucket + setAsideSuffix;
   const digest = hex(sha256(utf8(bucket))).slice(0, digestLength);
   return `${cut(bucket, maxStemLength - digestLength - 1)}-${digest}${setAsideSuffix}`;
+}
+
+/**
+ * Returns the name of the holder that takes the writes of `bucket` now. The usual name may be taken by the holder of a
+ * deleted bucket, or of one that was named to match a digest. Sharing it would restore the writes into that bucket.
+ */
+export async function findHolderName(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<string> {
+  const read = async (name: string) => (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+  const usual = setAsideBucketName(bucket.name);
+  const spare = `${cut(bucket.name, maxStemLength - bucket.id.length - 1)}-${bucket.id}${setAsideSuffix}`;
+  if ((await read(spare))?.setAsideFrom === bucket.id) return spare;
+  const holder = await read(usual);
+  return holder?.isRootOnly === true && !isHolderOf(holder, bucket) ? spare : usual;
+}
+
+/**
+ * A holder that an earlier release has made, or that comes from a backup, lacks the id of its bucket. Its name must fit
+ * then, and it must not be older than the bucket.
+ */
+export function isHolderOf(holder: BucketRecord, bucket: BucketRecord): boolean {
+  if (holder.isRootOnly !== true || bucket.isRootOnly === true) return false;
+  if (holder.setAsideFrom !== undefined) return holder.setAsideFrom === bucket.id;
+  const names = [setAsideBucketName(bucket.name), cut(bucket.name, maxStemLength) + setAsideSuffix];
+  return names.includes(holder.name) && bucket.createdAtMs <= holder.createdAtMs;
 }
 
 function cut(name: string, length: number): string {
@@ -41,18 +65,17 @@ export async function findHoldings(kv: Kv, name: string | undefined, options: Ca
   // The holder disappears with its last write, and a repeated command must not fail then.
   if (!name.endsWith(setAsideSuffix) && !buckets.some((bucket) => names.includes(bucket.name)))
     throw new CopysetError('not_found', `bucket ${name} does not exist`, { details: { what: 'bucket' } });
-  return all.filter(({ holder, original }) => names.includes(holder.name) || original?.name === name);
+  return all.filter(({ holder, original }) =>
+    original === undefined ? names.includes(holder.name) : [holder.name, original.name].includes(name),
+  );
 }
 
 /**
  * Returns the bucket to which a holder belongs. Earlier releases stored no id and added no digest, so the name of such
  * a holder can fit several buckets. The result is undefined then.
  */
-function findOriginal({ name, setAsideFrom }: BucketRecord, buckets: readonly BucketRecord[]) {
-  const fits = (bucket: BucketRecord) =>
-    [setAsideBucketName(bucket.name), cut(bucket.name, maxStemLength) + setAsideSuffix].includes(name);
-  const found = buckets.filter((bucket) => bucket.isRootOnly !== true && fits(bucket));
-  if (setAsideFrom !== undefined) return found.find(({ id }) => id === setAsideFrom);
+function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
+  const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
   return found.length === 1 ? found[0] : undefined;
 }
 

@@ -25,7 +25,7 @@ import { ContentFetcher } from '../link/fetch-content.ts';
 import type { LinkRun } from '../link/link-run.ts';
 import { setAside } from '../link/rejoin.ts';
 import { findUnchanged } from '../roles/store-roles.ts';
-import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
+import { findHolderName } from '../unreplicated/holding-buckets.ts';
 import type { Comparison, SettingsPair } from './compare.ts';
 import { compareRecords, compareSettings, type Pair } from './differences.ts';
 import { falseIfUnavailable, LocalCopy } from './local-copy.ts';
@@ -78,7 +78,7 @@ async function replaceContent(comparison: Comparison, { name, home }: Pair, own:
   if (isKept) await setAside(run, name, { onlyIf: (now) => isSame(now, own) });
   if (home.record !== undefined || home.isRemoved) await resend(false);
   if (!isKept) return `It was deleted in site ${run.bucket.sites.self}, too.`;
-  return `${setAsideNote(run)}${home.record === undefined ? '' : ` The version was copied from site ${site}.`}`;
+  return `${await setAsideNote(run)}${home.record === undefined ? '' : ` The version was copied from site ${site}.`}`;
 }
 
 /**
@@ -94,7 +94,7 @@ async function replaceAttributes(comparison: Comparison, own: VersionRecord, hom
   }
   const replace = ({ classId, encryption }: VersionRecord) => ({ ...home, classId, encryption });
   await setAside(run, own, { onlyIf: (now) => isSame(now, own), replace });
-  return `${taken} ${setAsideNote(run)}`;
+  return `${taken} ${await setAsideNote(run)}`;
 }
 
 function isSame(left: VersionRecord, right: VersionRecord): boolean {
@@ -105,8 +105,9 @@ function losesLock({ parts }: LinkRun, own: VersionRecord, home: VersionRecord |
   return weakens(own.lock, home?.lock, parts.context.stamps.passedMs());
 }
 
-function setAsideNote({ bucket }: LinkRun): string {
-  return `What site ${bucket.sites.self} had is now in s3://${setAsideBucketName(bucket.name)} there.`;
+async function setAsideNote({ parts, bucket, call }: LinkRun): Promise<string> {
+  const holder = await findHolderName(parts.context.kv, bucket, call);
+  return `What site ${bucket.sites.self} had is now in s3://${holder} there.`;
 }
 
 function cannotSupply(site: string): string {

@@ -2,11 +2,12 @@
 import { expect, test } from 'vitest';
 import type { UnreplicatedRequest } from '../../../src/admin/unreplicated-service.ts';
 import { present } from '../../../src/base/assert.ts';
-import { findBucket } from '../../../src/catalog/buckets.ts';
+import { changeBucket, findBucket } from '../../../src/catalog/buckets.ts';
 import { versionCodec, versionsOf } from '../../../src/catalog/records/version.ts';
 import { firstRecord } from '../../../src/catalog/stored.ts';
+import { setAsideBucketName } from '../../../src/site/unreplicated/holding-buckets.ts';
 import { inOrder } from '../../../src/site/unreplicated/in-order.ts';
-import { readAll } from '../../support/bodies.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
@@ -205,11 +206,43 @@ test('discarding needs force and spares a locked write, which a restore moves wi
     expect((await sites.store('b').head(bucket, 'locked')).lock).toMatchObject({ hasLegalHold: true });
   }));
 
-test('the writes are not restored into another bucket that has the same name', () =>
+test.each(['this', 'an earlier'])(
+  'what %s release has set aside is not restored into a new bucket of that name',
+  (release) =>
+    tellRoles(two, async (sites) => {
+      await failOver(sites, () => write(sites, 'a', 'secret'));
+      if (release !== 'this')
+        await changeBucket(kvOf(sites, 'a'), holder, (old) => ({ ...old, setAsideFrom: undefined }));
+      await sites.replication('a').stopReplicating(bucket, { force: true });
+      await sites.store('a').deleteBucket(bucket);
+      await sites.store('a').createBucket(bucket);
+      expect(await handle(sites, 'restore', { bucket, force: true })).toEqual(['skipped secret']);
+    }),
+);
+
+test("a bucket that is named after the holder of another bucket does not get that bucket's writes", () =>
   tellRoles(two, async (sites) => {
-    await failOver(sites, () => write(sites, 'a', 'secret'));
-    await sites.replication('a').stopReplicating(bucket, { force: true });
-    await sites.store('a').deleteBucket(bucket);
-    await sites.store('a').createBucket(bucket);
-    expect(await handle(sites, 'restore', { bucket, force: true })).toEqual(['skipped secret']);
+    const victim = 'v'.repeat(60);
+    const thief = setAsideBucketName(victim).replace('.unreplicated', '');
+    const names = [thief, victim];
+    const keysIn = async (site: string, name: string) =>
+      (await sites.store(site).listVersions(name, everything)).versions.map(({ key }) => key);
+    for (const name of names) {
+      await sites.store('a').createBucket(name);
+      await sites.replication('a').replicate(name, { sites: ['a', 'b'] });
+    }
+    await sites.clock.sleep(20_000);
+    sites.cutOff('a');
+    for (const name of names) {
+      await sites.client('a').put(name, name, { headers: { metadata: {} }, body: bodyOf(Buffer.from('secret')) });
+      await sites.replication('b').takeOver(name, { force: true });
+    }
+    sites.heal();
+    await sites.clock.sleep(20_000);
+    await sites.replication('a').rejoin(thief);
+    const held = await keysIn('a', (await sites.replication('a').rejoin(victim)).setAsideIn);
+    const listed = await handle(sites, 'list', { bucket: victim });
+    await handle(sites, 'restore');
+    for (const name of names) expect(await keysIn('b', name)).toEqual([name]);
+    expect([held, listed]).toEqual([[victim], [`waiting ${victim}`]]);
   }));
