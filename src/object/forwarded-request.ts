@@ -43,7 +43,7 @@ export type ForwardOptions = CallOptions & {
 export type ForwardedReply = {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
-  /** The objects that the request has changed or judged, if only its body names them. */
+  /** The objects that the request has changed or judged. Even an empty list replaces `changedKey`. */
   readonly changedKeys?: readonly string[] | undefined;
   /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
   readonly body: AsyncIterable<Piece>;

@@ -133,11 +133,11 @@ type Answer = Pick<ForwardedReply, 'status' | 'changedKeys'> & { readonly site: 
  * condition, because it reveals the state of the object, and the client usually reads the object next.
  */
 async function awaitResult(parts: ForwarderOptions, answer: Answer, options: ForwardOptions): Promise<void> {
-  const { site, status, changedKeys = [] } = answer;
   const { changes: bucket, changedKey, signal } = options;
+  const { site, status, changedKeys: keys = changedKey === undefined ? [] : [changedKey] } = answer;
   const isDecided = status < 400 || status === 409 || status === 412 || (status === 404 && changedKey !== undefined);
   if (bucket === undefined || !isDecided) return;
-  await parts.awaitForwarded({ bucket, site, keys: changedKey === undefined ? changedKeys : [changedKey] }, { signal });
+  await parts.awaitForwarded({ bucket, site, keys }, { signal });
 }
 
 /**

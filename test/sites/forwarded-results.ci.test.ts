@@ -1,6 +1,7 @@
 /** A site whose link is far behind must not answer from its own copy for the keys that it has just forwarded. */
 import { randomBytes } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { idBytes } from '../../src/base/ids.ts';
 import { KiB, MiB } from '../../src/base/units.ts';
 import { startJoinedSites, type TestSite } from '../support/joined-sites.ts';
 import { runHere } from '../support/run-command.ts';
@@ -30,6 +31,12 @@ test('a forwarded write is seen or refused while the link is more than ten secon
     for (const Key of ['other', 'old/1']) await home.putObject({ Bucket, Key, Body: Key });
     await east.admin.replicateBucket({ bucket: Bucket, sites: ['west'], isMultiPrimary: Bucket === 'state' });
   }
+  const Statement = [
+    { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: 'arn:aws:s3:::state/public/*' },
+  ];
+  await home.deletePublicAccessBlock({ Bucket: 'state' });
+  await home.putBucketPolicy({ Bucket: 'state', Policy: JSON.stringify({ Version: '2012-10-17', Statement }) });
+  await expect.poll(() => statusOf(s3.getBucketPolicy({ Bucket: 'state' })), patiently).toBe(200);
   const states = async () =>
     (await west.admin.listReplication()).flatMap(({ links }) => links.map(({ state }) => state));
   await expect.poll(states, patiently).toEqual(['in-sync', 'in-sync', 'in-sync']);
@@ -45,8 +52,12 @@ test('a forwarded write is seen or refused while the link is more than ten secon
     statusOf(s3.putObject({ Bucket: 'models', Key: 'new/1', Body: 'new' })),
     statusOf(s3.deleteObjects({ Bucket: 'models', Delete: { Objects: [{ Key: 'old/1' }] } })),
     hub('/repos/create', { name: 'llama', organization: 'team' }),
+    // A stranger gets this 404 before any permission is checked, so it must not block the key.
+    fetch(`${west.server.endpoint}/state/other?uploadId=${'0'.repeat(2 * idBytes)}.nowhere`, { method: 'POST' }).then(
+      ({ status }) => status,
+    ),
   ]);
-  expect(answers).toEqual([200, 412, 200, 200, 200]);
+  expect(answers).toEqual([200, 412, 200, 200, 200, 404]);
 
   // A replica that only follows lets the home answer.
   expect(await statusOf(s3.headObject({ Bucket: 'models', Key: 'new/1' }))).toBe(200);

@@ -329,7 +329,9 @@ export class Exchange {
   }
 
   #begin(reply: Reply): void {
-    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys: reply.changedKeys });
+    // A request that was never authorized must not make the forwarding site hold back the key that it names.
+    const changedKeys = this.requester === undefined ? [] : reply.changedKeys;
+    this.#transport.begin({ status: reply.status, headers: this.#headersOf(reply), changedKeys });
     this.#firstByteMs ??= this.#context.clock.monotonicMs() - this.#startedAtMs;
   }
 
