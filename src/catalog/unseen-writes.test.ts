@@ -29,3 +29,10 @@ test("many writes of one tenant do not cover another tenant's keys", () => {
   expect(findUnseenWrite(bucket, { key: 'other/', isPrefix: true })).toBeUndefined();
   expect(findUnseenWrite(bucket, { key: 'quiet/', isPrefix: true })).toBeDefined();
 });
+
+test('long keys that differ only at their ends are cheap to add', () => {
+  const keys = Array.from({ length: 10_000 }, (_, at) => 'x'.repeat(1_000) + String.fromCharCode(65 + (at % 32)) + at);
+  const before = process.threadCpuUsage();
+  expect(withUnseenWrites([], { id: '1', site: 'east', keys })).toHaveLength(32);
+  expect(process.threadCpuUsage(before).user / 1_000).toBeLessThan(1_000);
+});

@@ -28,30 +28,38 @@ export function withUnseenWrites(
   list: readonly UnseenWrite[],
   { id, site, keys }: Pick<UnseenWrite, 'id' | 'site'> & { readonly keys: Iterable<string> },
 ): UnseenWrite[] {
-  let ofSite = list.filter((write) => write.site === site);
-  for (const key of keys) {
-    ofSite = withEntry(ofSite, { id, site, key });
-    if (ofSite.length > maxEntriesPerSite)
-      ofSite = withEntry(ofSite, { id, site, key: longestCommonPrefix(ofSite), isPrefix: true });
+  const added = Array.from(keys, (key): UnseenWrite => ({ id, site, key }));
+  // Clients choose the keys, and there can be many, so each entry is compared only with its neighbor. The sort is
+  // stable, which keeps a prefix before a new key of the same text.
+  const sorted = [...list.filter((write) => write.site === site), ...added].sort(
+    (left, right) => Number(left.key > right.key) - Number(left.key < right.key),
+  );
+  const distinct: UnseenWrite[] = [];
+  for (const write of sorted) {
+    const last = distinct.at(-1);
+    if (last !== undefined && contains(last, write)) distinct[distinct.length - 1] = { ...last, id };
+    else distinct.push(write);
   }
-  return [...list.filter((write) => write.site !== site), ...ofSite];
+  return [...list.filter((write) => write.site !== site), ...shortened(distinct, id)];
 }
 
-function withEntry(list: readonly UnseenWrite[], added: UnseenWrite): UnseenWrite[] {
-  const entry = { ...(list.find((write) => contains(write, added)) ?? added), id: added.id };
-  return [...list.filter((write) => !contains(entry, write)), entry];
-}
-
-/** Returns the longest prefix that any two of the entries share. */
-function longestCommonPrefix(list: readonly UnseenWrite[]): string {
-  const keys = list.map(({ key }) => key).sort();
-  const prefixes = keys.slice(1).map((key, at) => commonPrefix(key, keys[at] ?? ''));
-  return prefixes.reduce((longest, prefix) => (prefix.length > longest.length ? prefix : longest), '');
+/** Merges the neighbors that share the longest prefixes, so that few enough entries are left. */
+function shortened(sorted: readonly UnseenWrite[], id: string): readonly UnseenWrite[] {
+  if (sorted.length <= maxEntriesPerSite) return sorted;
+  const shared = sorted.map(({ key }, at) => commonPrefix(key, sorted[at - 1]?.key ?? '').length);
+  const minShared = shared.toSorted((left, right) => left - right)[maxEntriesPerSite] ?? 0;
+  const merged: UnseenWrite[] = [];
+  for (const [at, write] of sorted.entries()) {
+    const length = shared[at] ?? 0;
+    const last = length >= minShared ? merged.pop() : undefined;
+    merged.push(last === undefined ? write : { ...last, id, key: last.key.slice(0, length), isPrefix: true });
+  }
+  return merged;
 }
 
 function commonPrefix(left: string, right: string): string {
   let length = 0;
-  while (length < left.length && left[length] === right[length]) length++;
+  while (length < left.length && left.charCodeAt(length) === right.charCodeAt(length)) length++;
   const prefix = left.slice(0, length);
   // Half of a surrogate pair cannot be stored as UTF-8.
   return prefix.isWellFormed() ? prefix : prefix.slice(0, -1);
