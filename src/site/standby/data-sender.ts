@@ -33,6 +33,8 @@ type Data = Omit<DataRequest, keyof BucketRequest>;
 
 /** Each call needs a connection, and these limits leave enough connections for confirmations. */
 const maxCalls = { small: 128, large: 64 };
+/** A call lasts until its whole object has crossed the link, so one bucket may make only this share of the calls. */
+const sharePerBucket = 3 / 4;
 /** A standby of an older release does not know the calls. It is asked again after this time. */
 const olderReleaseMs = 60_000;
 
@@ -114,8 +116,12 @@ export class DataSender {
 
   async #ask(standby: Partner, data: Data, onProgress: () => void, options: CallOptions): Promise<void> {
     const lane = laneOf(data);
-    const newLimit = () => new Semaphore('calls that send data to a standby', maxCalls[lane], Number.POSITIVE_INFINITY);
-    using _ = await getOrCreate(this.#calls, `${lane} ${standby.site}`, newLimit).acquire(1, options);
+    const acquire = (scope: string, calls: number) => {
+      const newLimit = () => new Semaphore('calls that send data to a standby', calls, Number.POSITIVE_INFINITY);
+      return getOrCreate(this.#calls, `${lane} ${scope}`, newLimit).acquire(1, options);
+    };
+    using _ofBucket = await acquire(`bucket ${standby.bucket.name}`, sharePerBucket * maxCalls[lane]);
+    using _ofSite = await acquire(`site ${standby.site}`, maxCalls[lane]);
     let downloaded = 0;
     const onCount = (count: number) => {
       if (count > downloaded) onProgress();

@@ -144,6 +144,24 @@ test('no request waits for many medium objects that arrive faster than the link 
     await untilNoParts(sites);
   }));
 
+test('many copies to one bucket do not hold up the writes to another bucket', () =>
+  tell(async (sites) => {
+    await putSource(sites);
+    await sites.store().createBucket('tenant');
+    await sites.replication().replicate('tenant', { sites: ['a', 'b'], standby: 'b' });
+    await sites.clock.sleep(20_000);
+    const abort = new AbortController();
+    const copy = (at: number) =>
+      sites.client('a').copy(source, { bucket: 'tenant', key: `${at}` }, { signal: abort.signal });
+    const copies = Promise.allSettled(Array.from({ length: 128 }, (_, at) => copy(at)));
+    await sites.clock.sleep(3_000);
+    const beganMs = sites.time.nowMs;
+    await putLarge(sites, contentOf('other', KiB));
+    expect(sites.time.nowMs - beganMs).toBeLessThan(5_000);
+    abort.abort();
+    await copies;
+  }));
+
 test('a safetensors file crosses the link once, after it was cut, and no request waits for it', () =>
   tell(async (sites) => {
     sites.network.bytesPerSecond = 15 * KiB;
