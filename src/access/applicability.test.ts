@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { emptyContext } from './action.ts';
+import { findMisfit } from './applicability.ts';
 import { effectOf, parseKeyPolicy, parsePolicy } from './policy.ts';
 
 const [bucket, objects] = ['arn:aws:s3:::data', 'arn:aws:s3:::data/*'];
@@ -66,4 +67,12 @@ test.each([
   { Effect: 'Allow', Action: 's3:GetObjekt', Resource: '*' },
 ])('%j is still refused', (statement) => {
   expect(() => parseKeyPolicy(textOf(statement))).toThrow('The policy is not valid');
+});
+
+test('the conditions of a statement are examined once for an action, however many patterns name it', () => {
+  let calls = 0;
+  const conditions = [{ key: 's3:prefix', holds: () => ++calls < 0 }] as const;
+  const scope = { resources: ['data/*'], isNotResource: false, conditions };
+  for (let at = 0; at < 100; at++) expect(findMisfit(['s3:GetObject'], scope, 'data')).toContain('s3:prefix');
+  expect(calls).toBe(1);
 });

@@ -3,6 +3,7 @@
  * s3:DeleteObject on the bucket instead of its objects. Source: "Actions, resources, and condition keys for Amazon S3",
  * AWS Service Authorization Reference.
  */
+import { getOrCreate, memoize } from '../base/memoize.ts';
 import { type ContextKey, emptyContext } from './action.ts';
 import type { Condition } from './conditions.ts';
 import { isExistingTagKey, seesExistingTags } from './tag-keys.ts';
@@ -14,9 +15,19 @@ type Scope = {
   readonly conditions: readonly Condition[];
 };
 
+type Fit = { readonly hasResource: boolean; readonly unfitCondition: Condition | undefined };
+
+/** A statement can have thousands of patterns and hundreds of conditions, so each action is judged only once. */
+const fitsOf = memoize((_: Scope) => new Map<string, Fit>());
+
 /** Returns why none of the actions fits the statement, or undefined if one does. */
 export function findMisfit(actions: readonly string[], scope: Scope, bucket: string): string | undefined {
-  const fitting = actions.filter((action) => fitsResources(action, scope, bucket));
+  const fitOf = (action: string) =>
+    getOrCreate(fitsOf(scope), action, () => ({
+      hasResource: fitsResources(action, scope, bucket),
+      unfitCondition: findUnfitCondition(action, scope.conditions),
+    }));
+  const fitting = actions.map(fitOf).filter(({ hasResource }) => hasResource);
   if (fitting.length === 0) {
     const needed = `arn:aws:s3:::${bucket}${actions.some(isOnObjects) ? '/*' : ''}`;
     const advice = actions.every((action) => action === 's3:ListAllMyBuckets')
@@ -24,7 +35,7 @@ export function findMisfit(actions: readonly string[], scope: Scope, bucket: str
       : `; it needs one such as ${needed}`;
     return `does not apply to any resource in its statement${advice}`;
   }
-  const unfit = fitting.map((action) => findUnfitCondition(action, scope.conditions));
+  const unfit = fitting.map(({ unfitCondition }) => unfitCondition);
   if (unfit.includes(undefined)) return undefined;
   return `does not apply to the conditions of its statement, because its requests never have the key ${unfit[0]?.key}`;
 }

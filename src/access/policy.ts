@@ -74,7 +74,7 @@ function checkFit(statement: Fields, parsed: Statement, bucket: string): void {
   const groups =
     statement.Action === undefined
       ? [{ name: 'NotAction', named: [...parsed.actions] }]
-      : texts(statement.Action, 'Action').map((each) => ({
+      : [...new Set(texts(statement.Action, 'Action'))].map((each) => ({
           name: `Action ${each}`,
           named: actions.filter(matcherOf(each)),
         }));
