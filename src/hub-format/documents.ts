@@ -106,8 +106,8 @@ export function commitOfRevision(document: RepositoryDocument, revision: string)
 
 /**
  * Works like `commitOfRevision`, and also accepts the beginning of a commit id. `idsWith` returns the ids of the stored
- * commits that begin with some digits. A commit wins over a ref of the same name, so that nobody can redirect a job
- * that has pinned it. Rejects with `request.invalid` if several commits match.
+ * commits that begin with some digits. A commit wins over a ref of the same name, so that no ref redirects a job
+ * while the commit that it has pinned exists. Rejects with `request.invalid` if several commits match.
  */
 export async function resolveRevision(
   document: RepositoryDocument,

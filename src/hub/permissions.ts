@@ -17,7 +17,13 @@ import type { HubAction } from './route.ts';
 /** Policies may test these headers. The others could satisfy conditions that are meant for signed S3 requests. */
 const policyHeaders = ['referer', 'user-agent'];
 
-const methods = { 's3:GetObject': 'GET', 's3:ListBucket': 'GET', 's3:PutObject': 'PUT', 's3:DeleteObject': 'DELETE' };
+const methods = {
+  's3:GetObject': 'GET',
+  's3:ListBucket': 'GET',
+  's3:PutObject': 'PUT',
+  's3:DeleteObject': 'DELETE',
+  's3:ReplicateObject': 'PUT',
+};
 
 type Parts = Pick<Sender, 'nowMs' | 'accountId'> & {
   readonly authorizer: Authorizer;

@@ -33,7 +33,7 @@ export type Route = {
   handle(call: HubCall): Promise<Reply>;
 };
 
-export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket';
+export type HubAction = 's3:GetObject' | 's3:PutObject' | 's3:DeleteObject' | 's3:ListBucket' | 's3:ReplicateObject';
 
 export type ScopedToken = { readonly token: string; readonly expiresAtMs: number };
 

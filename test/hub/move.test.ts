@@ -1,6 +1,7 @@
 /** Renames a repository, and changes its visibility. interruptions.test.ts interrupts these moves. */
 import { expect, test } from 'vitest';
 import { allow, configPath, hubRequests, model, publicPolicy } from './read-requests.ts';
+import { storeRepository } from './stored-repository.ts';
 import { leftoversIn, movedModel, visibleCommits } from './stored-state.ts';
 import { lines, startWithModel, Uploader } from './uploader.ts';
 
@@ -73,4 +74,34 @@ test('a mirror cannot be moved, and a restriction of the owners applies', async 
   await hub.changeDocument({ upstream: 'https://example.com' });
   for (const reply of [rename(hub, 'team/new'), hub.send('PUT', 'settings', { private: true })])
     expect((await reply).body.error).toContain('is a mirror');
+});
+
+test('a move brings no forged commit to another owner', async () => {
+  await using hub = await startWithModel();
+  const { commitOid } = (await hub.commit([lines.file('code.py', 'good')])).body;
+  const ofTeam = ['Get', 'Put', 'Delete'].map((verb) => allow(`s3:${verb}Object`, 'models/team/*'));
+  const key = await hub.api.createKey('eve', [...ofTeam, allow('s3:*', 'models/eve/*')]);
+  const eve = Uploader.of(hub.api, key);
+  const forged = await storeRepository(hub.store, { ...model, id: 'eve/model' }, { 'code.py': 'evil' });
+  const folder = '/bucket/models/eve/model';
+  const body = JSON.stringify({ ...forged, id: commitOid });
+  await hub.api.ask({ method: 'PUT', target: `${folder}/.hub/commits/${commitOid}.json`, body, key });
+  const headers = [['x-amz-copy-source', `${folder}/${forged.id}/code.py`]] as const;
+  await hub.api.ask({ method: 'PUT', target: `${folder}/${commitOid}/code.py`, headers, key });
+
+  expect((await rename(eve, 'team/old')).status).toBe(200);
+  const { error } = (await rename(eve, 'team/model', 'eve/model')).body;
+  expect([await hub.read(commitOid), error]).toEqual([undefined, expect.stringContaining('s3:ReplicateObject')]);
+});
+
+test('a move does not tell a stranger whether its target exists', async () => {
+  await using hub = await startWithModel();
+  const commit = (await hub.read())?.commit ?? '';
+  await hub.changeDocument({ tags: Array.from({ length: 400 }, (_, at) => ({ name: `v${at}`, commit })) });
+  const stranger = Uploader.of(hub.api, await hub.api.createKey('eve', [allow('s3:*', 'models/eve/*')]));
+  await stranger.create({ organization: 'eve' });
+  for (const from of ['eve/none', 'eve/model']) {
+    const answer = async (to: string) => JSON.stringify(await rename(stranger, to, from)).replaceAll(to, '');
+    expect(await answer('team/model')).toBe(await answer('team/none'));
+  }
 });

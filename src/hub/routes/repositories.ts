@@ -13,8 +13,8 @@ import type { Reply } from '../../s3/operation.ts';
 import { deleteRepository } from '../changes/discard.ts';
 import { moveRepository, targetExists, wasMovedFrom } from '../changes/move.ts';
 import { createRepository, refuseMirror } from '../changes/repository.ts';
-import { hubError } from '../errors.ts';
-import { orMissing } from '../hub-bucket.ts';
+import { hubError, isHubError } from '../errors.ts';
+import { orMissing, type Repository } from '../hub-bucket.ts';
 import { mayRead, readEither, unreadable } from '../lookup.ts';
 import { admitOwner } from '../owners.ts';
 import { jsonReply } from '../replies.ts';
@@ -130,10 +130,9 @@ async function rename(call: HubCall): Promise<Reply> {
   };
   const [from, to] = [nameOf(fromRepo), nameOf(toRepo)];
   refuseReserved(to);
-  const [source, target] = [await readEither(call, from, call), await readEither(call, to, call)];
+  const source = await readEither(call, from, call);
   // The source is missing if this request repeats one whose reply was lost.
-  const isMoved = target !== undefined && !target.document.isDeleted && wasMovedFrom(target, { ...target, ...from });
-  const found = source === undefined || source.document.isDeleted ? (isMoved ? target : undefined) : source;
+  const found = source === undefined || source.document.isDeleted ? await findMoved(call, from, to) : source;
   if (found === undefined || !(await mayRead(call, found))) throw unreadable(call, from, false);
   refuseMirror(found);
   const places = [
@@ -142,9 +141,19 @@ async function rename(call: HubCall): Promise<Reply> {
   ] as const;
   await call.require('s3:PutObject', ...places.map(repositoryKey));
   await call.require('s3:DeleteObject', repositoryKey(places[0]));
+  // The documents may have been forged over S3, which a key can be allowed to do for one owner and not for another.
+  if (from.id.split('/')[0] !== to.id.split('/')[0]) await call.require('s3:ReplicateObject', repositoryKey(places[1]));
+  const target = await readEither(call, to);
   if (target !== undefined && !wasMovedFrom(target, places[0])) throw targetExists(target);
   if (target === undefined) await admitOwner(call, to);
   return await moveAndReply(call, ...places);
+}
+
+/** Finds the result of a finished move. A refusal to read it is not passed on, because it would reveal the target. */
+async function findMoved(call: HubCall, from: RepositoryName, to: RepositoryName): Promise<Repository | undefined> {
+  const unlessHidden = (error: unknown) => (isHubError(error, 'RepoNotFound') ? undefined : Promise.reject(error));
+  const target = await readEither(call, to, call).catch(unlessHidden);
+  return target && !target.document.isDeleted && wasMovedFrom(target, { ...target, ...from }) ? target : undefined;
 }
 
 /** The caller has made sure that the repository is in one of the two places. */
