@@ -3,6 +3,7 @@
  * before its first repository is created. The repositories of an earlier version, and those that were copied in over
  * S3, have no entry, so the bucket is searched whenever the list does not know an owner.
  */
+import { afterTurn } from '../base/clock.ts';
 import { isCopysetError, throwIfBug } from '../base/errors.ts';
 import { repositoryRoots } from '../hub-format/browse.ts';
 import { isRepositoryId, type RepositoryName, type RepositoryType } from '../hub-format/layout.ts';
@@ -19,31 +20,36 @@ export async function readOwners({ store, name, options }: HubBucket): Promise<H
   return (await store.headBucket(name, options)).hubOwners ?? noOwners;
 }
 
-/** Yields the names in `root` that are `owner` in any case, and begin with `start`. Keys are sorted with their case. */
+/** Yields the spellings of `owner` that begin with `start` and may be in `root`. Keys are sorted with their case. */
 async function* spellings(bucket: HubBucket, root: string, owner: string, start = ''): AsyncGenerator<string> {
   const next = owner[start.length];
-  const query = { prefix: root + start + (next ? '' : '/'), delimiter: '/', after: '', limit: foldersPerListing };
+  if (next === undefined) return yield start;
+  const query = { prefix: root + start, delimiter: '/', after: '', limit: foldersPerListing };
   const page = await bucket.store.list(bucket.name, query, bucket.options);
-  if (next === undefined) return yield* page.commonPrefixes.length > 0 ? [start] : [];
   if (page.next === undefined)
     return yield* page.commonPrefixes
       .map((each) => each.slice(root.length, -1))
       .filter((id) => ownerOf({ id }) === owner);
+  await new Promise<void>(afterTurn);
   for (const character of new Set([next, next.toUpperCase()])) yield* spellings(bucket, root, owner, start + character);
 }
 
-/** Yields the repositories of an owner, in any case, and by default of all types. Damaged documents are skipped. */
+/**
+ * Yields the repositories of an owner, in any case, and by default of all types. It yields undefined for a folder
+ * without a valid document, so that the caller can limit the search.
+ */
 export async function* repositoriesOf(
   bucket: HubBucket,
   owner: string,
   type?: RepositoryType,
-): AsyncGenerator<Repository> {
+): AsyncGenerator<Repository | undefined> {
   for (const { root, ...kind } of repositoryRoots.filter((each) => each.type === (type ?? each.type))) {
     for await (const spelling of spellings(bucket, root, owner)) {
       for await (const name of foldersBelow(bucket, `${root}${spelling}/`)) {
         const place = { ...kind, id: `${spelling}/${name}` };
-        const repository = isRepositoryId(place.id) && (await bucket.readRepository(place).catch(unlessDamaged));
-        if (repository) yield repository;
+        yield isRepositoryId(place.id) ? await bucket.readRepository(place).catch(unlessDamaged) : undefined;
+        // A local catalog answers without I/O, so other requests would not get a turn.
+        await new Promise<void>(afterTurn);
       }
     }
   }
@@ -52,8 +58,9 @@ export async function* repositoriesOf(
 /** Says whether the owner has a mirrored repository, or else own ones, or none at all. */
 export async function surveyOwner(bucket: HubBucket, owner: string): Promise<'mirrored' | 'own' | undefined> {
   let found: 'own' | undefined;
-  for await (const { document } of repositoriesOf(bucket, owner)) {
-    if (document.upstream !== undefined) return 'mirrored';
+  for await (const repository of repositoriesOf(bucket, owner)) {
+    if (repository === undefined) continue;
+    if (repository.document.upstream !== undefined) return 'mirrored';
     found = 'own';
   }
   return found;

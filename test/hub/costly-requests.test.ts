@@ -1,11 +1,13 @@
 /** Requests to the Hub API that are cheap to send and would be costly to serve. */
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { newId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { KiB, MiB } from '../../src/base/units.ts';
+import { surveyOwner } from '../../src/hub/owners.ts';
 import { commitKey, commitsPrefix, repositoryKey } from '../../src/hub-format/layout.ts';
 import { startTestS3Api } from '../support/s3-api.ts';
 import { allow, model } from './read-requests.ts';
+import { bucketOf } from './stored-state.ts';
 import { lines, pointerOf, startWithModel, Uploader } from './uploader.ts';
 
 type Hub = Awaited<ReturnType<typeof startWithModel>>;
@@ -25,11 +27,12 @@ async function makePublic({ api }: Hub) {
   await api.put('/bucket?policy', JSON.stringify({ Statement }));
 }
 
-/** Counts the bytes that the server reads from objects from now on. */
+/** Counts the bytes that the server reads from objects from now on, and collects the keys that it asks for. */
 function countReads({ store }: Hub) {
   const get = store.get.bind(store);
-  const read = { bytes: 0 };
+  const read = { bytes: 0, keys: new Set<string>() };
   const counting: typeof get = async (...args) => {
+    read.keys.add(args[1]);
     const reader = await get(...args);
     async function* buffers() {
       for await (const buffer of reader.buffers) {
@@ -179,4 +182,36 @@ test('a commit does not search the history again for each file that it copies', 
   const changes = Array.from({ length: 50 }, (_, at) => [copy(at), lines.file(`small-${at}`, '')]).flat();
   expect((await hub.commit(changes)).status).toBe(200);
   expect(reads.count).toBeLessThan(20);
+});
+
+test.each([
+  { name: 'x', count: 210, bytes: 0, maxKeys: 200 },
+  { name: '.hub/repository.json', count: 8, bytes: MiB, maxKeys: 5 },
+])('the question about a publisher stops early among $count objects $name', async ({ name, count, bytes, maxKeys }) => {
+  await using hub = await startWithModel();
+  const put = (at: number) => hub.api.put(`/bucket/kernels/eve/k${at}/${name}`, ' '.repeat(bytes));
+  await Promise.all(Array.from({ length: count }, (_, at) => put(at)));
+  const read = countReads(hub);
+  expect((await hub.send('GET', '/api/organizations/eve/overview')).status).toBe(404);
+  expect(read.keys.size).toBeLessThanOrEqual(maxKeys);
+});
+
+test('the search for an owner lets the thread serve others between its folders', async () => {
+  await using hub = await startWithModel();
+  for (const name of ['a', 'b', 'c']) await hub.api.put(`/bucket/models/eve/${name}/x`, '');
+  const read = countReads(hub);
+  const search = surveyOwner(bucketOf(hub.store), 'eve');
+  await new Promise(setImmediate);
+  expect(read.keys.size).toBeLessThan(3);
+  await search;
+});
+
+test('the details of a revision are parsed once, for parallel requests and although a file is missing', async () => {
+  await using hub = await startWithModel();
+  const config = '{"model_type":"costly"}';
+  const { commitOid } = (await hub.commit([lines.file('README.md', 'a'), lines.file('config.json', config)])).body;
+  await hub.store.delete('bucket', `models/team/model/${commitOid}/README.md`);
+  using parse = vi.spyOn(JSON, 'parse');
+  await Promise.all(Array.from({ length: 5 }, () => hub.send('GET', 'revision/main')));
+  expect(parse.mock.calls.filter(([text]) => text === config)).toHaveLength(1);
 });

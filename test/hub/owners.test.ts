@@ -195,3 +195,14 @@ test('the list reaches a replica, and applies there after the home has moved', a
   await sites.a.stop();
   expect([await readBoth(), askedFor('remote'), askedFor('declared')]).toEqual([[missing, missing], [], []]);
 });
+
+test('plain objects do not hide the repositories of an owner', async () => {
+  for (const id of ['veiled/next', 'frozen/one', 'frozen/two']) await upstream.add(id, { a: 'upstream' });
+  await storeRepository(s3, { type: 'models', id: 'veiled/own', isPrivate: false }, {});
+  await tenant.read('frozen/one');
+  const starts = ['veiled-', 'veiled/0', 'frozen-', 'frozen/0'];
+  const keys = starts.flatMap((start) => Array.from({ length: 33 }, (_, at) => `models/${start}${at}`));
+  await Promise.all(keys.map((Key) => s3.putObject({ Bucket, Key, Body: 'x' })));
+  await tenant.create('frozen/mine');
+  expect([await tenant.read('veiled/next'), await tenant.read('frozen/two')]).toEqual([missing, 'upstream']);
+});

@@ -1,5 +1,6 @@
 /** Finds the details of a revision. A card is read when a client asks, so older commits have details too. */
 import { throwIfBug } from '../../base/errors.ts';
+import { getOrCreate } from '../../base/memoize.ts';
 import { dropOldest } from '../../base/recent-ids.ts';
 import { MiB } from '../../base/units.ts';
 import { type Details, parseDetails, printDetails } from '../../hub-format/details.ts';
@@ -23,14 +24,17 @@ export async function readDetails(call: HubCall, revision: Revision): Promise<De
   const paths = repository.type === 'models' ? ['README.md', 'config.json'] : ['README.md'];
   const files = await Promise.all(paths.map((path) => findReadable(call, revision, path)));
   if (files.every((each) => each === undefined)) return {};
-  const name = JSON.stringify([call.bucket.name, ...files.map((each) => each && [each.key, hashOf(each.file)])]);
-  const cached = cache.get(name);
+  const nameOf = (used: readonly Found[]) =>
+    JSON.stringify([call.bucket.name, ...used.map((each) => each && [each.key, hashOf(each.file)])]);
+  const cached = cache.get(nameOf(files));
   if (cached !== undefined) return parseDetails(cached);
   // A file that cannot be read must not keep clients from the other files of the revision.
   const texts = await Promise.all(files.map((each) => readBeginning(call, each).catch(throwIfBug)));
   const { detailsOfFiles } = await import('./card.ts');
-  const details = printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? ''));
-  if (texts.every((text) => text !== undefined)) dropOldest(cache.set(name, details), maxCached);
+  // Another request may have parsed the same texts meanwhile.
+  const name = nameOf(files.map((each, at) => (texts[at] === undefined ? undefined : each)));
+  const details = getOrCreate(cache, name, () => printDetails(detailsOfFiles(texts[0] ?? '', texts[1] ?? '')));
+  dropOldest(cache, maxCached);
   return parseDetails(details);
 }
 

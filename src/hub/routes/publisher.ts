@@ -2,6 +2,7 @@
  * Before the library `kernels` loads code, it asks whether the hub trusts the owner. Only the upstream of a mirror can
  * say so. Its answer is stored with each mirrored kernel, so that those also load while the upstream is unreachable.
  */
+import { maxRepositoryBytes } from '../../hub-format/documents.ts';
 import { isRepositoryId, repositoryKey } from '../../hub-format/layout.ts';
 import { ownerOf } from '../../hub-format/owners.ts';
 import type { Reply } from '../../s3/operation.ts';
@@ -32,8 +33,10 @@ async function describePublisher(call: HubCall): Promise<Reply> {
 /** A kernel's document is updated when clients read it. So one that says "not trusted" may be newer than all others. */
 async function isStoredAsTrusted({ bucket }: HubCall, owner: string): Promise<boolean> {
   const answers: (boolean | undefined)[] = [];
-  for await (const { document } of repositoriesOf(bucket, owner, 'kernels'))
-    if (answers.push(document.isTrustedPublisher) === maxReadKernels) break;
+  for await (const kernel of repositoriesOf(bucket, owner, 'kernels')) {
+    answers.push(kernel?.document.isTrustedPublisher);
+    if (answers.length === maxReadKernels || bucket.documentBytes > maxRepositoryBytes) break;
+  }
   return answers.includes(true) && !answers.includes(false);
 }
 
