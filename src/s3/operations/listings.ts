@@ -1,7 +1,7 @@
 /** Lists the objects and versions of a bucket. */
 import type { ConditionValues } from '../../access/action.ts';
 import { fromUtf8, utf8 } from '../../base/bytes.ts';
-import type { ListedObject, ListPage, VersionInfo, VersionPage, VersionQuery } from '../../object/store.ts';
+import type { ListedObject, ListPage, ListQuery, VersionInfo, VersionPage, VersionQuery } from '../../object/store.ts';
 import { s3Error } from '../errors.ts';
 import { uploadChecksumElements } from '../fields/checksums.ts';
 import { quoteEtag } from '../fields/object-headers.ts';
@@ -25,6 +25,27 @@ export function groupingValues({ query }: Pick<Call, 'query'>): ConditionValues 
   return { 's3:prefix': query.get('prefix'), 's3:delimiter': query.get('delimiter') };
 }
 
+/** A client that asks for so few keys usually wants to know whether a folder exists. */
+const maxProbeKeys = 2;
+const maxEmptyPages = 100;
+
+/**
+ * Reads on behind delete markers, for clients that take an empty page for the end of the listing. s3cmd does so with
+ * ListObjects, and its `sync` then deletes local files. PyArrow does so when it probes for a folder.
+ */
+async function skipEmptyPages(
+  { target, store, signal }: Pick<Call<BucketTarget>, 'target' | 'store' | 'signal'>,
+  listing: ListQuery,
+): Promise<ListPage> {
+  let { after } = listing;
+  for (let pages = 1; ; pages++) {
+    const page = await store.list(target.bucket, { ...listing, after }, { signal });
+    const isEmpty = page.objects.length + page.commonPrefixes.length === 0;
+    if (!isEmpty || page.next === undefined || pages === maxEmptyPages) return page;
+    after = page.next;
+  }
+}
+
 /** GET /bucket?list-type=2. */
 const listObjectsV2 = {
   name: 'ListObjectsV2',
@@ -44,7 +65,9 @@ const listObjectsV2 = {
       after: token === undefined ? (query.get('start-after') ?? '') : decodeToken(token),
       limit,
     };
-    const page = await store.list(target.bucket, listing, { signal });
+    const page = await (limit <= maxProbeKeys
+      ? skipEmptyPages({ target, store, signal }, listing)
+      : store.list(target.bucket, listing, { signal }));
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       ...requestElements(query),
@@ -109,7 +132,7 @@ const listObjects = {
       after: query.get('marker') ?? '',
       limit: countField(query, 'max-keys', maxKeys),
     };
-    const page = await store.list(target.bucket, listing, { signal });
+    const page = await skipEmptyPages({ target, store, signal }, listing);
     return xmlReply('ListBucketResult', {
       Name: target.bucket,
       MaxKeys: listing.limit,

@@ -67,7 +67,7 @@ const histories = numbered(30, (number) => `k${number}`).flatMap((key) => [...Ar
 
 test.each([
   { hidden: 'delete markers', names: markers, query: 'list-type=2', shown: ['z'] },
-  { hidden: 'delete markers', names: markers, query: 'max-keys=1', shown: ['z'] },
+  { hidden: 'delete markers', names: ['a', ...markers.slice(0, 15_000)], query: 'max-keys=1', shown: ['a', 'z'] },
   { hidden: 'old versions', names: histories, query: 'list-type=2', shown: ['z'] },
   {
     hidden: 'deleted folders',
@@ -88,4 +88,13 @@ test.each([
     expect(elementTexts(text, 'IsTruncated')).toEqual([String(next !== undefined)]);
   }
   expect(listed.toSorted()).toEqual(shown);
+});
+
+test.each([
+  { client: 's3cmd', query: 'delimiter=/' },
+  { client: 'PyArrow', query: 'list-type=2&max-keys=1' },
+])('$client, which takes an empty page for the end, finds an object behind delete markers', async ({ query }) => {
+  const { ask, addVersions } = await start();
+  await addVersions([...markers, 'z']);
+  expect(elementTexts((await ask('GET', `/bucket?${query}`)).text, 'Key')).toEqual(['z']);
 });
