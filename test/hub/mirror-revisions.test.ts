@@ -5,6 +5,7 @@ import { MiB } from '../../src/base/units.ts';
 import { TestSite } from '../support/joined-sites.ts';
 import { runWithText } from '../support/run-command.ts';
 import { patiently, Reader, startUpstream } from './mirror-setup.ts';
+import { lines } from './uploader.ts';
 
 vi.setConfig({ testTimeout: 90_000 });
 
@@ -91,4 +92,16 @@ test('a kernel is mirrored with its versions, and with the trust in its owner', 
   const afterUse = () =>
     reader.text('api/kernels/makers/fast').then(() => reader.text('api/organizations/makers/overview'));
   await expect.poll(afterUse, patiently).toBe('404 RepoNotFound');
+});
+
+test('the small files follow a branch, although a client with a cache downloads nothing', async () => {
+  await upstream.uploader.create();
+  await upstream.uploader.commit([lines.file('config.json', '{}'), lines.file('README.md', 'old')]);
+  expect(await reader.text('team/model/resolve/main/config.json')).toBe('{}');
+  const { commitOid } = (await upstream.uploader.commit([lines.file('README.md', 'new')])).body;
+  await reader.text('api/models/team/model');
+  const Prefix = `models/team/model/${commitOid}/`;
+  await expect.poll(async () => (await s3.listObjectsV2({ Bucket, Prefix })).KeyCount, patiently).toBe(2);
+  relay.failure = 'reset';
+  expect(await reader.text('team/model/resolve/main/README.md')).toBe('new');
 });

@@ -34,7 +34,9 @@ export type Update = RevisionName & {
   readonly isInBackground?: boolean;
 };
 
-export type MirroredFile = { readonly place: RepositoryPlace; readonly commit: string; readonly file: HubFile };
+export type MirroredCommit = { readonly place: RepositoryPlace; readonly commit: string };
+
+export type MirroredFile = MirroredCommit & { readonly file: HubFile };
 
 /** The first `bytes` of the file are in parts of this upload. They are not verified. */
 export type Progress = { readonly id: UploadId; readonly partBytes: number; readonly bytes: number };

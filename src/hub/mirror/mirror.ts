@@ -44,7 +44,7 @@ export class Mirror {
     );
     const holder = `hub mirror ${newId(random)}`;
     const context = { settings, clock, holder, localOwners, upstream: this.#upstream, run: this.#run.bind(this) };
-    this.#revisions = new Revisions(context);
+    this.#revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
     this.#fetches = new Fetches(context, this.#revisions);
     this.#prefetches = new Prefetches(context, this.#fetches);
   }

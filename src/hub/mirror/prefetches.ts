@@ -1,7 +1,8 @@
 /**
  * Fetches the small files of a revision in the background, once a client has asked for one of its files. Loaders read
  * only what they need, but a later download of the whole revision also needs files such as README.md, and the upstream
- * may be unreachable by then.
+ * may be unreachable by then. The same happens when a stored branch moves, because a client that has the unchanged
+ * files in its cache asks for none.
  */
 import { mapBounded } from '../../base/async/promises.ts';
 import { isCopysetError, throwIfBug } from '../../base/errors.ts';
@@ -12,7 +13,7 @@ import type { HubFile } from '../../hub-format/documents.ts';
 import { revisionPrefix } from '../../hub-format/layout.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
-import type { Cause, MirroredFile } from './contract.ts';
+import type { Cause, MirroredCommit } from './contract.ts';
 import { FairSlots } from './fair-slots.ts';
 import type { Fetches } from './fetches.ts';
 
@@ -37,19 +38,19 @@ export class Prefetches {
   }
 
   /** Returns at once. The fetch of each file logs its own failure. */
-  start(first: MirroredFile, cause: Cause): void {
+  start(revision: MirroredCommit, cause: Cause): void {
     const { clock, run } = this.#context;
-    const prefix = revisionPrefix(first.place, first.commit);
+    const prefix = revisionPrefix(revision.place, revision.commit);
     if (clock.monotonicMs() < (this.#pausedUntilMs.get(prefix) ?? 0)) return;
     dropOldest(this.#pausedUntilMs.set(prefix, Number.POSITIVE_INFINITY), maxRemembered);
     const work = (bucket: HubBucket) =>
-      this.#slots.use(cause, () => this.#fetchSmallFiles(bucket, first, cause), bucket.options).catch(throwIfBug);
+      this.#slots.use(cause, () => this.#fetchSmallFiles(bucket, revision, cause), bucket.options).catch(throwIfBug);
     const end = () => dropOldest(this.#pausedUntilMs.set(prefix, clock.monotonicMs() + repeatMs), maxRemembered);
     run(cause, prefix, work).then(end, end);
   }
 
   /** Stops at a failure, unless that concerns only one file. */
-  async #fetchSmallFiles(bucket: HubBucket, { place, commit }: MirroredFile, cause: Cause): Promise<void> {
+  async #fetchSmallFiles(bucket: HubBucket, { place, commit }: MirroredCommit, cause: Cause): Promise<void> {
     const fetchFile = async (file: HubFile) => {
       try {
         const request = { place, commit, file, knownBytes: 0 };

@@ -11,7 +11,7 @@ import { ownerOf } from '../../hub-format/owners.ts';
 import { hubError } from '../errors.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import type { MirrorContext } from './context.ts';
-import type { Cause, MirroredFile, RevisionName, Update } from './contract.ts';
+import type { Cause, MirroredCommit, MirroredFile, RevisionName, Update } from './contract.ts';
 import { FairSlots } from './fair-slots.ts';
 import { makePrivate } from './make-private.ts';
 import { storeRevision } from './store-revision.ts';
@@ -29,14 +29,19 @@ type Question<T> = {
   ended?: { readonly atMs: number; readonly kind: 'success' | keyof typeof keptMs };
 };
 
+/** Is called when a stored branch has moved to a commit that the bucket did not have. */
+type OnMoved = (commit: MirroredCommit, cause: Cause) => void;
+
 export class Revisions {
+  readonly #onMoved: OnMoved;
   readonly #context: MirrorContext;
   readonly #slots = new FairSlots('questions to the upstream hub', 16);
   readonly #descriptions = new Map<string, Question<RevisionInfo>>();
   readonly #publishers = new Map<string, Question<boolean>>();
   readonly #updates = new Map<string, Question<void>>();
 
-  constructor(context: MirrorContext) {
+  constructor(context: MirrorContext, onMoved: OnMoved) {
+    this.#onMoved = onMoved;
     this.#context = context;
   }
 
@@ -64,7 +69,7 @@ export class Revisions {
     const { refreshMs: ms } = settings;
     const kept = request.isStored ? { success: ms, refusal: ms, failure: ms } : { ...keptMs, success: 0 };
     const question = this.#ask(this.#updates, { key: keyOf(request), cause, keptMs: kept }, (bucket) =>
-      this.#update(request, bucket),
+      this.#update(request, cause, bucket),
     );
     if (!request.isStored) await raceAbort(question.answer, signal);
     else if (question.ended === undefined && request.isInBackground !== true && upstream.last?.error === undefined) {
@@ -120,10 +125,11 @@ export class Revisions {
     return await upstream.metadata.describe(name, revision, { signal: limit.signal });
   }
 
-  async #update(request: Update, bucket: HubBucket): Promise<void> {
+  async #update(request: Update, cause: Cause, bucket: HubBucket): Promise<void> {
     try {
       const info = request.info ?? (await this.#describe(request, bucket));
-      await storeRevision(this.#context, bucket, { ...request, info });
+      const added = await storeRevision(this.#context, bucket, { ...request, info });
+      if (added !== undefined && request.isStored) this.#onMoved(added, cause);
     } catch (error) {
       if (refusalOf(error) === 'GatedRepo') await makePrivate(bucket, request.name, { isGated: true });
       throw error;

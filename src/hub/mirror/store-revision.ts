@@ -8,7 +8,7 @@ import { ownerOf } from '../../hub-format/owners.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
 import type { MirrorContext } from './context.ts';
-import { isMirror, type RevisionName } from './contract.ts';
+import { isMirror, type MirroredCommit, type RevisionName } from './contract.ts';
 import { makePrivate } from './make-private.ts';
 
 /** Clients choose which branches and tags are stored. Beyond this number, the one that was changed longest ago goes. */
@@ -17,7 +17,12 @@ const maxAttempts = 10;
 
 type Described = RevisionName & { readonly info: RevisionInfo };
 
-export async function storeRevision(context: MirrorContext, bucket: HubBucket, request: Described): Promise<void> {
+/** Resolves with the commit if the bucket did not have it before. */
+export async function storeRevision(
+  context: MirrorContext,
+  bucket: HubBucket,
+  request: Described,
+): Promise<MirroredCommit | undefined> {
   const { name, revision, info } = request;
   const named = await readEither({ bucket }, name);
   // A repository that is stored keeps its name after a rename, because S3 clients use its keys.
@@ -31,6 +36,7 @@ export async function storeRevision(context: MirrorContext, bucket: HubBucket, r
   const stored = await readEither({ bucket }, target);
   const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
   const empty = emptyDocument(context, info);
+  let added: MirroredCommit | undefined;
   if (stored === undefined || isMirror(stored)) {
     const known = await bucket.readCommit(place, info.commit);
     const commit = known ?? (await listCommit(context, bucket, place, info));
@@ -42,13 +48,15 @@ export async function storeRevision(context: MirrorContext, bucket: HubBucket, r
     const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
     const kernel = place.type === 'kernels' ? await describeKernel(context, bucket, place) : {};
     await changeMirror(bucket, place, (document) => withFields(withRef(own(document), revision, info.commit), kernel));
+    if (known === undefined) added = { place, commit: info.commit };
   }
-  if (target.id === name.id) return;
+  if (target.id === name.id) return added;
   const alias = { ...name, isPrivate: named?.isPrivate ?? place.isPrivate };
   const isSettled = ({ aliasOf = target.id }: RepositoryDocument) => aliasOf === target.id;
   await changeMirror(bucket, alias, (document) =>
     document && isSettled(document) ? document : { ...empty, aliasOf: target.id },
   );
+  return added;
 }
 
 function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate }: RevisionInfo): RepositoryDocument {
