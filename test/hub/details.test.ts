@@ -29,6 +29,31 @@ test('without a task in the card, the class of the model decides', async () => {
   expect(await describeWith('tags: []', config)).toMatchObject(expected);
 });
 
+test.for([
+  ['Wav2Vec2ForSequenceClassification', 'audio-classification'],
+  ['BertForSequenceClassification', 'text-classification'],
+  ['SegformerForSemanticSegmentation', 'image-segmentation'],
+])('the task of %s is %s', async ([name, task]) => {
+  const config = JSON.stringify({ model_type: 'any', architectures: [name] });
+  expect(await describeWith('tags: []', config)).toMatchObject({ pipeline_tag: task });
+});
+
+test('a configuration may have the numbers that only Python writes into JSON', async () => {
+  const config = '{"model_type": "mamba2", "architectures": ["Mamba2ForCausalLM"], "limit": [NaN, Infinity]}';
+  expect(await describeWith('tags: []', config)).toMatchObject({ pipeline_tag: 'text-generation' });
+});
+
+test.for([
+  ['self: 1', []],
+  ['ignore_metadata_errors: true', []],
+  ['model-index: [{results: [{source: {name: internal}}]}]', []],
+  ['model-index: [{results: [{source: internal}]}]', []],
+  ['model-index: [{results: [{source: {url: here}}, {}]}]', ['model-index']],
+] as const)('a field is left out only if the Python client would fail on it (%s)', async ([field, kept]) => {
+  const { cardData } = (await describeWith(`license: mit\n${field}`)) as { cardData?: object };
+  expect(Object.keys(cardData ?? {})).toEqual(['license', ...kept]);
+});
+
 test('a long field of a card does not hide the others', async () => {
   const described = await describeWith(`model-index:\n${'- name: result\n'.repeat(20_000)}pipeline_tag: fill-mask`);
   expect(described).toMatchObject({ cardData: { pipeline_tag: 'fill-mask' } });

@@ -12,13 +12,15 @@ import type { Details } from '../../hub-format/details.ts';
 const maxTokens = 2000;
 const configLimits = { maxDepth: 32, maxValues: 100_000 };
 
-/** The task that the name of a model's class implies. */
+/** The task that the name of a model's class implies. The first match applies. */
 const tasks: readonly (readonly [RegExp, string])[] = [
   [/(?:ForCausalLM|LMHeadModel)$/, 'text-generation'],
   [/ForMaskedLM$/, 'fill-mask'],
+  [/^(?:Wav2Vec2|WavLM|Hubert|SEW|UniSpeech|Data2VecAudio)\w*ForSequenceClassification$/, 'audio-classification'],
   [/ForSequenceClassification$/, 'text-classification'],
   [/ForTokenClassification$/, 'token-classification'],
   [/ForImageClassification$/, 'image-classification'],
+  [/For(?:Semantic|Instance|Universal)?Segmentation$/, 'image-segmentation'],
   [/ForObjectDetection$/, 'object-detection'],
   [/ForAudioClassification$/, 'audio-classification'],
   [/ForCTC$|^WhisperForConditionalGeneration$/, 'automatic-speech-recognition'],
@@ -60,11 +62,26 @@ function parseCard(readme: string): Details | undefined {
     visit(document, { Alias: () => visit.REMOVE });
     const card: unknown = document.toJS();
     if (typeof card !== 'object' || card === null || Array.isArray(card)) return undefined;
-    // The Python client fails if `tags` is neither a text nor a list.
-    return 'tags' in card ? { ...card, tags: textsOf(card.tags) } : { ...card };
+    return safeForPython({ ...card });
   } catch {
     return undefined;
   }
+}
+
+const resultSchema = v.object({ source: v.nullish(v.object({ url: v.string() })) });
+const modelIndexSchema = v.array(v.object({ results: v.nullish(v.array(resultSchema)) }));
+
+/**
+ * The Python client passes the fields of a card to a constructor, also in `snapshot_download`. That fails on the names
+ * of its own parameters, on a result whose source has no URL, and if `tags` is neither a text nor a list.
+ */
+function safeForPython(card: Details): Details {
+  const isSafe = ([name, value]: [string, unknown]) =>
+    name === 'model-index' ? v.is(modelIndexSchema, value) : name !== 'self' && name !== 'ignore_metadata_errors';
+  return {
+    ...Object.fromEntries(Object.entries(card).filter(isSafe)),
+    ...('tags' in card && { tags: textsOf(card.tags) }),
+  };
 }
 
 /** Leaves out the most costly fields until the rest fits. The results of benchmarks are often very long. */
@@ -87,7 +104,9 @@ function countTokens(text: string): number {
 
 function parseConfig(json: string): v.InferOutput<typeof configSchema> | undefined {
   try {
-    return v.parse(configSchema, parseJsonWithin(json, configLimits), { abortEarly: true });
+    // Python writes these numbers, although JSON does not have them.
+    const standard = json.replaceAll(/(?<=[\s:,[-])(?:Infinity|NaN)(?=[\s,\]}])/g, '0');
+    return v.parse(configSchema, parseJsonWithin(standard, configLimits), { abortEarly: true });
   } catch {
     return undefined;
   }
