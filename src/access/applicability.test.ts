@@ -76,3 +76,8 @@ test('the conditions of a statement are examined once for an action, however man
   for (let at = 0; at < 100; at++) expect(findMisfit(['s3:GetObject'], scope, 'data')).toContain('s3:prefix');
   expect(calls).toBe(1);
 });
+
+test('a resource that ends with the slash after the bucket names no object', () => {
+  const Statement = { Effect: 'Deny', Principal: '*', Action: 's3:DeleteObject', Resource: 'arn:aws:s3:::data/' };
+  expect(() => parsePolicy(JSON.stringify({ Statement }), 'data')).toThrow('such as arn:aws:s3:::data/*');
+});

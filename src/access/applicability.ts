@@ -47,7 +47,8 @@ function isOnObjects(action: string): boolean {
 function fitsResources(action: string, { resources, isNotResource }: Scope, bucket: string): boolean {
   if (action === 's3:ListAllMyBuckets') return false;
   if (!isOnObjects(action)) return resources.includes(bucket) !== isNotResource;
-  return isNotResource ? !resources.includes(`${bucket}/*`) : resources.some((pattern) => pattern !== bucket);
+  if (isNotResource) return !resources.includes(`${bucket}/*`);
+  return resources.some((pattern) => pattern !== bucket && pattern !== `${bucket}/`);
 }
 
 /** Returns a condition that the action can never meet, or the first one if none of them depends on its requests. */
