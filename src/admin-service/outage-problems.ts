@@ -118,7 +118,8 @@ function describeLostHome(site: string, buckets: Buckets): Issue {
     (offer) =>
       `Site ${site} is the home of ${nameBuckets(buckets)}, but has lost data that this site has received. It was ` +
       'probably rebuilt, or restored from an old copy. To go on with the copies in the other sites, and give up the ' +
-      `writes that only site ${site} had, run ${offer(`copyset failover --from ${site} --force`)}.`,
+      `writes that only site ${site} had, run ${offer(`copyset failover --from ${site} --force`)}. If a bucket was ` +
+      'deleted there on purpose, end its replication here instead, with `copyset bucket replicate --stop`.',
   );
 }
 

@@ -45,8 +45,8 @@ export type FailoverService = {
   /**
    * Rejoins the replicas of this site that need it, and takes back everything that a failover has moved away. With
    * `stay`, nothing moves back, and the other sites keep what they have taken for good. It needs `force` only if this
-   * site is still the home of a bucket whose data it has lost. If it finds nothing to do while a site does not answer,
-   * it rejects with `site.unreachable`.
+   * site is still the home of a bucket whose data it has lost. If it finds nothing to do while a site does not
+   * answer, it rejects with `site.unreachable`.
    */
   failBack(
     input: { readonly stay?: boolean; readonly force?: boolean; readonly dryRun?: boolean },

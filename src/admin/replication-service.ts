@@ -51,7 +51,7 @@ export type ReplicationService = UndoService &
     ): Promise<TakeOver>;
     /**
      * Makes this site's copy an independent bucket that accepts writes. At the home, the other sites keep read-only
-     * copies. No object is deleted. The call needs `force`, unless the copy is complete, and dropped or the last one.
+     * copies. No object is deleted. The call needs `force`, unless the copy is complete and dropped.
      * Returns the replication as it was before the call; a copy that was dropped has no links.
      */
     stopReplicating(

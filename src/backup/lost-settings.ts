@@ -1,6 +1,6 @@
 /** Tells the operator what restored buckets no longer do. It compares records, so a repeated restore says the same. */
 import type { BucketRecord } from '../catalog/records/bucket.ts';
-import { isReplicated } from '../catalog/replicated.ts';
+import { isReplicated, mayLackVersions } from '../catalog/replicated.ts';
 
 export type BucketPair = { readonly saved: BucketRecord; readonly restored: BucketRecord };
 
@@ -9,6 +9,12 @@ type Loss = { readonly applies: (pair: BucketPair) => boolean; readonly describe
 const hasEnabledRule = ({ lifecycle }: BucketRecord) => lifecycle?.rules.some(({ isEnabled }) => isEnabled) === true;
 
 const losses: readonly Loss[] = [
+  {
+    applies: ({ saved }) => mayLackVersions(saved),
+    describe: (buckets) =>
+      `Objects may be missing from ${buckets}, because the backup was made while the site's copy was being scanned ` +
+      'or was out of date. Prefer another snapshot, or the backups of another site.',
+  },
   {
     applies: ({ saved, restored }) =>
       hasEnabledRule(saved) && restored.lifecycle !== undefined && !hasEnabledRule(restored),

@@ -12,7 +12,7 @@ const maxSkewMs = 5_000;
 
 /** Identifies a step in all reports. Two sites can have targets of the same name, and a bucket can move twice. */
 export function keyOfStep({ what, name, from, to }: FailoverStep): string {
-  return `${what} ${name} ${what === 'bucket' ? to : from}`;
+  return `${what} ${name} ${from} ${to}`;
 }
 
 /** Describes a step of the plan with what it may lose, or a step that has ended with its result. */
@@ -87,7 +87,7 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
   return [
     watermarkMs === undefined
       ? `Safe: nothing for sure, because site ${via ?? to} has no watermark from site ${from}.`
-      : describeWatermark(from, { watermarkMs, lastContactMs }, at),
+      : describeWatermark(from, { watermarkMs, lastContactMs: lastContactMs ?? nowMs }, at),
     ...(lastContactMs === undefined
       ? []
       : [`Known to be missing: ${pending}, as of the last contact at ${at(lastContactMs)}.`]),
@@ -98,13 +98,13 @@ function describeLoss(takeOver: TakeOver, nowMs: number): string[] {
 /** The watermark is a time on the old home's clock, so it can be later than the last contact only if that is wrong. */
 function describeWatermark(
   site: string,
-  times: { watermarkMs: number; lastContactMs?: number | undefined },
+  { watermarkMs, lastContactMs }: { watermarkMs: number; lastContactMs: number },
   at: (ms: number) => string,
 ) {
-  const { watermarkMs, lastContactMs = watermarkMs } = times;
-  const aheadMs = watermarkMs - lastContactMs;
-  if (aheadMs < maxSkewMs) return `Safe: everything that site ${site} acknowledged before ${at(watermarkMs)}.`;
-  return `Safe: unknown, because the clock of site ${site} was at least ${printDuration(aheadMs)} ahead.`;
+  if (watermarkMs - lastContactMs < maxSkewMs)
+    return `Safe: everything that site ${site} acknowledged before ${at(watermarkMs)}.`;
+  const skew = printDuration(watermarkMs - lastContactMs);
+  return `Safe: unknown, because the clock of site ${site} was at least ${skew} ahead.`;
 }
 
 function describeOthers({ via, to, silentSites }: TakeOver): string[] {
@@ -142,13 +142,13 @@ export function nextSteps(steps: readonly FailoverStep[], { words, storeFlags }:
 
 /** Returns the paragraphs that say what to do about the steps that have ended. A command follows an empty line. */
 export function describeFollowUp(steps: readonly FailoverStep[], storeFlags: readonly string[]): string[] {
-  const forced = steps.find(({ what, kind, result }) => what === 'bucket' && kind === 'forced' && result === 'done');
-  const isReturned = steps.some(
-    ({ from, to, kind }) => kind === 'planned' && from === forced?.to && to === forced.from,
-  );
+  const forced = steps.filter(({ what, kind, result }) => what === 'bucket' && kind === 'forced' && result === 'done');
+  const [first] = forced;
+  // Only a failback has a second step for a bucket, and its site is back already.
+  const isReturned = steps.some((step) => step !== first && step.what === 'bucket' && step.name === first?.name);
   const failures = steps.filter(({ result }) => result === 'failed').length;
   const paragraphs = [
-    forced !== undefined && !isReturned && describeReturn(forced),
+    first !== undefined && !isReturned && describeReturn(first, [...new Set(forced.map(({ to }) => to))]),
     steps.some(({ rejoin }) => rejoin !== undefined && rejoin.setAside + rejoin.undoneDeletes > 0) &&
       `To see what was set aside, run:\n\n  ${['copyset unreplicated', ...storeFlags].join(' ')}`,
     failures > 0 && `${counted(failures, 'step has', 'steps have')} failed. It is safe to run the command again.`,
@@ -156,7 +156,8 @@ export function describeFollowUp(steps: readonly FailoverStep[], storeFlags: rea
   return paragraphs.filter((paragraph) => paragraph !== false);
 }
 
-function describeReturn({ from, to }: FailoverStep): string {
+function describeReturn({ from, to }: FailoverStep, homes: readonly string[]): string {
   if (from === to) return 'Run `copyset status` in each other site. It says whether that site must rejoin.';
-  return `Send the clients of site ${from} to site ${to} now. When it is back, run \`copyset failback\` there.`;
+  const where = homes.length === 1 ? `${to} now` : `${homes.join(' or ')} now, whichever has their buckets`;
+  return `Send the clients of site ${from} to site ${where}. When it is back, run \`copyset failback\` there.`;
 }

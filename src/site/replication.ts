@@ -134,8 +134,7 @@ export type Replication = {
   takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;
   /**
    * Makes this site's copy an independent bucket that accepts writes. No object is deleted. If this site is the home,
-   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete, and is dropped or
-   * the last one.
+   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and dropped.
    */
   stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
   /**

@@ -60,9 +60,10 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
     const outdated = outdatedSites(await parts.readGroup(options), sites.replicas);
     return [...guaranteesLost(name, sites, after), ...outdated, ...(await standbyRisks(parts, bucket, after, options))];
   }
+  if (dropped === undefined) await requireCurrentRoles(parts, bucket, options);
   const losses = [
+    // A home that lacks the bucket may have replaced a site that is only cut off, and still accepts writes.
     dropped === undefined &&
-      ((await mayHaveHome(parts, bucket, options)) || sites.replicas.length > 1) &&
       `Bucket ${name} would accept writes here and in its other sites, and neither would see those of the other. If ` +
         `site ${home} is down or has lost the bucket, run \`copyset failover --from ${home}\` instead.`,
     isIncomplete === true &&
@@ -73,17 +74,13 @@ async function findLosses(parts: SiteParts, bucket: ReplicatedBucket, options: C
   return losses.filter((loss) => loss !== false);
 }
 
-/**
- * Whether the bucket may still have a home. It has none only if that site has left the group, or says that it no longer
- * has the bucket.
- */
-async function mayHaveHome(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<boolean> {
-  const { home, lineage } = bucket.sites;
+/** Rejects with `conflict` if the home has newer roles, in which this copy may be dropped. */
+async function requireCurrentRoles(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const { home } = bucket.sites;
   const group = await parts.readGroup(options);
-  if (group === undefined || !isMember(group, home)) return false;
+  if (group === undefined || !isMember(group, home)) return;
   const copies = await askForCopies(parts, { site: home, buckets: [bucket] }, options);
   for (const { roles } of copies ?? []) await adoptNewerRoles(parts, bucket, roles, options);
   const { record: now } = await findBucket(parts.context.kv, bucket.name, options);
   if (!hasSameSiteRole(bucket.sites, now.sites)) throw rolesChanged(bucket.name);
-  return copies?.some(({ roles }) => roles.lineage === lineage) ?? true;
 }

@@ -90,7 +90,7 @@ test('a site is rebuilt, and another one takes over its bucket', async () => {
 
   await replicate(b, [a]);
   await loseData();
-  await a.admit(b, { replace: true });
+  await a.admit(b, { replace: true, force: true });
   await followAdvice('replication.stopped', a.directory);
   await put(a, 'accepted');
 });

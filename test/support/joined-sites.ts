@@ -74,8 +74,8 @@ export class TestSite implements AsyncDisposable {
   }
 
   /** Lets the other site join the group whose home this site is or becomes. */
-  async admit(other: TestSite, { replace = false } = {}): Promise<void> {
-    const { invitation } = await this.admin.inviteSite({ name: other.name, as: this.name, replace });
+  async admit(other: TestSite, { replace = false, force = false } = {}): Promise<void> {
+    const { invitation } = await this.admin.inviteSite({ name: other.name, as: this.name, replace, force });
     await other.admin.joinSite({ invitation });
   }
 

@@ -65,28 +65,31 @@ type Mode = { readonly dryRun: boolean; readonly force: boolean };
 async function* moveBuckets(service: AdminService, buckets: readonly string[], { dryRun, force }: Mode) {
   const generalErrors: CopysetError[] = [];
   const attempt = async (
-    { name, to }: Pick<FailoverStep, 'name' | 'to'>,
+    { name, from, to }: Pick<FailoverStep, 'name' | 'from' | 'to'>,
     result: FailoverStep['result'],
     work: Promise<TakeOver>,
   ): Promise<FailoverStep> => {
     try {
       const takeOver = await work;
-      return { what: 'bucket', name, from: takeOver.from, to: takeOver.to, kind: takeOver.kind, result, takeOver };
+      // A step keeps the sites of its plan, because they identify it.
+      const sites = { from: from || takeOver.from, to: takeOver.to };
+      return { what: 'bucket', name, ...sites, kind: takeOver.kind, result, takeOver };
     } catch (error) {
       throwIfBug(error);
       if (isCopysetError(error, 'access.denied') || isCopysetError(error, 'not_serving')) generalErrors.push(error);
       const { code, message } = toCopysetError(error);
-      return { what: 'bucket', name, from: '', to, kind: 'none', result: 'failed', error: { code, message } };
+      return { what: 'bucket', name, from, to, kind: 'none', result: 'failed', error: { code, message } };
     }
   };
   const previews = await mapBounded(buckets, maxParallel, (bucket) =>
-    attempt({ name: bucket, to: '' }, 'previewed', service.previewTakeOver({ bucket })),
+    attempt({ name: bucket, from: '', to: '' }, 'previewed', service.previewTakeOver({ bucket })),
   );
   // A wrong key or directory is an error of the whole command, and running it again would not help.
   const [generalError] = generalErrors;
   if (generalError !== undefined && generalErrors.length === buckets.length) throw generalError;
+  const isRefused = !force && !dryRun && previews.some(({ kind }) => kind === 'forced');
   const steps = previews.map((step) =>
-    step.kind === 'forced' && !force && !dryRun ? { ...step, result: 'refused' as const } : step,
+    isRefused && step.result === 'previewed' ? { ...step, result: 'refused' as const } : step,
   );
   yield { isPlan: true, steps };
   const open = dryRun ? [] : steps.filter(({ result }) => result === 'previewed');

@@ -138,10 +138,14 @@ type Move = { readonly home: string; readonly inherited: LogPosition; readonly i
 /** Returns the old home's record after a planned move. The new home has confirmed the position `inherited`. */
 export function movedRoles(own: BucketSites, { home, inherited, isTemporary }: Move): BucketSites {
   const sites = { ...withHome(own, home, isTemporary), inherited };
-  // A home that returns gets its former standby back, unless an operator has chosen another standby meanwhile.
-  const returns = own.former?.home === home && own.standby?.site === home;
-  const standby = sites.replicas.find((site) => returns && site === own.former?.standby);
-  return { ...sites, standby: changedStandby(sites, { standby }) };
+  return { ...sites, standby: changedStandby(sites, { standby: returningStandby(own, home) }) };
+}
+
+/** A home that returns gets its former standby back, unless an operator has chosen another standby meanwhile. */
+export function returningStandby(roles: Roles, home: string): string | undefined {
+  const { former, standby } = roles;
+  if (former?.home !== home || standby?.site !== home) return undefined;
+  return sitesOf(roles).find((site) => site !== home && site === former.standby);
 }
 
 type Failover = {

@@ -99,6 +99,10 @@ export function planFailback(situation: Situation, { stay }: { readonly stay: bo
     ...buckets
       .filter(mustRejoin)
       .map(({ name, roles }): FailoverStep => ({ ...planned, what: 'rejoin', name, from: roles.home, to: self })),
+    // A restored home may have accepted writes before it noticed its restore.
+    ...rescues
+      .filter(({ name }) => buckets.some((bucket) => bucket.name === name && bucket.copies.get(self) === 'restored'))
+      .map(({ name, to }): FailoverStep => ({ ...planned, what: 'rejoin', name, from: to, to: self })),
     ...buckets.filter(wasHome).map(({ name, roles }) => move('bucket', name, roles.home)),
     ...rescues.map(({ name, to }) => move('bucket', name, to)),
     ...(group.formerHome === self ? [move('group', '', group.home)] : []),

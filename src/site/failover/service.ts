@@ -19,7 +19,8 @@ const maxParallel = 16;
 
 /** The steps of one stage run at the same time. A bucket moves after its rejoin, and targets follow their buckets. */
 const stages: readonly ((step: FailoverStep) => boolean)[] = [
-  ({ what, kind }) => what === 'rejoin' || what === 'standby' || (what === 'bucket' && kind === 'forced'),
+  ({ what, kind }) => what === 'standby' || (what === 'bucket' && kind === 'forced'),
+  ({ what }) => what === 'rejoin',
   ({ what, kind }) => what === 'bucket' && kind !== 'forced',
   ({ what }) => what === 'group',
   ({ what }) => what === 'target' || what === 'edge',
@@ -40,7 +41,7 @@ export function failoverService(parts: FailoverParts): FailoverService {
       const steps = await mapBounded(drafted, maxParallel, async (step) =>
         step.kind === 'forced' ? await preview(parts, step, situation, options) : step,
       );
-      yield* carryOut(parts, steps, mode, options);
+      yield* carryOut(parts, [...steps, ...unconfirmedHomes(situation)], mode, options);
     },
   };
 }
@@ -48,9 +49,22 @@ export function failoverService(parts: FailoverParts): FailoverService {
 /** A site that reaches no other one does not know of its failover, so an empty plan would be a false all-clear. */
 function requireAllSites({ group, answering }: Situation): void {
   const silent = group.sites.map(({ name }) => name).filter((name) => !answering.has(name));
-  if (silent.length === 0) return;
+  if (silent.length > 0) throw mayHaveTakenOver(silent);
+}
+
+/** Returns a failed step for each bucket of which this site may no longer be the home, because no replica answers. */
+function unconfirmedHomes({ group: { self }, buckets, answering }: Situation): FailoverStep[] {
+  return buckets
+    .filter(({ roles }) => roles.home === self && !roles.replicas.some((site) => answering.has(site)))
+    .map(({ name, roles }) => {
+      const { code, message } = mayHaveTakenOver(roles.replicas);
+      return { what: 'bucket', name, from: self, to: self, kind: 'none', result: 'failed', error: { code, message } };
+    });
+}
+
+function mayHaveTakenOver(silent: readonly string[]): CopysetError {
   const problem = `Site ${silent.join(' and site ')} may have taken over from this site, but cannot be reached`;
-  throw new CopysetError('site.unreachable', `${problem}. Keep clients away from this site, and try again`);
+  return new CopysetError('site.unreachable', `${problem}. Keep clients away from this site, and try again`);
 }
 
 async function readSituation({ group, replication, attachments }: FailoverParts, options: CallOptions) {

@@ -1,13 +1,16 @@
 /** Previews and carries out one step of a failover or failback. The site that the step names in `to` does that. */
 import type { FailoverStep } from '../../admin/failover-service.ts';
+import type { RejoinReport } from '../../admin/replication-status.ts';
 import { unreachable } from '../../base/assert.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { throwIfAborted } from '../../base/async/abort.ts';
 import type { Clock } from '../../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { findBucket } from '../../catalog/buckets.ts';
 import { textField } from '../../catalog/codec/fields.ts';
 import { required } from '../../catalog/codec/record.ts';
-import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { isReplica, isWriter } from '../../catalog/replicated.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import type { Kv } from '../../kv/kv.ts';
 import type { Attachments } from '../attachments/attachments.ts';
@@ -16,6 +19,7 @@ import { question } from '../link/messages.ts';
 import { answeringLong, askSiteLong, isUnknownCall } from '../long-calls.ts';
 import type { PeerMethod, Peers } from '../peers.ts';
 import type { Replication } from '../replication.ts';
+import { setAsideBucketName } from '../unreplicated/holding-buckets.ts';
 
 export type FailoverParts = {
   readonly kv: Kv;
@@ -80,7 +84,7 @@ async function run(parts: FailoverParts, step: FailoverStep, options: CallOption
   const force = step.kind === 'forced';
   switch (what) {
     case 'bucket': {
-      await waitForReplica(parts, name, options);
+      await waitForCopy(parts, name, ({ sites }) => sites?.dropped === undefined, options);
       const takeOver = await parts.replication.takeOver(name, { ...options, force, isTemporary: true });
       return { kind: takeOver.kind, takeOver };
     }
@@ -88,7 +92,7 @@ async function run(parts: FailoverParts, step: FailoverStep, options: CallOption
       await parts.replication.replicate(name, { suspendsStandby: true }, { ...options, force }).catch(explain(step));
       return {};
     case 'rejoin':
-      return { rejoin: await parts.replication.rejoin(name, options) };
+      return { rejoin: await rejoin(parts, name, options) };
     case 'group':
       return { kind: (await parts.group.takeOver({ force, isTemporary: true }, options)).kind };
     case 'target':
@@ -120,11 +124,29 @@ async function stay(parts: FailoverParts, step: FailoverStep, options: CallOptio
   return {};
 }
 
+/** An earlier step may just have taken the bucket from this site, which must first hear of that. */
+async function rejoin(parts: FailoverParts, name: string, options: CallOptions): Promise<RejoinReport> {
+  await waitForCopy(parts, name, isReplica, options);
+  try {
+    return await parts.replication.rejoin(name, options);
+  } catch (error) {
+    // A copy that has nothing to set aside becomes a writer again by itself, and a writer refuses to rejoin.
+    const { record } = await findBucket(parts.kv, name, options);
+    if (!isCopysetError(error, 'precondition_failed') || !isReplica(record) || !isWriter(record.sites)) throw error;
+    return { setAside: 0, setAsideIn: setAsideBucketName(name), undoneDeletes: 0, changedSettings: [] };
+  }
+}
+
 /** A site that has just joined, or whose bucket has just got a new home, creates its replica within seconds. */
-async function waitForReplica({ kv, clock }: FailoverParts, name: string, options: CallOptions): Promise<void> {
+async function waitForCopy(
+  { kv, clock }: FailoverParts,
+  name: string,
+  isReady: (bucket: BucketRecord) => boolean,
+  options: CallOptions,
+): Promise<void> {
   for (let waitedMs = 0; waitedMs < maxReplicaWaitMs; waitedMs += pollMs) {
     const bucket = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
-    if (bucket !== undefined && bucket.sites?.dropped === undefined) return;
+    if (bucket !== undefined && isReady(bucket)) return;
     await clock.sleep(pollMs, options);
   }
 }

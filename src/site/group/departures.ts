@@ -1,4 +1,5 @@
 /** The checks before a site is removed, is replaced or leaves. Each rejects if that needs `--force`. */
+import { nameBuckets } from '../../admin/replication-status.ts';
 import type { CallOptions } from '../../base/async/abort.ts';
 import { needsForce } from '../../base/errors.ts';
 import { refuseToAbandon } from './changes.ts';
@@ -26,17 +27,25 @@ export async function refuseLeaving({ records, dependents }: Departures, options
   if (self.isRemoved !== true) refuse(await dependents.lossesWithout(self.name, options));
 }
 
-/** Rejects if the site to be replaced still answers. The new site inherits its roles, so nothing else can be lost. */
-export async function refuseReplacement({ records, greetings }: Departures, name: string, options: CallOptions) {
+/** Rejects if the site to be replaced still answers, or is the home of a bucket that a failover would move. */
+export async function refuseReplacement(departures: Departures, name: string, options: CallOptions) {
+  const { records, greetings, dependents } = departures;
   const { group } = await records.require(options);
   requireHome(group, 'Inviting a site');
   const site = findPeer(group, name);
   const { answers } = greetings.contactWith(site);
   await greetings.greetAgain(site, options);
-  if (greetings.contactWith(site).answers === answers) return;
+  if (greetings.contactWith(site).answers !== answers)
+    refuse([
+      `Site ${name} answers, so it has not lost its data. A replacement would lock it out, with the writes that it ` +
+        'has not replicated yet.',
+    ]);
+  const { buckets } = await dependents.survey(options);
+  const homed = buckets.filter(({ roles }) => roles.home === name && roles.writers === undefined);
+  if (homed.length === 0) return;
   refuse([
-    `Site ${name} answers, so it has not lost its data. A replacement would lock it out, with the writes that it has ` +
-      'not replicated yet.',
+    `Site ${name} is the home of ${nameBuckets(homed.map((each) => ({ bucket: each.name })))}. A replacement would ` +
+      `lock it out, with the writes that it has not replicated. First run \`copyset failover --from ${name}\`.`,
   ]);
 }
 

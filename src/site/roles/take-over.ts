@@ -21,10 +21,10 @@ import { linkCodec, linkKey } from '../../catalog/records/link.ts';
 import { isReplicated, isWriter, type ReplicatedBucket, sitesOf, sourcesOf } from '../../catalog/replicated.ts';
 import { asRead, readRecord } from '../../catalog/stored.ts';
 import { catchUpWith } from '../catch-up.ts';
-import { forcedRoles, isReadyStandby } from '../core/change-roles.ts';
+import { forcedRoles, isReadyStandby, returningStandby } from '../core/change-roles.ts';
 import { haveSameRoles } from '../core/roles.ts';
 import { type Copy, requestFailover } from '../link/messages.ts';
-import { rolesChanged } from '../link/problems.ts';
+import { needsFailover, rolesChanged } from '../link/problems.ts';
 import { readOwnReport } from '../link/reports.ts';
 import type { SiteParts } from '../parts.ts';
 import { answering, type PeerMethod } from '../peers.ts';
@@ -143,6 +143,7 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
     const others = silentSites.filter((site) => site !== rival.site);
     return { ...ends, from: rival.site, silentSites: others, kind: 'forced', isLossless: false };
   }
+  if (isWriting(home)) requireReturningStandby(found);
   if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
   const successor = home === self ? self : chooseSuccessor(found);
   return {
@@ -151,7 +152,8 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
     isLossless: await hasEveryWrite(parts, found, successor, options),
     via: successor === self ? undefined : successor,
     watermarkMs: report?.watermarkMs,
-    lastContactMs: report?.contactMs,
+    // A home that has lost the bucket still answers, but no longer says what this site lacks.
+    lastContactMs: needsFailover(bucket.name, report?.problem) ? undefined : report?.contactMs,
     pendingChanges: report?.pendingChanges ?? 0,
     pendingBytes: report?.pendingBytes ?? 0,
   };
@@ -159,6 +161,17 @@ async function describe(parts: SiteParts, found: Survey, options: CallOptions): 
   function isWriting(site: string): boolean {
     return copies.get(site)?.state === 'writing';
   }
+}
+
+/** Throws if a move to this site would make writes wait for a standby that does not answer. */
+function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): void {
+  const standby = returningStandby(sites, sites.self);
+  if (standby === undefined || copies.has(standby) || sites.standby?.state === 'behind') return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and does not answer. ` +
+      `Try again when it is back, or run \`copyset failback --stay\` and then \`copyset failover ${name}\``,
+  );
 }
 
 /** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */

@@ -6,7 +6,7 @@
  * - A version leaves a site only if a request has removed it in some site, or if it is set aside.
  * - A version is set aside, and a removed version returns to a site, only if risks.ts has a reason.
  * - A site concludes that it was restored only if it was.
- * - A copy stops being replicated and stays writable only through `--stop`, which needs force while it has a home.
+ * - A copy stops being replicated and stays writable only through `--stop`, which needs force unless it is dropped.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrCreate } from '../../../src/base/memoize.ts';
@@ -260,10 +260,7 @@ export class Ledger {
     }
     // A home that keeps its lineage goes on alone, and its replicas are dropped.
     if (after.lineage === before.lineage) return;
-    const homesRoles = this.holdingsOf(before.home).bucket?.sites;
-    const hasHome = homesRoles?.lineage === before.lineage && this.isInGroupOf(site, before.home);
-    const isLastCopy = !hasHome && before.replicas.length === 1;
-    const isAllowed = before.dropped === undefined && !isLastCopy ? this.forcedStops : this.stops;
+    const isAllowed = before.dropped === undefined ? this.forcedStops : this.stops;
     if (!isAllowed.has(site)) this.#fail(`site ${site} becomes a second writable bucket`);
     this.#note('independent bucket', '');
     this.risks.separations.set(after.lineage, { site, kept: this.#keptBy(site) });

@@ -129,7 +129,7 @@ describe('a suspended standby', () => {
     }));
 });
 
-test('a bucket that returns to its former home gets its former standby back', () =>
+test('a bucket that returns to its former home gets its former standby back, once that site answers', () =>
   tellRoles({ roles: { standby: 'b' } }, async (sites) => {
     await sites.write('a', 'key');
     sites.network.isolated.add('c');
@@ -140,6 +140,10 @@ test('a bucket that returns to its former home gets its former standby back', ()
     await sites.home.start();
     await sites.settled('a', 'b', 'c');
     expect(await sites.status('a')).toMatchObject({ home: 'c', formerHome: 'a' });
+    sites.site('b').crash();
+    await expect(sites.replication().takeOver(bucket)).rejects.toThrow('site b would be its standby again');
+    await sites.site('b').start();
+    await sites.settled('a', 'b', 'c');
     await sites.replication().takeOver(bucket, { isTemporary: true });
     await sites.settled('a', 'b', 'c');
     expect(await sites.status('a')).toMatchObject({ formerHome: undefined, standby: { site: 'b', state: 'ready' } });
