@@ -4,7 +4,7 @@ import { sha256Hex, sign, signedChunks, unsignedChunks } from '../../../test/sup
 import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
 import { deriveSigningKey } from '../../sigv4/signing-key.ts';
 import { toFailure } from '../errors.ts';
-import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures } from './aws-chunked.ts';
+import { ChunkDecoder, type ChunkDecoderOptions, ChunkSignatures, unwrapChunks } from './aws-chunked.ts';
 
 const key = {
   accessKeyId: 'AKIAIOSFODNN7EXAMPLE',
@@ -256,4 +256,37 @@ describe('attacks', () => {
     expect(refusal([Buffer.from(without, 'latin1')], options())).toBe('SignatureDoesNotMatch');
     expect(refusal([Buffer.from(longer, 'latin1')], options())).toBe('SignatureDoesNotMatch');
   });
+});
+
+/** Passes signed chunks through buffers that all end in the middle of a chunk's data, and counts their use. */
+async function unwrapCounted(chunks: number, chunkBytes: number, buffersPerChunk: number) {
+  const body = signedChunks(seed, Array(chunks).fill(new Uint8Array(chunkBytes)));
+  const step = Math.floor((body.length - signedChunks(seed, []).length) / chunks / buffersPerChunk);
+  const counts = { open: 0, mostOpen: 0, looks: 0 };
+  async function* source() {
+    for (let end = 100; end - step < body.length; end += step) {
+      const bytes = body.subarray(end === 100 ? 0 : end - step, end);
+      counts.mostOpen = Math.max(counts.mostOpen, ++counts.open);
+      yield {
+        get bytes() {
+          counts.looks += 1;
+          return bytes;
+        },
+        release: () => void counts.open--,
+      };
+    }
+  }
+  const sizes = { decodedBytes: chunks * chunkBytes, maxHeldBytes: chunkBytes };
+  const decoder = new ChunkDecoder({ signatures: new ChunkSignatures(seed), trailers: [], ...sizes });
+  for await (const piece of unwrapChunks(source(), decoder, undefined)) piece.release();
+  decoder.finish();
+  return counts;
+}
+
+test('the buffers of a verified chunk are released although the next chunk has begun', async () => {
+  expect(await unwrapCounted(100, 1000, 1)).toMatchObject({ open: 0, mostOpen: 2 });
+});
+
+test('the work for a chunk grows only in proportion to its buffers', async () => {
+  expect((await unwrapCounted(1, 100_000, 1000)).looks).toBeLessThan(5000);
 });

@@ -27,6 +27,7 @@ export async function* unwrapChunks(
         else {
           hold?.release();
           for (const piece of event.pieces) yield open.piece(piece);
+          open.releasePassed();
         }
       }
       if (decoder.heldBytes === 0) open.releaseAll();
@@ -280,22 +281,32 @@ type CountedBuffer = { readonly buffer: PooledBuffer; holders: number };
 class SharedBuffers {
   /** The open buffers, oldest first. A buffer is open while more views of it may be created. */
   readonly #open: CountedBuffer[] = [];
+  /** How many open buffers come before the one of the latest view. */
+  #passed = 0;
 
   push(buffer: PooledBuffer): void {
     this.#open.push({ buffer, holders: 1 });
   }
 
-  /** Returns a view that is released separately. `bytes` must be part of an open buffer. */
+  /** Returns a view that is released separately. `bytes` must be in an open buffer, behind all earlier views. */
   piece(bytes: Uint8Array): PooledBuffer {
-    const counted = this.#open.find(({ buffer }) => isWithin(bytes, buffer.bytes));
+    let counted = this.#open[this.#passed];
+    while (counted !== undefined && !isWithin(bytes, counted.buffer.bytes)) counted = this.#open[++this.#passed];
     assert(counted !== undefined, 'a part is a view of an open buffer');
     counted.holders += 1;
     return { bytes, release: () => drop(counted) };
   }
 
+  /** Closes the buffers before the one of the latest view, which may also hold the beginning of the next chunk. */
+  releasePassed(): void {
+    for (const counted of this.#open.splice(0, this.#passed)) drop(counted);
+    this.#passed = 0;
+  }
+
   /** Closes all open buffers. Call this when no more views of them will be created. */
   releaseAll(): void {
-    for (const counted of this.#open.splice(0)) drop(counted);
+    this.#passed = this.#open.length;
+    this.releasePassed();
   }
 
   [Symbol.dispose](): void {
