@@ -126,9 +126,9 @@ test('a preflight request cannot name thousands of headers', async () => {
     askWithoutKey(s3, 'OPTIONS', [
       ['origin', 'https://example.com'],
       ['access-control-request-method', 'GET'],
-      ['access-control-request-headers', 'a,'.repeat(names)],
+      ['access-control-request-headers', Array(names).fill('a').join()],
     ]);
-  expect([(await ask(100)).status, (await ask(5000)).status]).toEqual([200, 400]);
+  expect([(await ask(128)).status, (await ask(129)).status]).toEqual([200, 400]);
 });
 
 test('the name of a file cannot multiply the fields of a form', async () => {

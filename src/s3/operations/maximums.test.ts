@@ -2,6 +2,9 @@
 import { expect, test } from 'vitest';
 import { fillParts } from '../../../test/support/many-records.ts';
 import { elementTexts, startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
+import { signedChunks } from '../../../test/support/s3-signer.ts';
+import { KiB, MiB } from '../../base/units.ts';
+import { readXml } from '../xml.ts';
 
 const repeat = (count: number, item: (at: number) => string) => Array.from({ length: count }, (_, at) => item(at));
 
@@ -68,4 +71,55 @@ test('1,000 keys of 1,024 bytes are listed in one page and deleted in one reques
   const objects = keys.map((key) => `<Object><Key>${key}</Key><VersionId>null</VersionId></Object>`);
   await expectSuccess(s3.post('/bucket?delete', `<Delete>${objects.join('')}</Delete>`.padEnd(4 * 2 ** 20)));
   expect(await s3.keys()).toEqual(['source']);
+});
+
+test('a signed chunk of 16 MiB is stored', async () => {
+  await using s3 = await startTestS3Api();
+  const put = { method: 'PUT', target: path, payload: 'STREAMING-AWS4-HMAC-SHA256-PAYLOAD' };
+  const chunks = [Buffer.alloc(16 * MiB)];
+  const body = signedChunks(s3.sign(put).seed, chunks);
+  const { headers, seed } = s3.sign({ ...put, body, headers: [['x-amz-decoded-content-length', String(16 * MiB)]] });
+  const connection = await s3.connect();
+  connection.sendHead('PUT', path, headers);
+  connection.send(signedChunks(seed, chunks));
+  expect((await connection.receive()).status).toBe(200);
+});
+
+test.each([
+  { bytes: 5120 * MiB, status: 100 },
+  { bytes: 5120 * MiB + 1, status: 400 },
+])('the announcement of a body of $bytes bytes gets status $status', async ({ bytes, status }) => {
+  await using s3 = await startTestS3Api();
+  const headers = Object.entries({ 'content-length': String(bytes), expect: '100-continue' });
+  const connection = await s3.connect();
+  connection.sendHead(
+    'PUT',
+    path,
+    s3.sign({ method: 'PUT', target: path, headers, payload: 'UNSIGNED-PAYLOAD' }).headers,
+  );
+  await expect(connection.arrived(new RegExp(`^HTTP/1.1 ${status}`))).resolves.toBeUndefined();
+});
+
+test('XML may have 8 levels and 100,000 elements', () => {
+  const text = `${'<a>'.repeat(7)}${'<b/>'.repeat(100_000 - 7)}${'</a>'.repeat(7)}`;
+  expect(() => readXml([Buffer.from(text)], 'a')).not.toThrow();
+});
+
+test('a form may have 20 KiB up to the first byte of its file', async () => {
+  await using s3 = await startTestS3Api();
+  const Statement = { Effect: 'Allow', Principal: '*', Action: 's3:PutObject', Resource: 'arn:aws:s3:::bucket/*' };
+  await expectSuccess(s3.put('/bucket?policy', JSON.stringify({ Statement })));
+  const part = (name: string) => `--b\r\nContent-Disposition: form-data; name="${name}"\r\n\r\n`;
+  const file = `\r\n${part('file')}`;
+  const fields = `${part('key')}key\r\n${part('x-ignore-me')}`.padEnd(20 * KiB - file.length - 1, 'x');
+  const body = `${fields}${file}data\r\n--b--`;
+  const headers = {
+    host: 'test',
+    'content-type': 'multipart/form-data; boundary=b',
+    'content-length': `${body.length}`,
+  };
+  const connection = await s3.connect();
+  connection.sendHead('POST', '/bucket', Object.entries(headers));
+  connection.send(body);
+  expect((await connection.receive()).status).toBe(204);
 });

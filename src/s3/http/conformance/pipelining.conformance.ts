@@ -22,6 +22,16 @@ export const pipeliningConformance = (startTestS3Api: StartS3Api, capabilities: 
       expect((await connection.receive()).body.toString()).toBe('hello');
     });
 
+    test('may be 16, each with a head of 32 KiB and 128 headers', async () => {
+      await using s3Api = await startTestS3Api();
+      const get: Ask = { method: 'GET', target: '/bucket' };
+      const padding = 'x-a: b\r\n'.repeat(127 - s3Api.sign(get).headers.length);
+      const head = `${headText(s3Api, get).slice(0, -2)}${padding}x-b: `.padEnd(32 * 1024 - 4, 'b');
+      const connection = await s3Api.connect();
+      connection.send(`${head}\r\n\r\n`.repeat(16));
+      for (let at = 0; at < 16; at++) expect((await connection.receive()).status).toBe(200);
+    });
+
     test('may have large bodies that arrive partly while another request runs', async () => {
       await using s3Api = await startTestS3Api();
       const connection = await s3Api.connect();
