@@ -2,14 +2,14 @@
 
 import type { BucketService, BucketStatus, JobProgress } from '../admin/contract.ts';
 import type { CallOptions } from '../base/async/abort.ts';
-import { CopysetError } from '../base/errors.ts';
+import { CopysetError, isCopysetError } from '../base/errors.ts';
 import { findBucket, listBuckets, placeBucket } from '../catalog/buckets.ts';
 import { expiringAfter } from '../catalog/lifecycle/rules.ts';
 import { setQuota } from '../catalog/quotas.ts';
 import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
 import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isReplicated, sitesOf } from '../catalog/replicated.ts';
-import { noOwners } from '../hub-format/owners.ts';
+import { type Declaration, noOwners } from '../hub-format/owners.ts';
 import type { Jobs } from '../jobs/jobs.ts';
 import { type PlacementRule, parseRule, printRule } from '../layout/layout.ts';
 import { startMove } from '../maintenance/move-buckets.ts';
@@ -18,13 +18,14 @@ import { createObjectStore } from '../object/object-store.ts';
 import { classWithRule } from '../replica/change-volumes.ts';
 import type { Storage } from '../storage/storage.ts';
 import { BucketSizes } from './bucket-sizes.ts';
+import type { ServiceParts } from './service-parts.ts';
 
 /**
  * Creates the bucket operations. A call counts at most `maxCountedVersions` object versions to determine sizes, which
  * takes a fraction of a second.
  */
 export function bucketService(
-  { storage, jobs }: { readonly storage: Storage; readonly jobs: Jobs },
+  { storage, jobs, mirror }: { readonly storage: Storage; readonly jobs: Jobs } & Pick<ServiceParts, 'mirror'>,
   { maxCountedVersions = 100_000 } = {},
 ): BucketService {
   const store = createObjectStore(storage.context);
@@ -65,8 +66,10 @@ export function bucketService(
       return read(bucket, options);
     },
     listHubOwners: async ({ bucket }, options) => (await findBucket(kv, bucket, options)).record.hubOwners ?? noOwners,
-    setHubOwners: async ({ bucket, ...declare }, options) =>
-      (await store.changeBucket(bucket, { hubOwners: { declare } }, options)).hubOwners ?? noOwners,
+    setHubOwners: async ({ bucket, ...declare }, options) => {
+      await refuseUselessOwners(storage, { ...declare, bucket, mirrored: mirror?.status().bucket }, options);
+      return (await store.changeBucket(bucket, { hubOwners: { declare } }, options)).hubOwners ?? noOwners;
+    },
     removeBucket: async ({ bucket }, options) => {
       const status = await read(bucket, options);
       await store.deleteBucket(bucket, options);
@@ -134,4 +137,21 @@ function checkPlacement({ registry }: Storage, { copies, rule }: PlacementReques
         'Add such a volume in another failure domain with `copyset volume add`, or choose fewer copies.',
     );
   }
+}
+
+/** In a bucket that neither mirrors nor restricts its users, local owners would only seem to be protected. */
+async function refuseUselessOwners(
+  { context }: Storage,
+  declaration: Declaration & { readonly bucket: string; readonly mirrored: string | undefined },
+  options?: CallOptions,
+): Promise<void> {
+  const { bucket, mirrored = bucket, local, isRestricted, force } = declaration;
+  if (mirrored === bucket || local === undefined || force === true) return;
+  const unlessMissing = (error: unknown) => (isCopysetError(error, 'not_found') ? undefined : Promise.reject(error));
+  const stored = await findBucket(context.kv, bucket, options).catch(unlessMissing);
+  if (isRestricted ?? stored?.record.hubOwners?.isRestricted) return;
+  const problem = `The mirror is bucket ${mirrored}, so local owners of bucket ${bucket} would protect nothing`;
+  throw new CopysetError('precondition_failed', problem, {
+    details: { hint: `use --bucket ${mirrored}, or add --force if you mean ${bucket}` },
+  });
 }

@@ -51,20 +51,20 @@ function mirrorWarnings(mirror: MirrorStatus | undefined, buckets: readonly { re
   return [issue('mirror.upstream_failed', about, message)];
 }
 
-/** One warning names this many owners. */
-const maxNamedOwners = 10;
+/** Each owner has its own warning, because one command for several would decide the same for all of them. */
+const maxOwnerWarnings = 5;
 
 function mixedOwnerWarnings({ name: bucket, hubOwners, sites }: BucketRecord): Issue[] {
-  const mixed = hubOwners?.entries.filter(({ state }) => state === 'mixed').slice(0, maxNamedOwners) ?? [];
-  if (mixed.length === 0) return [];
-  const names = mixed.map(({ name }) => name);
-  const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(names.join())} --bucket ${bucket}`;
+  const mixed = hubOwners?.entries.filter(({ state }) => state === 'mixed').slice(0, maxOwnerWarnings) ?? [];
   const place = sites === undefined || sites.home === sites.self ? {} : { site: sites.home };
-  const message = (offer: Offer) =>
-    `Bucket ${bucket} has both own and mirrored repositories of ${names.join(', ')}, so a job that asks for a ` +
-    `missing name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
-    `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
-  return [issue('mirror.mixed_owner', { buckets: [bucket] }, message)];
+  return mixed.map(({ name }) => {
+    const command = (flag: string) => `copyset hub owners --${flag} ${shellWord(name)} --bucket ${bucket}`;
+    const message = (offer: Offer) =>
+      `Bucket ${bucket} has both own and mirrored repositories of ${name}, so a job that asks for a ` +
+      `missing name gets the files of whoever has that owner in the upstream hub. If the owner is yours, run ` +
+      `${offer(command('local'), place)}. If you trust it there, run ${offer(command('upstream'), place)}.`;
+    return issue('mirror.mixed_owner', { buckets: [bucket] }, message);
+  });
 }
 
 async function tierStatus(tier: CacheTier): Promise<CacheTierStatus> {

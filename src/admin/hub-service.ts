@@ -6,7 +6,8 @@ export type HubService = {
   listHubOwners(input: { readonly bucket: string }, options?: CallOptions): Promise<HubOwners>;
   /**
    * Changes only the owners that are named, and returns the new list. In a replicated bucket, only the home accepts
-   * this. Rejects with `precondition_failed` if an owner would no longer be local, unless `force` is set.
+   * this. Without `force`, it rejects with `precondition_failed` if an owner would no longer be local, or if `local`
+   * would have no effect because another bucket is the mirror.
    */
   setHubOwners(input: { readonly bucket: string } & Declaration, options?: CallOptions): Promise<HubOwners>;
 };

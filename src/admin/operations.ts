@@ -67,7 +67,10 @@ const trust = {
   ...{ groupsClaim: maybeText, ca: maybeText, jwks: maybeText, maxSessionSeconds: whole(900, 43_200) },
 };
 const owners = v.optional(
-  v.pipe(v.array(v.pipe(text, v.regex(ownerPattern, 'must be an owner, with at most one *'))), v.maxLength(1000)),
+  v.pipe(
+    v.array(v.pipe(text, v.regex(ownerPattern, 'must be an owner such as team or lab-*, without a slash or space'))),
+    v.maxLength(1000),
+  ),
 );
 const edgeGrant = { name: text, buckets: v.array(bucket) };
 const backupLocation = { url: v.optional(path), secret: maybeText };

@@ -206,3 +206,23 @@ test('plain objects do not hide the repositories of an owner', async () => {
   await tenant.create('frozen/mine');
   expect([await tenant.read('veiled/next'), await tenant.read('frozen/two')]).toEqual([missing, 'upstream']);
 });
+
+test('a declaration that misses the bucket of the mirror is refused, unless it restricts users', async () => {
+  const declare = (...args: string[]) =>
+    runWithText(['hub', 'owners', '--local', 'ours', ...args, '--dir', site.directory]);
+  const refusal = { code: 2, err: expect.stringContaining(`--bucket ${Bucket}`) };
+  expect(await declare()).toMatchObject(refusal);
+  await s3.createBucket({ Bucket: 'hub' });
+  expect(await declare()).toMatchObject(refusal);
+  for (const args of [['--force'], ['--new-owners', 'refuse'], []]) expect((await declare(...args)).code).toBe(0);
+});
+
+test('the advice for a mixed owner decides about no other owner', async () => {
+  for (const owner of ['inhouse', 'trusted']) {
+    await upstream.add(`${owner}/theirs`, { a: 'upstream' });
+    await tenant.read(`${owner}/theirs`);
+    await tenant.create(`${owner}/mine`);
+  }
+  const status = JSON.stringify(await site.admin.status({}));
+  for (const flag of ['--local inhouse', '--upstream trusted']) expect(status).toContain(`owners ${flag} --bucket`);
+});

@@ -43,7 +43,8 @@ export const ownersCommand = defineCommand({
     output.value(owners, () => printOwners(owners));
     if (local !== undefined)
       output.note(
-        'Mirrored repositories of a local owner keep their files, but get no others. See `copyset hub ls OWNER/`.',
+        'Mirrored repositories of a local owner keep their files, but get no others. ' +
+          `See \`copyset hub ls OWNER/ --bucket ${bucket}\`.`,
       );
     return exitCodes.ok;
   },
