@@ -6,7 +6,8 @@
 import type { StoreStatus } from '../admin/contract.ts';
 import { countDevNodes } from '../admin/dev-site.ts';
 import { isLoopback } from '../admin/wire.ts';
-import { systemClock } from '../base/clock.ts';
+import type { CallOptions } from '../base/async/abort.ts';
+import { deadline, systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
 import type { Call, CommandContext } from '../command/command.ts';
@@ -36,18 +37,27 @@ export type ConnectionUse = {
   readonly userAgent?: string;
 };
 
+/** A frozen server accepts connections, but never answers. */
+const statusTimeoutMs = 60_000;
+
 export async function connectS3(
   call: EndpointCall,
   context: CommandContext,
   use: number | ConnectionUse = 16,
+  options: CallOptions = {},
 ): Promise<Connection> {
-  const endpoint = { ...(await endpointOf(call, context)), fences: fencesOf(context.terminal.environment) };
+  const endpoint = { ...(await endpointOf(call, context, options)), fences: fencesOf(context.terminal.environment) };
   return open(endpoint, typeof use === 'number' ? { maxConnections: use } : use);
 }
 
 /** Returns the endpoint of a command, with its access key and certificates. */
-export async function endpointOf(call: EndpointCall, context: CommandContext): Promise<Endpoint> {
-  return { ...(await findEndpoint(call, context)), ...(await clientCertificate(call)) };
+export async function endpointOf(
+  call: EndpointCall,
+  context: CommandContext,
+  options: CallOptions = {},
+): Promise<Endpoint> {
+  using limit = deadline(systemClock, statusTimeoutMs, 'asking the server for its endpoint', options);
+  return { ...(await findEndpoint(call, context, { signal: limit.signal })), ...(await clientCertificate(call)) };
 }
 
 /**
@@ -114,17 +124,22 @@ export function givenEndpoint({ options, origins }: EndpointCall, { terminal }: 
  * store. Among the variables, an endpoint takes precedence over COPYSET_DIR, so that a command never uses a different
  * store or a more powerful access key than `aws s3` would use in the same shell.
  */
-async function findEndpoint({ options, origins }: EndpointCall, context: CommandContext): Promise<Endpoint> {
+async function findEndpoint(
+  { options, origins }: EndpointCall,
+  context: CommandContext,
+  limit: CallOptions,
+): Promise<Endpoint> {
   const { environment } = context.terminal;
   const { region, dir } = options;
   const given = givenEndpoint({ options, origins }, context);
   const signedFor = origins.region === 'default' ? environment.AWS_REGION || region : region;
   const isRemote = context.adminUrls.length > 0;
-  if (given === undefined) return { ...(await (isRemote ? remoteStore : localStore)(dir, context)), region: signedFor };
+  if (given === undefined)
+    return { ...(await (isRemote ? remoteStore : localStore)(dir, context, limit)), region: signedFor };
   const credentials = environmentKey(context.terminal, given);
   if (isRemote) return { endpoint: given, credentials, region: signedFor };
   const mayChooseNode = origins.endpoint !== '--endpoint' && countDevNodes(dir) > 0;
-  const status = mayChooseNode || given.startsWith('https:') ? await statusAt(given, dir, context) : undefined;
+  const status = mayChooseNode || given.startsWith('https:') ? await statusAt(given, dir, context, limit) : undefined;
   const endpoint = mayChooseNode && status !== undefined ? endpointThatIsUp(given, status) : given;
   return { endpoint, credentials, region: signedFor, trustsAnyCertificate: status !== undefined };
 }
@@ -143,9 +158,10 @@ export async function statusAt(
   endpoint: string,
   dir: string,
   { connect }: CommandContext,
+  options: CallOptions = {},
 ): Promise<StoreStatus | undefined> {
   try {
-    const status = await connect(dir).status({});
+    const status = await connect(dir).status({}, options);
     const servers = [status, ...(countDevNodes(dir) > 0 ? (status.nodes ?? []) : [])];
     return URL.canParse(endpoint) && servers.some((each) => isSameEndpoint(each.endpoint, endpoint))
       ? status
@@ -160,8 +176,8 @@ export async function statusAt(
  * Returns the endpoint of the local store. The certificate is not verified, because it is issued for the host name that
  * clients use rather than for this address. The address can be trusted, because the server itself reported it.
  */
-async function localStore(dir: string, context: CommandContext): Promise<Endpoint> {
-  const { endpoint } = await context.connect(dir).status({});
+async function localStore(dir: string, context: CommandContext, options: CallOptions): Promise<Endpoint> {
+  const { endpoint } = await context.connect(dir).status({}, options);
   return { endpoint: reachable(endpoint), credentials: await keyOfStore(dir, context), trustsAnyCertificate: true };
 }
 
@@ -169,8 +185,12 @@ async function localStore(dir: string, context: CommandContext): Promise<Endpoin
  * Returns the endpoint that the admin API reports. A server that listens on all of its addresses, or only on the
  * loopback address, cannot know the name under which this machine reaches it, so the admin API's host is used.
  */
-async function remoteStore(dir: string, { connect, adminUrls, terminal }: CommandContext): Promise<Endpoint> {
-  const url = new URL(reachable((await connect(dir).status({})).endpoint));
+async function remoteStore(
+  dir: string,
+  { connect, adminUrls, terminal }: CommandContext,
+  options: CallOptions,
+): Promise<Endpoint> {
+  const url = new URL(reachable((await connect(dir).status({}, options)).endpoint));
   if (isLoopback(url.hostname)) {
     if (adminUrls.length > 1)
       throw new CopysetError('request.invalid', 'with several nodes in --admin-url, name the S3 API with --endpoint');

@@ -1,4 +1,6 @@
+import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
@@ -94,4 +96,19 @@ test.each([
   using _ = vi.spyOn(systemClock, 'monotonicMs').mockImplementation(() => startMs + 100 * (realMs() - startMs));
   expect(await run(args, variables)).toMatchObject({ code: 3, err: expect.stringContaining('start the server') });
   expect(systemClock.monotonicMs() - startMs).toBeGreaterThan(60_000);
+});
+
+test.each([
+  { args: ['lock', 's3://bucket/job', '--', 'true'], speed: 200 },
+  { args: ['wait', 's3://bucket/key', '--timeout', '1s'], speed: 1 },
+])('$args.0 gives up if a frozen server does not tell its endpoint', async ({ args, speed }) => {
+  await using frozen = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');
+  await once(frozen, 'listening');
+  const COPYSET_ADMIN_URL = `http://127.0.0.1:${(frozen.address() as AddressInfo).port}`;
+  const { timer } = systemClock;
+  using _ = vi.spyOn(systemClock, 'timer').mockImplementation((ms, act) => timer(ms / speed, act));
+  expect(await run(args, { AWS_ENDPOINT_URL: '', COPYSET_ADMIN_URL })).toMatchObject({
+    code: 3,
+    err: expect.stringMatching(/asking the server for its endpoint|could not be checked/),
+  });
 });

@@ -76,7 +76,7 @@ async function* watch(
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
       try {
         // The client's own retries would hide the reason for the delay.
-        client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 });
+        client ??= await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 }, options);
         yield await check(client, goal, options);
         answeredMs = systemClock.monotonicMs();
       } catch (error) {
