@@ -114,7 +114,7 @@ export async function resolveRevision(
   revision: string,
   idsWith: (digits: string) => Promise<readonly string[]>,
 ): Promise<string | undefined> {
-  const stored = isShortCommitId(revision) ? await idsWith(revision) : [];
+  const stored = isShortCommitId(revision) ? await idsWith(revision.toLowerCase()) : [];
   const ids = stored.filter((id) => commitOfRevision(document, id) === id);
   if (ids.length > 1)
     throw new CopysetError('request.invalid', `Several commits begin with ${revision}; use more digits`);

@@ -31,9 +31,16 @@ export function isCommitId(revision: string): boolean {
   return /^[0-9a-f]{40}$/.test(revision);
 }
 
-/** Whether the revision may be the beginning of a commit id. Git and transformers abbreviate ids to seven digits. */
+/**
+ * Whether the revision may be the beginning of a commit id, or a whole id in upper case. Git and transformers
+ * abbreviate ids to seven digits.
+ */
 export function isShortCommitId(revision: string): boolean {
-  return /^[0-9a-f]{7,39}$/.test(revision);
+  return /^[0-9a-f]{7,40}$/i.test(revision) && !isCommitId(revision);
+}
+
+export function abbreviates(revision: string, commit: string): boolean {
+  return isShortCommitId(revision) && commit.startsWith(revision.toLowerCase());
 }
 
 /** Clients join these paths to a local folder, so a path must not be able to leave that folder. */

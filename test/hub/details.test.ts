@@ -32,6 +32,8 @@ test('without a task in the card, the class of the model decides', async () => {
 test.for([
   ['Wav2Vec2ForSequenceClassification', 'audio-classification'],
   ['BertForSequenceClassification', 'text-classification'],
+  ['BertModel', 'feature-extraction'],
+  ['XLMRobertaModel', 'feature-extraction'],
   ['SegformerForSemanticSegmentation', 'image-segmentation'],
 ])('the task of %s is %s', async ([name, task]) => {
   const config = JSON.stringify({ model_type: 'any', architectures: [name] });

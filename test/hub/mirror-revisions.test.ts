@@ -30,10 +30,10 @@ beforeEach(() => {
 });
 
 test('a short commit id is resolved by the upstream once, and is not stored as a branch', async () => {
-  const path = `acme/pinned/resolve/${(await upstream.add('acme/pinned', { a: '1' })).slice(0, 7)}/a`;
-  expect(await reader.text(path)).toBe('1');
+  const commit = await upstream.add('acme/pinned', { a: '1' });
+  expect(await reader.text(`acme/pinned/resolve/${commit.slice(0, 20).toUpperCase()}/a`)).toBe('1');
   relay.failure = 'reset';
-  expect(await reader.text(path)).toBe('1');
+  expect(await reader.text(`acme/pinned/resolve/${commit.slice(0, 7)}/a`)).toBe('1');
   const { Body } = await s3.getObject({ Bucket, Key: 'models/acme/pinned/.hub/repository.json' });
   expect(JSON.parse((await Body?.transformToString()) ?? '')).toMatchObject({ branches: [] });
 });

@@ -218,6 +218,7 @@ test('a commit is known by its first seven digits, which no tag can take over', 
   const short = first.slice(0, 7);
   expect(await hub.read(short)).toEqual({ commit: first, files: { a: '1' } });
   expect(await (await hub.fetch(`/team/model/resolve/${first.slice(0, 8)}/a`)).text()).toBe('1');
+  for (const id of [first.slice(0, 39), first]) expect((await hub.read(id.toUpperCase()))?.commit).toBe(first);
   expect(await hub.read(first.slice(0, 6))).toBeUndefined();
   await hub.send('POST', 'branch/old', { startingPoint: short });
   expect((await hub.read('old'))?.commit).toBe(first);

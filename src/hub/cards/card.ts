@@ -24,6 +24,7 @@ const tasks: readonly (readonly [RegExp, string])[] = [
   [/ForObjectDetection$/, 'object-detection'],
   [/ForAudioClassification$/, 'audio-classification'],
   [/ForCTC$|^WhisperForConditionalGeneration$/, 'automatic-speech-recognition'],
+  [/^(?:(?:Distil|Modern|Nomic)?Bert|(?:XLM)?Roberta|Albert|Deberta(?:V2)?|Electra|MPNet)Model$/, 'feature-extraction'],
 ];
 
 /** Each value of these fields of a card becomes a tag, with this prefix. */

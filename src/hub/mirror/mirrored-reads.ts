@@ -3,7 +3,7 @@
  * finds it in the bucket like any other. A sender causes only fetches of what it may read. at-replica.ts serves the
  * other sites.
  */
-import { isCommitId, isShortCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
+import { abbreviates, isCommitId, type RepositoryName, repositoryKey } from '../../hub-format/layout.ts';
 import { ownerOf, stateOf } from '../../hub-format/owners.ts';
 import type { Reply } from '../../s3/operation.ts';
 import { hubError, isHubError } from '../errors.ts';
@@ -40,7 +40,7 @@ export class MirroredReads {
     if (!mayFetch) return await route.handle(call);
     const { revision: asked = 'main' } = call.params;
     const commit = repository && (await readRevision(call.bucket, repository, asked))?.id;
-    const revision = isShortCommitId(asked) && commit?.startsWith(asked) ? commit : asked;
+    const revision = commit !== undefined && abbreviates(asked, commit) ? commit : asked;
     const wanted = { name: { type, id }, revision };
     if (call.sites.replicaOf !== undefined)
       return await this.#atReplica.serve(call, route, { ...wanted, commit, askHome });

@@ -3,7 +3,7 @@ import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import type { RevisionInfo } from '../../hub-client/answers.ts';
 import { refusalOf } from '../../hub-client/failure.ts';
 import type { Commit, RepositoryDocument } from '../../hub-format/documents.ts';
-import { isCommitId, isShortCommitId, type RepositoryName, type RepositoryPlace } from '../../hub-format/layout.ts';
+import { abbreviates, isCommitId, type RepositoryName, type RepositoryPlace } from '../../hub-format/layout.ts';
 import { ownerOf } from '../../hub-format/owners.ts';
 import type { HubBucket } from '../hub-bucket.ts';
 import { readEither } from '../lookup.ts';
@@ -115,7 +115,7 @@ function withRef(document: RepositoryDocument, revision: string, commit: string)
   const list = revision.startsWith('refs/tags/') ? 'tags' : 'branches';
   const name = revision.replace(/^refs\/(?:heads|tags)\//, '');
   const refs = document[list];
-  const isId = isCommitId(revision) || (isShortCommitId(revision) && commit.startsWith(revision));
+  const isId = isCommitId(revision) || abbreviates(revision, commit);
   if (isId || refs.some((ref) => ref.name === name && ref.commit === commit)) return document;
   const others = refs.filter((ref) => ref.name !== name);
   if (others.length >= maxRefs) others.splice(others[0]?.name === 'main' ? 1 : 0, 1);
