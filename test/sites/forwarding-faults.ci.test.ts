@@ -7,6 +7,7 @@ import { storeCredentials } from '../../src/access/credentials.ts';
 import { raceAbort } from '../../src/base/async/abort.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import { changeBucket } from '../../src/catalog/buckets.ts';
 import type { BucketInfo, ObjectStore } from '../../src/object/store.ts';
 import { silentLog as log } from '../../src/observe/log.ts';
 import { bucketRules } from '../../src/s3/bucket-rules.ts';
@@ -25,13 +26,20 @@ const clock = hurriedClock();
 async function startSite(bucket: Partial<BucketInfo>) {
   const storage = await startMemoryStorage({ volumes: 3 });
   for (const name of ['bucket', 'other']) await storage.store.createBucket(name);
-  const site = { bucket, beforeCopy: Promise.resolve(), records: [] as RequestRecord[] };
+  const site = { bucket, duringCopy: Promise.resolve(), records: [] as RequestRecord[] };
   const described = (info: BucketInfo) => (info.name === 'bucket' ? { ...info, ...site.bucket } : info);
   const store: ObjectStore = {
     ...storage.store,
     headBucket: (...call) => storage.store.headBucket(...call).then(described),
-    listBuckets: async (...call) => (await storage.store.listBuckets(...call)).map(described),
-    copy: (...call) => site.beforeCopy.then(() => storage.store.copy(...call)),
+    copy: (from, to, options) =>
+      storage.store.copy(from, to, {
+        ...options,
+        // A late reply cannot begin until the copy has announced its headers.
+        announce: async (object) => {
+          await options?.announce?.(object);
+          await site.duringCopy;
+        },
+      }),
   };
   const credentials = storeCredentials({ root: testKey, accountId: testAccountId, dataKey: undefined, store });
   const record = (request: RequestRecord) => void site.records.push(request);
@@ -140,7 +148,7 @@ test('a slow operation catches up after it has ended, not when its reply begins'
   const { home, progress, s3 } = await start();
   await s3.put('/bucket/key', 'data');
   const copying = Promise.withResolvers<void>();
-  home.beforeCopy = copying.promise;
+  home.duringCopy = copying.promise;
   const connection = await s3.connect();
   const { headers } = s3.sign({ method: 'PUT', target: '/bucket/copy', headers: copyOf('/bucket/key') });
   connection.sendHead('PUT', '/bucket/copy', headers);
@@ -170,7 +178,8 @@ test('writes that wait for a silent home fail, and do not count as load against 
 
 test('only the root key sees and uses a root-only bucket', async () => {
   const { replica, s3 } = await start();
-  replica.bucket = { isRootOnly: true };
+  replica.bucket = {};
+  await changeBucket(replica.storage.context.kv, 'bucket', (bucket) => ({ ...bucket, isRootOnly: true }), {});
   const key = await s3.createKey('all', [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
   expect((await s3.put('/bucket/key', 'data', [['x-amz-acl', 'public-read']])).status).toBe(200);
   for (const request of [
