@@ -59,6 +59,12 @@ export function guardStore(parts: GuardParts, store: ObjectStore): ObjectStore {
   const source = ({ bucket, key }: ObjectPath) => ({ bucket, key, isForCopy: true });
   return {
     ...store,
+    // Requests begin with this call, so they are guarded even on a node that has not read its new group yet.
+    headBucket: async (bucket, options) => {
+      const info = await store.headBucket(bucket, options);
+      if (info.sites !== undefined) parts.exchange.noteReplicatedBucket();
+      return info;
+    },
     get: (bucket, key, options) => read({ bucket, key }, options, () => store.get(bucket, key, options)),
     head: (bucket, key, options) => read({ bucket, key }, options, () => store.head(bucket, key, options)),
     list: (bucket, query, options) =>

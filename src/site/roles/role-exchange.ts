@@ -27,8 +27,8 @@ const maxStartMs = 10_000;
 const pollMs = 20;
 
 export class RoleExchange {
-  /** Whether this site was in no group at the last call of `run`. */
-  isAlone = false;
+  /** This field is undefined until the group has been read. Once it is true, it stays true. */
+  #hasSeenGroup: boolean | undefined;
   readonly #parts: SiteParts;
   readonly #startedMs: number;
   readonly #jobs = new Map<string, BackgroundJob>();
@@ -40,10 +40,20 @@ export class RoleExchange {
     this.#startedMs = parts.context.clock.monotonicMs();
   }
 
+  /** Whether this site has been in no group since the process started, as far as this node knows. */
+  get isAlone(): boolean {
+    return this.#hasSeenGroup === false;
+  }
+
+  /** A replicated bucket proves that this site is in a group, which `run` may learn only a second later. */
+  noteReplicatedBucket(): void {
+    this.#hasSeenGroup = true;
+  }
+
   /** Starts a job for each other site, and stops the jobs of sites that have left. Calls must not overlap. */
   async run(group: GroupView | undefined): Promise<void> {
     const { context, log } = this.#parts;
-    this.isAlone = group === undefined;
+    this.#hasSeenGroup ||= group !== undefined;
     const wanted = group?.sites.map(({ name }) => name).filter((name) => name !== group.self.name) ?? [];
     const unwanted = [...this.#jobs].filter(([site]) => !wanted.includes(site));
     for (const [site] of unwanted) this.#jobs.delete(site);

@@ -1,5 +1,6 @@
 /** No command without `--force` weakens a guarantee, and no copy that was left behind accepts writes. */
 import { describe, expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
 import type { RoleChange } from '../../../src/site/replication.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { emptyDisks } from './site.ts';
@@ -207,3 +208,21 @@ describe('after a restore', () => {
       expect((await sites.link('a')).state).toBe('scanning');
     }));
 });
+
+test('a node that has not noticed its new group yet serves no read from an incomplete copy', () =>
+  tellRoles({ nodes: 2, roles: { sites: ['a', 'b'] } }, async (sites) => {
+    await sites.write('a', 'key');
+    sites.members.delete('c');
+    sites.site('c').crash();
+    await sites.site('c').start();
+    await sites.clock.sleep(100);
+    sites.members.add('c');
+    await sites.replication().replicate(bucket, { sites: ['b', 'c'] });
+    sites.cutOff('c');
+    for (const node of present(sites.site('c').running, 'site c').nodes) {
+      const store = node.guard(sites.store('c'));
+      // The S3 API and the hub begin each request with this call.
+      await store.headBucket(bucket);
+      await expect(store.head(bucket, 'key')).rejects.toMatchObject({ code: 'site.not_home' });
+    }
+  }));
