@@ -97,3 +97,20 @@ test('status allows for a bucket that its home has deleted, and a refused failov
   expect(await copyset(west, 'failover runs old')).toMatchObject({ code: 3 });
   expect(await west.admin.listReplication()).toMatchObject([{ home: 'east' }, { home: 'east' }]);
 });
+
+test('a failback fails for a bucket whose name a rebuilt site has used again', async () => {
+  await using sites = await startJoinedSites(['west', 'east']);
+  const { east, west } = sites;
+  await replicate(east, 'runs', west);
+  await east.stop();
+  await east.erase();
+  await east.start();
+  await west.admit(east, { replace: true, force: true });
+  await east.client().createBucket({ Bucket: 'runs' });
+  const failure = { code: 3, text: expect.stringContaining('FAILED: Site east has a separate bucket runs') };
+  expect(await copyset(east, 'failback --force --stay')).toMatchObject(failure);
+  expect(await copyset(east, 'failback')).toMatchObject(failure);
+  await east.client().deleteBucket({ Bucket: 'runs' });
+  expect(await copyset(east, 'failback')).toMatchObject({ code: 0 });
+  expect(await east.admin.listReplication()).toMatchObject([{ home: 'east' }]);
+});

@@ -10,6 +10,8 @@ import type { CallOptions } from '../../base/async/abort.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { Semaphore } from '../../base/async/semaphore.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { listBuckets } from '../../catalog/buckets.ts';
+import { isReplicated, sitesOf } from '../../catalog/replicated.ts';
 import { needsRejoin } from '../link/problems.ts';
 import { planFailback, planFailover, type Situation } from './plan.ts';
 import { type FailoverParts, perform } from './steps.ts';
@@ -38,10 +40,14 @@ export function failoverService(parts: FailoverParts): FailoverService {
       const situation = await readSituation(parts, options);
       const drafted = planFailback(situation, { stay: mode.stay === true });
       if (drafted.length === 0) requireAllSites(situation);
-      const steps = await mapBounded(drafted, maxParallel, async (step) =>
+      const clashes = await findClashes(parts, situation, options);
+      // Such a bucket still gets a working home, but it can neither move here nor count as settled.
+      const isPossible = ({ what, name, kind }: FailoverStep) =>
+        what !== 'bucket' || kind === 'forced' || !clashes.some((clash) => clash.name === name);
+      const steps = await mapBounded(drafted.filter(isPossible), maxParallel, async (step) =>
         step.kind === 'forced' ? await preview(parts, step, situation, options) : step,
       );
-      yield* carryOut(parts, [...steps, ...unconfirmedHomes(situation)], mode, options);
+      yield* carryOut(parts, [...steps, ...clashes, ...unconfirmedHomes(situation)], mode, options);
     },
   };
 }
@@ -56,10 +62,24 @@ function requireAllSites({ group, answering }: Situation): void {
 function unconfirmedHomes({ group: { self }, buckets, answering }: Situation): FailoverStep[] {
   return buckets
     .filter(({ roles }) => roles.home === self && !roles.replicas.some((site) => answering.has(site)))
-    .map(({ name, roles }) => {
-      const { code, message } = mayHaveTakenOver(roles.replicas);
-      return { what: 'bucket', name, from: self, to: self, kind: 'none', result: 'failed', error: { code, message } };
-    });
+    .map(({ name, roles }) => failedStep(name, self, mayHaveTakenOver(roles.replicas)));
+}
+
+/** Returns a failed step for each bucket of which this site cannot get its copy, because another one has the name. */
+async function findClashes({ kv }: FailoverParts, { group: { self }, buckets }: Situation, options: CallOptions) {
+  const separate = (await listBuckets(kv, options)).filter(
+    (each) => each.sites?.dropped === undefined && !isReplicated(each),
+  );
+  return buckets.flatMap(({ name, roles }) => {
+    if (!sitesOf(roles).includes(self) || !separate.some((each) => each.name === name)) return [];
+    const problem = `Site ${self} has a separate bucket ${name}, whose writes the replicated one does not see`;
+    const advice = 'Copy what you need from it to another bucket, delete it here, and try again';
+    return failedStep(name, self, new CopysetError('already_exists', `${problem}. ${advice}`));
+  });
+}
+
+function failedStep(name: string, self: string, { code, message }: CopysetError): FailoverStep {
+  return { what: 'bucket', name, from: self, to: self, kind: 'none', result: 'failed', error: { code, message } };
 }
 
 function mayHaveTakenOver(silent: readonly string[]): CopysetError {
