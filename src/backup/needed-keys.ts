@@ -8,12 +8,12 @@ import type { CallOptions } from '../base/async/abort.ts';
 import { isCopysetError } from '../base/errors.ts';
 import { getOrCreate } from '../base/memoize.ts';
 import type { EncryptionRecord } from '../catalog/records/encryption.ts';
-import { versionCodec } from '../catalog/records/version.ts';
+import { type VersionRecord, versionCodec } from '../catalog/records/version.ts';
 import { keyNameOf } from '../encryption/key-source.ts';
 import type { KeySources } from '../object/context.ts';
 import { openContentKey } from '../object/encryption/content-keys.ts';
 
-export const encryptionDecoder = versionCodec.only('encryption');
+const encryptionDecoder = versionCodec.only('encryption');
 
 /** Returns undefined if the store needs no key to read the object. */
 export function keyOf(encryption: EncryptionRecord | undefined): string | undefined {
@@ -63,15 +63,18 @@ export class KeyCheck {
   }
 
   /** Resolves with the key that the version needs, if that key cannot be used. */
-  async findMissing({
-    encryption,
-  }: {
-    readonly encryption?: EncryptionRecord | undefined;
-  }): Promise<string | undefined> {
+  async findMissing({ encryption }: Pick<VersionRecord, 'encryption'>): Promise<string | undefined> {
     const key = keyOf(encryption);
     if (key === undefined) return undefined;
     await getOrCreate(this.#tried, key, () => this.#try(key, encryption));
     return this.missing.has(key) ? key : undefined;
+  }
+
+  /** Also asks the key service about this very version, because a lost key may have been created again by its name. */
+  async findMissingExactly(version: Pick<VersionRecord, 'encryption'>): Promise<string | undefined> {
+    const key = keyOf(version.encryption);
+    if (key !== undefined && !isMasterKey(key) && !this.missing.has(key)) await this.#try(key, version.encryption);
+    return await this.findMissing(version);
   }
 
   async #try(key: string, encryption: EncryptionRecord | undefined): Promise<void> {

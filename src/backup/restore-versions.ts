@@ -174,7 +174,9 @@ export class Restore {
     const skipUnchanged = () => (isCounted ? undefined : this.#skip(saved, 'unchanged'));
     // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
     if (isIntact && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged();
-    const missingKey = await this.keys.findMissing(saved.version);
+    const missingKey = await (overwrites
+      ? this.keys.findMissingExactly(saved.version)
+      : this.keys.findMissing(saved.version));
     if (isIntact && missingKey !== undefined) {
       if (!isCounted) this.counts.undecryptable += 1;
       return skipUnchanged();

@@ -6,9 +6,10 @@
 import type { CallOptions } from '../base/async/abort.ts';
 import { eachBounded } from '../base/async/promises.ts';
 import type { BlockName } from '../base/block-name.ts';
+import { getOrCreate } from '../base/memoize.ts';
 import { MiB } from '../base/units.ts';
-import { allVersions, contentDecoder } from '../catalog/records/version.ts';
-import { encryptionDecoder, type KeyCheck, keyOf, NeededKeys } from './needed-keys.ts';
+import { allVersions, contentDecoder, type VersionRecord, versionCodec } from '../catalog/records/version.ts';
+import { type KeyCheck, keyOf, NeededKeys } from './needed-keys.ts';
 import { blocksOf, DamageList, Records } from './records.ts';
 import type { Pack } from './repository/block-index.ts';
 import { documentOf } from './repository/documents.ts';
@@ -100,15 +101,23 @@ export async function verifySnapshot(
   };
 }
 
+const keyUseDecoder = versionCodec.only('encryption', 'stamp');
+
+/** Tries each key with the oldest object that needs it, because a lost key may have been created again by its name. */
 async function checkKeys(records: Records, { keys, signal }: VerifyOptions) {
-  const needed = new NeededKeys();
-  let undecryptable = 0;
+  const uses = new Map<string, { oldest: Pick<VersionRecord, 'encryption' | 'stamp'>; count: number }>();
   for await (const { value } of records.existing(allVersions, { signal })) {
-    const version = encryptionDecoder.decode(value);
-    needed.add(keyOf(version.encryption));
-    if ((await keys?.findMissing(version)) !== undefined) undecryptable += 1;
+    const version = keyUseDecoder.decode(value);
+    const key = keyOf(version.encryption);
+    if (key === undefined) continue;
+    const use = getOrCreate(uses, key, () => ({ oldest: version, count: 0 }));
+    use.count += 1;
+    if (version.stamp < use.oldest.stamp) use.oldest = version;
   }
-  return { neededKeys: needed.list, undecryptable };
+  let undecryptable = 0;
+  for (const { oldest, count } of uses.values())
+    if ((await keys?.findMissing(oldest)) !== undefined) undecryptable += count;
+  return { neededKeys: new NeededKeys(uses.keys()).list, undecryptable };
 }
 
 function isChosen({ id }: Pack, { share, round = 0 }: VerifyOptions): boolean {
