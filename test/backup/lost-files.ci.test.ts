@@ -66,3 +66,19 @@ test('nothing is pruned while all snapshots are away, and a new beginning needs 
   expect(await filesOf(url, 'packs')).toHaveLength(1);
   expect((await run('create', '--adopt')).code).toBe(0);
 });
+
+test('a drill does not pass with the snapshot of another copy of the store', async () => {
+  const { site, url, path, run, create } = await startWithBackups();
+  const settings = { backupUrl: url, backupKeyFile: path('key'), backupSchedule: 'off', drillSchedule: 'off' };
+  await create();
+  await site.stop();
+  const goBack = await site.backUp();
+  await site.start(settings);
+  await create();
+  await site.stop();
+  await goBack();
+  await site.start(settings);
+  expect(await run('verify')).toMatchObject(failure('has taken over the backups'));
+  await run('create', '--adopt', '--force');
+  expect((await run('verify')).code).toBe(0);
+});

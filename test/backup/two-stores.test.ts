@@ -2,8 +2,10 @@
 import { expect, test } from 'vitest';
 import { type CreateOptions, createSnapshot } from '../../src/backup/create-snapshot.ts';
 import { prune } from '../../src/backup/prune.ts';
+import { directoryTarget } from '../../src/backup/targets/directory.ts';
 import type { Source } from '../../src/backup/turn.ts';
-import { backupJobsKey } from '../../src/catalog/records/backup-run.ts';
+import { rangeOf } from '../../src/catalog/codec/keys.ts';
+import { MemoryDisk } from '../../src/disk/memory/memory-disk.ts';
 import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
 
 const keep = { allForMs: 0, daily: 0, weekly: 0 };
@@ -56,8 +58,8 @@ test.each(['catalog', 'snapshots'])('an adoption ends a backup that has reached 
 test('a store and its clone never continue the same backups in turns', async () => {
   const { backups, other, backUpOther } = await twoStores('original');
   await backups.backUp();
-  const value = (await backups.source.kv.get(backupJobsKey))?.value ?? new Uint8Array();
-  await other.kv.commit({ put: [{ key: backupJobsKey, value }] });
+  const { entries } = await backups.source.kv.range({ ...rangeOf('backupRun'), limit: 10 });
+  await other.kv.commit({ put: entries });
   for (let count = 0; count < 3; count++) await backups.backUp();
   for (let count = 0; count < 5; count++) await expect(backUpOther()).rejects.toThrow('another copy of this store');
   await backUpOther({ adopts: true });
@@ -78,4 +80,19 @@ test('a backup fails if something that ignores owners deletes its packs', async 
   await expect(backUpWith('catalog', deletePacks)).rejects.toThrow('during the backup');
   expect((await backups.repository.snapshots()).snapshots).toEqual([]);
   expect((await backups.restore(await backups.backUp())).state).toEqual(await stateOf(backups.storage.store));
+});
+
+test('a clone is still refused after it has made many backups elsewhere', async () => {
+  const { backups, other, pruneOther } = await twoStores('original');
+  await backups.backUp();
+  const elsewhere = backups.open({ target: { ...directoryTarget(new MemoryDisk()), url: '/elsewhere' } });
+  for (let count = 0; count < 2; count++) await createSnapshot(elsewhere, other, { scope: 'store' });
+  await expect(pruneOther()).rejects.toThrow('another copy of this store');
+});
+
+test('a store owns its backups under each of their URLs', async () => {
+  const { backups } = await twoStores();
+  for (const url of ['/a', '/b', '/b', '/a'])
+    await backups.backUp(backups.open({ target: { ...backups.target, url } }));
+  expect((await backups.repository.snapshots()).snapshots).toHaveLength(4);
 });

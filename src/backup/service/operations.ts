@@ -10,6 +10,7 @@ import { repositoryCodec, repositoryKey } from '../../catalog/records/repository
 import { readRecord } from '../../catalog/stored.ts';
 import { createSnapshot } from '../create-snapshot.ts';
 import { NeededKeys } from '../needed-keys.ts';
+import { findOtherOwner } from '../owner.ts';
 import { prune } from '../prune.ts';
 import { removeSnapshots } from '../remove-snapshots.ts';
 import type { Repository } from '../repository.ts';
@@ -165,8 +166,13 @@ async function requireOwnBackups({ context, storeId }: BackupParts, repository: 
     const hint = 'find out what deletes files there, and run `copyset backup create`';
     throw new CopysetError('not_found', problem, { details: { hint } });
   }
-  if (snapshots.at(-1)?.storeId !== storeId)
-    throw new CopysetError('precondition_failed', `another store has taken over the backups in ${url}`);
+  const other = await findOtherOwner(repository, { kv: context.kv, storeId }, job);
+  if (snapshots.at(-1)?.storeId !== storeId || other !== undefined)
+    throw new CopysetError(
+      'precondition_failed',
+      `another store or a copy of this one has taken over the backups in ${url}`,
+      { details: { hint: 'to check them anyway, name their URL and --backup-key-file' } },
+    );
 }
 
 /** Makes the next backup store again what is damaged. The backups of another store are left alone. */

@@ -32,9 +32,13 @@ export function backupRunKey(kind: RunKind): Uint8Array {
   return keyOf('backupRun', textKey(kind));
 }
 
-/** How many jobs of this store have begun to change backups. See backup/owner.ts. */
+/** The number of the last job that has begun to change backups, anywhere or in one place. See backup/owner.ts. */
 export const backupJobsCodec = defineRecord('backup jobs', 1, { count: required(1, uintField) });
 export const backupJobsKey = Uint8Array.from(keyOf('backupRun', textKey('jobs')));
+
+export function backupJobsKeyOf(place: string): Uint8Array {
+  return keyOf('backupRun', textKey(`jobs ${place}`));
+}
 
 const restoreFields = {
   url: required(1, textField),
