@@ -35,7 +35,9 @@ export async function refuseReplacement(departures: Departures, name: string, op
   const site = findPeer(group, name);
   const { answers } = greetings.contactWith(site);
   await greetings.greetAgain(site, options);
-  if (greetings.contactWith(site).answers !== answers)
+  // A greeting that was already running may have been answered just before the site stopped.
+  const contact = greetings.contactWith(site);
+  if (contact.answers !== answers && contact.misses === 0)
     refuse([
       `Site ${name} answers, so it has not lost its data. A replacement would lock it out, with the writes that it ` +
         'has not replicated yet.',
