@@ -11,13 +11,12 @@ import { startServer } from '../../src/library/index.ts';
 import { readMasterKeys } from '../../src/storage/master-key-file.ts';
 import { startRedis, whyNoRedis } from '../../tools/engines/redis.ts';
 import { backup, backupFolder, failure } from '../backup/support.ts';
-import { programsOf } from '../deploy/conda.ts';
 import { startDev } from '../support/dev-process.ts';
 import { runCommand } from '../support/run-command.ts';
 import { customerKey, download, encryptByDefault, outcome, sdkFor } from '../support/sdk-encryption.ts';
-import { marked, placesWith, readFiles, startVault, testFolder } from './support.ts';
+import { marked, placesWith, readFiles, startVault, testFolder, vaultPrograms } from './support.ts';
 
-const programs = await programsOf('vault', ['vault=2.0.1']);
+const programs = await vaultPrograms();
 const missing = 'missing' in programs ? programs.missing : whyNoRedis();
 const bin = 'bin' in programs ? programs.bin : '';
 const Bucket = 'bucket';

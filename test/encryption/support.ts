@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { freePorts, kill } from '../../tools/engines/child.ts';
+import { programsOf } from '../deploy/conda.ts';
 
 /** Returns a function that makes paths in a folder, which is deleted after the test. */
 export async function testFolder(): Promise<(...names: readonly string[]) => string> {
@@ -36,6 +37,9 @@ export function placesWith(secret: Buffer, places: Readonly<Record<string, Buffe
   const forms = [secret, secret.toString('hex'), secret.toString('base64')];
   return Object.keys(places).filter((name) => forms.some((form) => places[name]?.includes(form)));
 }
+
+/** Installs Vault if necessary. */
+export const vaultPrograms = () => programsOf('vault', ['vault=2.0.1']);
 
 /** Starts Vault in memory, with the transit engine. `call` makes a request with the root token. */
 export async function startVault(bin: string, home: string) {
