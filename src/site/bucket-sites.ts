@@ -19,7 +19,7 @@ import { changedRoles, checkRoles, guaranteesLost, outdatedSites } from './core/
 import { hasSameSiteRole, haveSameRoles, onlyRoles, takesBack, ticketOf } from './core/roles.ts';
 import { raiseLevels } from './enable-object-lock.ts';
 import { offerBucket } from './link/messages.ts';
-import { independentCopy, replicatedElsewhere, rolesChanged } from './link/problems.ts';
+import { independentCopy, nameTaken, replicatedElsewhere, rolesChanged } from './link/problems.ts';
 import type { SiteParts } from './parts.ts';
 import { ask, type GroupView, isMember, type Peer } from './peers.ts';
 import type { ForcedOptions, RoleChange } from './replication.ts';
@@ -173,12 +173,7 @@ export async function acceptOffer(parts: SiteParts, offer: Offer, options: CallO
     const own: BucketRecord = stored?.record ?? { ...bucketDefaults, name, id, createdAtMs };
     const isKnown = own.id === id && isReplicated(own) && own.sites.lineage === roles.lineage;
     if (!isKnown && isReplicated(own)) throw replicatedElsewhere(own);
-    if (own.id !== id)
-      throw new CopysetError(
-        'already_exists',
-        `Site ${self.name} has another bucket named ${name}. Delete it there first`,
-        { details: { hint: 'or leave that site out' } },
-      );
+    if (own.id !== id) throw nameTaken(name, self.name);
     const isWelcome = isKnown || force === true || (own.sites !== undefined && takesBack(roles, own.sites));
     if (!isWelcome && !(await isEmpty(kv, own, options))) throw independentCopy(name, self.name);
     if (isKnown || onlyChecks === true) return { commit: {}, value: own };

@@ -110,6 +110,7 @@ test('a failback fails for a bucket whose name a rebuilt site has used again', a
   const failure = { code: 3, text: expect.stringContaining('FAILED: Site east has a separate bucket runs') };
   expect(await copyset(east, 'failback --force --stay')).toMatchObject(failure);
   expect(await copyset(east, 'failback')).toMatchObject(failure);
+  await expect.poll(async () => (await west.admin.status()).problems.join()).toContain('another bucket named runs');
   await east.client().deleteBucket({ Bucket: 'runs' });
   expect(await copyset(east, 'failback')).toMatchObject({ code: 0 });
   expect(await east.admin.listReplication()).toMatchObject([{ home: 'east' }]);

@@ -49,6 +49,11 @@ export function wouldBreakRetention(link: LinkEnds, key: string): CopysetError {
   );
 }
 
+export function nameTaken(bucket: string, site: string): CopysetError {
+  const message = `Site ${site} has another bucket named ${bucket}. Copy what you need from it, and delete it there`;
+  return new CopysetError('already_exists', message, { details: { hint: 'or leave that site out' } });
+}
+
 export function independentCopy(bucket: string, site: string): CopysetError {
   const { message } = stop(
     `Site ${site} has an independent bucket ${bucket}, which clients may be writing to. Run \`copyset bucket replicate`,

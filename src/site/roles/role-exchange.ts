@@ -5,14 +5,14 @@
  */
 import type { CallOptions } from '../../base/async/abort.ts';
 import { listBuckets } from '../../catalog/buckets.ts';
-import { bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../catalog/records/bucket.ts';
 import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../catalog/replicated.ts';
 import { readRecord } from '../../catalog/stored.ts';
 import { BackgroundJob } from '../../jobs/background-job.ts';
 import { acceptOffer } from '../bucket-sites.ts';
 import { haveSameRoles, takesBack } from '../core/roles.ts';
 import { type Copy, readHead, reportProgress } from '../link/messages.ts';
-import { independentCopy } from '../link/problems.ts';
+import { independentCopy, nameTaken } from '../link/problems.ts';
 import type { SiteParts } from '../parts.ts';
 import { ask, type GroupView } from '../peers.ts';
 import { ignorePassing } from './agree.ts';
@@ -108,9 +108,8 @@ export class RoleExchange {
 async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
   const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
   const bucket = stored?.id === copy.id ? await adoptNewerRoles(parts, stored, copy.roles, options) : stored;
-  const isNameTaken = bucket !== undefined && !(bucket.sites && takesBack(copy.roles, bucket.sites));
   if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
-    return copy.roles.home === site ? createReplica(parts, { copy, isNameTaken }, options) : undefined;
+    return copy.roles.home === site ? createReplica(parts, { copy, existing: bucket }, options) : undefined;
   if (!haveSameRoles(bucket.sites, copy.roles) || !readersOf(bucket.sites).includes(site)) return;
   await checkFloor(parts, { bucket, site, floor: copy.floor }, options);
   if (copy.applied === undefined) return;
@@ -124,15 +123,16 @@ async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: 
  */
 async function createReplica(
   parts: SiteParts,
-  { copy: { name, id, roles }, isNameTaken }: { readonly copy: Copy; readonly isNameTaken: boolean },
+  { copy: { name, id, roles }, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
   options: CallOptions,
 ): Promise<void> {
   const self = (await parts.readGroup(options))?.self;
   if (self === undefined || !roles.replicas.includes(self.name)) return;
   const home = { peers: parts.peers, site: roles.home };
-  if (isNameTaken) {
+  if (existing !== undefined && !(existing.sites && takesBack(roles, existing.sites))) {
     // Without a report, the home would take this site for unreachable.
-    const problem = `${independentCopy(name, self.name).message}.`;
+    const obstacle = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
+    const problem = `${obstacle.message}.`;
     const progress = { isScanning: true, leftVersions: 0, leftBytes: 0, periodMs: pauseMs, problem };
     await ask(home, reportProgress, { name, id, roles, ...progress }, options);
     return;
