@@ -16,7 +16,16 @@ const expect = { poll: { timeout: 20_000 } };
 /** Node loads the code as it does in production. Vite's module runner would make every call between files slower. */
 const experimental = { viteModuleRunner: false, nodeLoader: false };
 
-const processTests = { pool: 'forks', testTimeout: 120_000, hookTimeout: 120_000, expect, experimental } as const;
+const execArgv = [`--import=${new URL('bin/resolve-sources.mjs', import.meta.url).href}`];
+
+const processTests = {
+  pool: 'forks',
+  execArgv,
+  testTimeout: 120_000,
+  hookTimeout: 120_000,
+  expect,
+  experimental,
+} as const;
 
 /**
  * `unit`: fast tests that share one process. `process`: tests that start processes, each file in its own process. `ci`:
@@ -52,6 +61,7 @@ export default defineConfig({
           name: 'long',
           include: ['{src,planner,tools,test}/**/*.long.test.ts'],
           pool: 'forks',
+          execArgv,
           // At their full size, long tests need the whole machine. A share of them runs beside the other tests.
           ...(isFullRun && { fileParallelism: false }),
           testTimeout: 3_600_000,

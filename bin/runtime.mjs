@@ -87,6 +87,7 @@ export function runScript(script, args) {
     `--heap-growing-percent=${heapGrowthPercent}`,
   ];
   if (node === packagedNode || process.versions.node.startsWith('24.')) flags.push(fewerCollections);
+  if (script.endsWith('.ts')) flags.push(`--import=${new URL('resolve-sources.mjs', import.meta.url).href}`);
   const argv = [...flags, root + script, ...args];
   const env = { ...allocator, UV_THREADPOOL_SIZE: poolThreads, NODE_COMPILE_CACHE: compileCache, ...process.env };
   if (process.execve) process.execve(node, [node, ...argv], env);
