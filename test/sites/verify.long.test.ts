@@ -167,5 +167,5 @@ test('equal sites exchange little, and ten differences are found and repaired', 
   const { Versions = [] } = await b.client().listObjectVersions({ Bucket: `${Bucket}.unreplicated` });
   expect(Versions.map(({ Key }) => Key)).toEqual([2, 4, 5, 7].map(planted));
   await b.stop();
-  expect(await verify(a)).toMatchObject({ code: 1, state: 'failed' });
+  expect(await verify(a)).toMatchObject({ code: 3, state: 'failed' });
 });

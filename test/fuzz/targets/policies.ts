@@ -20,6 +20,7 @@ export const policies = serverTarget({
     policyAnd(get, { Condition: { IpAddress: { 'aws:SourceIp': ['127.0.0.0/8', '::1/128'] } } }),
     policyAnd(get, { Condition: { DateGreaterThan: { 'aws:CurrentTime': '2020-01-01T00:00:00Z' } } }),
     policyAnd('anonymous GET /bucket?max-keys=5&prefix=a', {
+      Action: 's3:ListBucket',
       Condition: { NumericLessThan: { 's3:max-keys': '10' }, StringEqualsIfExists: { 's3:prefix': 'a' } },
     }),
     policyAnd(get, { Condition: { Bool: { 'aws:SecureTransport': 'false' }, Null: { 'aws:Referer': 'true' } } }),
