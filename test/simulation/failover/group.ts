@@ -53,6 +53,7 @@ export class Group {
     this.membership = new Membership(this.world);
     this.ledger.isInGroupOf = (site, other) =>
       this.membership.viewOf(this.world.site(site))?.sites.some(({ name }) => name === other) === true;
+    this.ledger.isForcedOut = (site) => this.membership.lists.get(site)?.forcedOut.includes(site) === true;
     this.#arbiter = new MemoryKv({ random: this.world.random });
     for (const site of this.world.sites.values()) {
       site.reservesStamps = true;

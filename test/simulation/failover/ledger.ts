@@ -58,6 +58,7 @@ export class Ledger {
   /** Whether an operator has ever forced a change of the roles. */
   wasChangeForced = false;
   isInGroupOf: (site: string, other: string) => boolean = () => true;
+  isForcedOut: (site: string) => boolean = () => false;
   readonly requests = new WeakMap<Commit, Request>();
   readonly written = new WeakMap<Request, Version>();
   readonly #versions = new Map<string, Version>();
@@ -256,6 +257,9 @@ export class Ledger {
       // If a home adds a writer although it was restored or replaced, the roles that win leave that writer out.
       const wasWriter = before.writers?.some((writer) => writer.site === site) === true;
       if (wasWriter && this.risks.restored.size > 0) this.risks.droppedWriters.push({ site, kept: new Set() });
+      // A home that is down until the removed writer has joined again never takes it out of the roles.
+      else if (wasWriter && before.home !== site && this.isForcedOut(site))
+        this.risks.droppedWriters.push({ site, kept: this.#keptBy(before.home) });
       return;
     }
     // A home that keeps its lineage goes on alone, and its replicas are dropped.
