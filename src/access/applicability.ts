@@ -18,7 +18,7 @@ type Scope = {
 type Fit = { readonly hasResource: boolean; readonly unfitCondition: Condition | undefined };
 
 /** A statement can have thousands of patterns and hundreds of conditions, so each action is judged only once. */
-const fitsOf = memoize((_: Scope) => new Map<string, Fit>());
+const fitsOf = memoize<Scope, Map<string, Fit>>(() => new Map());
 
 /** Returns why none of the actions fits the statement, or undefined if one does. */
 export function findMisfit(actions: readonly string[], scope: Scope, bucket: string): string | undefined {

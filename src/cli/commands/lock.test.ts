@@ -105,7 +105,7 @@ test.each([
   await using frozen = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');
   await once(frozen, 'listening');
   const COPYSET_ADMIN_URL = `http://127.0.0.1:${(frozen.address() as AddressInfo).port}`;
-  const { timer } = systemClock;
+  const timer = systemClock.timer.bind(systemClock);
   using _ = vi.spyOn(systemClock, 'timer').mockImplementation((ms, act) => timer(ms / speed, act));
   expect(await run(args, { AWS_ENDPOINT_URL: '', COPYSET_ADMIN_URL })).toMatchObject({
     code: 3,
