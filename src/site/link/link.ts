@@ -128,6 +128,8 @@ export class Link {
         const { pendingChanges, pendingBytes } = before ?? noReport;
         return { pendingChanges, pendingBytes, watermarkMs, problem: `${error.message}.` };
       });
+      // Another process may have solved the problem while the source's answer was delayed.
+      if (own.problem !== undefined && (await this.#readLink(signal))?.token !== link?.token) return;
       const contact = { site: self.name, siteNumber: self.number, revision: 0, contactMs: Math.floor(wallMs()) };
       const next = (stored: LinkReport | undefined) => ({ ...own, ...answer, ...contact, floor: stored?.floor });
       await changeReport(context.kv, { bucket, from: source, to: self.name }, next, { signal });
