@@ -46,7 +46,7 @@ async function mustBeFound(list: List, fault: PlantedFault, file: string): Promi
     throw new Error(`no seed from ${seeds[0]} to ${seeds.at(-1)} finds it; replay with: ${replay(seeds[0] as number)}`);
   const { seed, failure } = found;
   expect(failure, 'how it was found').toMatch(
-    /^((Violation|CopysetError): |Error: (at \d+ ms|the sites do not settle))/,
+    /^((Violation|CopysetError): |Error: (at [\d.]+ ms|the sites do not settle))/,
   );
   console.log(`${fault.name}: found by seed ${seed}; replay it with: ${replay(seed)}\n  ${failure.split('\n')[0]}`);
 }
