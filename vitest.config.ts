@@ -5,9 +5,13 @@ import { isFullRun } from './tools/long-share.ts';
 /** Tests that `npm test` leaves out, but `.ci/run` runs: they need installed programs, or take minutes. */
 const onlyInCi = [
   '{src,planner,tools,test}/**/*.ci.test.ts',
-  'test/{bench,clients,commands,console,deploy,engines,failover}/**/*.test.ts',
-  'test/{cli,dev,serve,upgrade/newer-store}.test.ts',
-  'test/{clock,disks,durability,faults,models,overload,planted,predict,simulation,threads,wire}/**/*.test.ts',
+  'test/cli/{cli,dev}.test.ts',
+  'test/cli/{commands,predict}/**/*.test.ts',
+  'test/server/{serve,upgrade/newer-store}.test.ts',
+  'test/server/{overload,threads}/**/*.test.ts',
+  'test/api/{console,s3/stock-clients,s3/wire}/**/*.test.ts',
+  'test/store/{catalog,clock,disks,durability,engines,faults,models}/**/*.test.ts',
+  'test/{planted,simulation,project/bench,project/deploy}/**/*.test.ts',
 ];
 
 /** The default of one second is too short on a busy machine. */

@@ -13,7 +13,7 @@ const sources = [
   'index.html',
   'build.ts',
   '{api,app,pages,ui}/**/*.*',
-  '../src/{admin,base,command}/*.ts',
+  '../src/{base,clients/admin,clients/hub/format,clients/terminal}/*.ts',
   '../package-lock.json',
 ];
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { partitionCount } from '../src/base/block-name.ts';
 import type { VolumeId } from '../src/base/ids.ts';
-import { type ClassLayout, copysetOfPartition } from '../src/layout/layout.ts';
-import { planLayout } from '../src/layout/plan-layout.ts';
+import { type ClassLayout, copysetOfPartition } from '../src/store/layout/layout.ts';
+import { planLayout } from '../src/store/layout/plan-layout.ts';
 import { fillOf, inRacks } from './capacity.ts';
 import { valuesOf } from './inputs.ts';
 import { range } from './model/math.ts';

@@ -1,9 +1,9 @@
 /** The commands of `copyset plan`. The CLI loads them only when the first argument is `plan`. */
 import { readFile } from 'node:fs/promises';
+import { flagOf } from '../src/base/config/options.ts';
 import { CopysetError } from '../src/base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../src/command/command.ts';
-import type { Terminal } from '../src/command/terminal.ts';
-import { flagOf } from '../src/config/options.ts';
+import { type Command, defineCommand, exitCodes } from '../src/clients/terminal/command.ts';
+import type { Terminal } from '../src/clients/terminal/terminal.ts';
 import type { Chart } from './plots.ts';
 import type { RawInputs } from './question.ts';
 

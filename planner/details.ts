@@ -1,5 +1,5 @@
 /** The plan as tables, for those who check it, and as JSON. */
-import { type Column, printTable } from '../src/command/print.ts';
+import { type Column, printTable } from '../src/clients/terminal/print.ts';
 import { disksOf, rawBytesOf, serversOf } from './capacity.ts';
 import type { Failure } from './failures.ts';
 import { complete, type InputName, inputs, keyOf } from './inputs.ts';

@@ -2,8 +2,9 @@
  * The inputs of the planner, and what it assumes for missing ones. On the command line and in files `fillLimit` is
  * `fill-limit`.
  */
+
+import { nearestName } from '../src/base/config/spelling.ts';
 import { CopysetError } from '../src/base/errors.ts';
-import { nearestName } from '../src/config/spelling.ts';
 import { daySec, parseQuantity, type Unit } from './units.ts';
 
 type Input = {

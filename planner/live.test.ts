@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { VolumeStatus } from '../src/admin/contract.ts';
+import type { VolumeStatus } from '../src/clients/admin/contract.ts';
 import { type LiveStore, measure } from './live.ts';
 import { questionAbout } from './question.ts';
 

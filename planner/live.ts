@@ -2,10 +2,11 @@
  * Measures a running store and recommends changes. The status of any node has the disks, the data and the growth of the
  * whole site. The latencies come from the metrics of that node.
  */
-import type { StoreStatus, VolumeStatus } from '../src/admin/contract.ts';
-import { diskOf } from '../src/admin/shared-disks.ts';
+
 import { deadline, systemClock } from '../src/base/clock.ts';
 import { CopysetError } from '../src/base/errors.ts';
+import type { StoreStatus, VolumeStatus } from '../src/clients/admin/contract.ts';
+import { diskOf } from '../src/clients/admin/shared-disks.ts';
 import { parseExposition, type Sample } from './exposition.ts';
 import type { Delays } from './load.ts';
 import { delaysFrom, latenciesFrom } from './measurements.ts';

@@ -1,264 +1,436 @@
 /**
- * The architecture: what each module (a folder of src/) is for, and which others it may import besides `base`. A module
- * imports only modules that come before it here. `npm run check` enforces this, and `npm run docs` copies the purposes
- * into ARCHITECTURE.md and into the README.md of each module.
+ * The architecture: the seven folders of src/, the modules in them, and what each module may import. `npm run check`
+ * enforces this table, and `npm run docs` copies the purposes into ARCHITECTURE.md and into the README.md of each
+ * folder and module.
  */
-import { lowerModules, type Module } from './lower-layers.ts';
 
-export const modules = {
-  ...lowerModules,
-  storage: {
+/** A folder imports only the folders below it. */
+export const folders = {
+  cli: 'The command line',
+  server: 'Starts and stops one process',
+  features: 'What a store can run without',
+  api: 'What clients and operators call',
+  store: 'Keeps objects safe in one site',
+  clients: 'Calls a store or another service',
+  base: 'Knows nothing about storage',
+} as const;
+
+export type Module = { readonly imports: readonly string[]; readonly purpose: readonly [string, string] };
+
+/**
+ * A module is named by its path below src/; `planner` and `console` are workspaces beside src/. A module imports only
+ * modules that come before it here. The modules outside `base` may import all of `base` without listing it.
+ */
+export const modules: Readonly<Record<string, Module>> = {
+  base: {
+    imports: [],
+    purpose: [
+      'Small building blocks that know nothing about storage: bytes, hashes, ids, errors, time and async helpers.',
+      'Every other module may use them.',
+    ],
+  },
+  'base/config': {
+    imports: [],
+    purpose: [
+      'The table of all options, and the configuration file.',
+      'Flags, environment variables and help are generated from that table.',
+    ],
+  },
+  'base/observe': {
+    imports: [],
+    purpose: ['The log and the registry of metrics.', 'Other modules define their own metrics with them.'],
+  },
+  'base/encryption': {
+    imports: [],
+    purpose: [
+      'Ciphers, the key ring and the client for a key service.',
+      'The records that hold keys belong to `catalog`.',
+    ],
+  },
+  'base/jobs': {
+    imports: ['base/observe'],
+    purpose: ['Runs periodic and long-running work.', 'It reports progress and ends the work when the server stops.'],
+  },
+  'clients/s3/sigv4': {
+    imports: [],
+    purpose: ['Request signatures in Signature Version 4.', 'The S3 client and the S3 API both use them.'],
+  },
+  'clients/s3': {
+    imports: ['clients/s3/sigv4'],
+    purpose: ['A client for any S3 endpoint.', 'Volumes in S3, backups and the commands use it.'],
+  },
+  'clients/webhdfs': {
+    imports: [],
+    purpose: ['A client for HDFS over HTTP.', 'Volumes in HDFS, backups, `import` and `export` use it.'],
+  },
+  'clients/transfer': {
+    imports: ['clients/s3', 'clients/webhdfs'],
+    purpose: [
+      'Copies one object to an S3 service or to HDFS, and verifies the copy.',
+      'The commands and the server share this code.',
+    ],
+  },
+  'clients/hub/format': {
+    imports: [],
+    purpose: [
+      'Says how the repositories of a hub are stored in a bucket, and how its tokens are made.',
+      'The server, the commands and the console share this code.',
+    ],
+  },
+  'clients/hub': {
+    imports: ['clients/hub/format'],
+    purpose: [
+      'A client that reads repositories from huggingface.co, or from any other server of its API.',
+      'The mirror and the commands use it.',
+    ],
+  },
+  'clients/admin': {
+    imports: ['clients/s3/sigv4', 'clients/hub/format'],
+    purpose: ['The contract of the admin API, and its client.', '`api/admin` implements the operations.'],
+  },
+  'clients/balancer': {
+    imports: ['clients/admin'],
+    purpose: [
+      'Writes the configuration of nginx, HAProxy or LVS for the live nodes.',
+      'It can follow the nodes and reload the load balancer.',
+    ],
+  },
+  'clients/s3/cache': {
+    imports: ['clients/s3'],
+    purpose: ['A cache for applications, with a lifetime for each value.', 'It is a client of an ordinary bucket.'],
+  },
+  'clients/terminal': {
+    imports: ['clients/s3', 'clients/admin'],
+    purpose: [
+      'The type of a command, and helpers for its terminal output.',
+      'The commands themselves are in `cli` and `planner`.',
+    ],
+  },
+  'store/disk': {
+    imports: [],
+    purpose: [
+      'Files with defined durability.',
+      'One driver uses the operating system; the other works in memory and simulates power loss.',
+    ],
+  },
+  'store/rpc': {
+    imports: [],
+    purpose: [
+      'Calls between the nodes of a site.',
+      'It authenticates the nodes, and limits the memory that their calls can use.',
+    ],
+  },
+  'store/kv': {
+    imports: ['store/disk', 'store/rpc'],
+    purpose: [
+      'An ordered, transactional key-value store, with drivers for memory, SQLite, PostgreSQL and etcd.',
+      'Its journal replicates SQLite to several volumes.',
+    ],
+  },
+  'store/layout': {
+    imports: [],
+    purpose: ['Maps partitions to copysets, and plans how that map changes.', 'It does no I/O.'],
+  },
+  'store/catalog': {
+    imports: ['store/kv', 'store/layout'],
+    purpose: [
+      'The records of buckets, versions, uploads, volumes and keys.',
+      'The module also has the transactions that change them.',
+    ],
+  },
+  'store/volume': {
+    imports: ['clients/s3', 'clients/webhdfs', 'store/disk', 'store/rpc'],
+    purpose: [
+      'Stores immutable blocks on one disk or in one storage engine.',
+      'It has drivers for memory, local files, S3 and HDFS.',
+    ],
+  },
+  'store/replica': {
+    imports: ['store/kv', 'store/layout', 'store/catalog', 'store/volume'],
+    purpose: [
+      'Keeps several copies of each block on different volumes.',
+      'It writes them with a quorum, verifies reads, and repairs copies.',
+    ],
+  },
+  'store/cache': {
+    imports: [],
+    purpose: [
+      'Keeps hot blocks close to the readers.',
+      'It has a cache in memory, and cache tiers in Redis and Memcached.',
+    ],
+  },
+  'store/access': {
+    imports: ['clients/admin', 'store/kv', 'store/catalog'],
+    purpose: ['Access keys and policies.', 'The module decides whether a request is allowed.'],
+  },
+  'store/object': {
+    imports: ['clients/hub/format', 'store/kv', 'store/layout', 'store/catalog', 'store/replica', 'store/cache'],
+    purpose: [
+      'The object API: buckets, objects, versions and multipart uploads.',
+      'It cuts objects into blocks and collects the blocks that are no longer used.',
+    ],
+  },
+  'store/storage': {
     imports: [
-      'config',
-      'observe',
-      'encryption',
-      'disk',
-      'kv',
-      'layout',
-      'catalog',
-      's3-client',
-      'webhdfs',
-      'volume',
-      'replica',
-      'cache',
-      'admin',
-      'jobs',
-      'access',
-      'object',
+      'clients/s3',
+      'clients/webhdfs',
+      'clients/admin',
+      'store/disk',
+      'store/kv',
+      'store/layout',
+      'store/catalog',
+      'store/volume',
+      'store/replica',
+      'store/cache',
+      'store/access',
+      'store/object',
     ],
     purpose: [
       'Opens the data directory, the volumes and the catalog, and selects their drivers.',
       'It connects them to the object API.',
     ],
   },
-  maintenance: {
+  'store/maintenance': {
     imports: [
-      'config',
-      'observe',
-      'kv',
-      'layout',
-      'catalog',
-      'volume',
-      'replica',
-      'admin',
-      'jobs',
-      'object',
-      'storage',
+      'clients/admin',
+      'store/kv',
+      'store/layout',
+      'store/catalog',
+      'store/volume',
+      'store/replica',
+      'store/object',
+      'store/storage',
     ],
     purpose: [
       'The background work that keeps data safe.',
       'It watches volumes, repairs and scrubs copies, and schedules garbage collection.',
     ],
   },
-  cluster: {
+  'store/cluster': {
     imports: [
-      'config',
-      'observe',
-      'encryption',
-      'rpc',
-      'kv',
-      'layout',
-      'catalog',
-      'volume',
-      'replica',
-      'admin',
-      'jobs',
-      'access',
-      'object',
-      'storage',
-      'maintenance',
+      'clients/admin',
+      'store/rpc',
+      'store/kv',
+      'store/layout',
+      'store/catalog',
+      'store/volume',
+      'store/replica',
+      'store/access',
+      'store/object',
+      'store/storage',
+      'store/maintenance',
     ],
     purpose: [
       'Makes several processes the nodes of one site.',
       'It tracks who is a member, who owns each volume, and who runs the jobs that are needed only once.',
     ],
   },
-  site: {
-    imports: ['config', 'observe', 'encryption', 'kv', 'catalog', 'replica', 'admin', 'jobs', 'access', 'object'],
+  'api/openid': {
+    imports: ['clients/admin', 'store/access'],
+    purpose: [
+      'Talks to OpenID providers, and verifies their tokens.',
+      'STS and the single sign-on of the console load it when they need it.',
+    ],
+  },
+  'api/s3': {
+    imports: ['clients/s3/sigv4', 'clients/hub/format', 'clients/admin', 'store/access', 'store/object', 'api/openid'],
+    purpose: ['The S3 API on top of the object API.', 'It includes the two HTTP servers that serve it.'],
+  },
+  'api/admin': {
+    imports: [
+      'clients/s3/sigv4',
+      'clients/hub/format',
+      'clients/admin',
+      'store/kv',
+      'store/layout',
+      'store/catalog',
+      'store/volume',
+      'store/replica',
+      'store/cache',
+      'store/access',
+      'store/object',
+      'store/storage',
+      'store/maintenance',
+      'store/cluster',
+      'api/s3',
+      'features/sites',
+      'features/backup',
+      'features/events',
+      'features/targets',
+    ],
+    purpose: [
+      'Implements the admin API, and serves it over HTTP.',
+      'It authorizes calls, reports the status and does what operators ask for.',
+    ],
+  },
+  'api/console': {
+    imports: ['clients/s3/sigv4', 'clients/admin', 'store/access', 'store/object', 'api/openid', 'api/s3', 'api/admin'],
+    purpose: [
+      'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
+      'The pages are a workspace beside `src/`.',
+    ],
+  },
+  'features/hub': {
+    imports: [
+      'clients/s3/sigv4',
+      'clients/hub/format',
+      'clients/hub',
+      'clients/admin',
+      'store/access',
+      'store/object',
+      'api/s3',
+    ],
+    purpose: ['The Hugging Face Hub API on top of the object API.', 'The port of the S3 API serves it below `/_hf/`.'],
+  },
+  'features/sites': {
+    imports: ['clients/admin', 'store/kv', 'store/catalog', 'store/replica', 'store/access', 'store/object'],
     purpose: [
       'Connects sites to a group, and replicates buckets between them.',
       'It knows how far each replica has come.',
     ],
   },
-  edge: {
-    imports: ['observe', 'disk', 'kv', 'catalog', 'volume', 'replica', 'admin', 'jobs', 'object', 'site'],
+  'features/edge': {
+    imports: [
+      'clients/admin',
+      'store/disk',
+      'store/kv',
+      'store/catalog',
+      'store/volume',
+      'store/replica',
+      'store/object',
+      'features/sites',
+    ],
     purpose: [
       'An edge, which lists some buckets of a site and caches their blocks on a disk.',
       'It serves what it has while the site cannot be reached.',
     ],
   },
-  backup: {
+  'features/backup': {
     imports: [
-      'config',
-      'observe',
-      'encryption',
-      'disk',
-      'kv',
-      'catalog',
-      's3-client',
-      'webhdfs',
-      'replica',
-      'admin',
-      'jobs',
-      'access',
-      'object',
+      'clients/s3',
+      'clients/webhdfs',
+      'clients/admin',
+      'store/disk',
+      'store/kv',
+      'store/catalog',
+      'store/replica',
+      'store/access',
+      'store/object',
     ],
     purpose: [
       'Writes encrypted, incremental snapshots of a store to a directory, an S3 service or HDFS.',
       'It also verifies, prunes and restores them.',
     ],
   },
-  events: {
-    imports: ['observe', 'kv', 'catalog', 'admin', 'jobs'],
+  'features/events': {
+    imports: ['clients/admin', 'store/kv', 'store/catalog'],
     purpose: ['Sends the events of buckets to webhooks, at least once.', 'It limits how many of them wait.'],
   },
-  targets: {
+  'features/targets': {
     imports: [
-      'config',
-      'observe',
-      'kv',
-      'catalog',
-      's3-client',
-      'webhdfs',
-      'transfer',
-      'admin',
-      'jobs',
-      'object',
-      'site',
+      'clients/s3',
+      'clients/webhdfs',
+      'clients/transfer',
+      'clients/admin',
+      'store/kv',
+      'store/catalog',
+      'store/object',
+      'features/sites',
     ],
     purpose: [
       'Copies buckets continuously to S3 services, HDFS and directories, as plain objects.',
       'It knows how far each copy has come, and which objects it has written.',
     ],
   },
-  'admin-service': {
-    imports: [
-      'targets',
-      'events',
-      'backup',
-      'site',
-      'cluster',
-      'config',
-      'kv',
-      'layout',
-      'catalog',
-      'volume',
-      'replica',
-      'cache',
-      'admin',
-      'jobs',
-      'access',
-      'object',
-      's3',
-      'storage',
-      'maintenance',
-      'hub-format',
-    ],
-    purpose: ['Implements the admin API.', 'It authorizes calls, reports the status and does what operators ask for.'],
-  },
-  'console-server': {
-    imports: ['encryption', 'sigv4', 'admin', 'access', 'openid', 'object', 's3', 'admin-service'],
-    purpose: [
-      'Serves the web console: its files, its sessions, and the requests that it makes for its users.',
-      'The pages are a workspace beside `src/`.',
-    ],
-  },
   server: {
     imports: [
-      'hub',
-      'console-server',
-      'openid',
-      'edge',
-      'targets',
-      'events',
-      'backup',
-      'balancer',
-      'config',
-      'observe',
-      'encryption',
-      'disk',
-      'kv',
-      'catalog',
-      'volume',
-      'cache',
-      'admin',
-      'jobs',
-      'access',
-      'object',
-      's3',
-      'storage',
-      'cluster',
-      'maintenance',
-      'site',
-      'admin-service',
+      'clients/admin',
+      'clients/balancer',
+      'store/disk',
+      'store/kv',
+      'store/catalog',
+      'store/volume',
+      'store/cache',
+      'store/access',
+      'store/object',
+      'store/storage',
+      'store/maintenance',
+      'store/cluster',
+      'api/openid',
+      'api/s3',
+      'api/admin',
+      'api/console',
+      'features/hub',
+      'features/sites',
+      'features/edge',
+      'features/backup',
+      'features/events',
+      'features/targets',
     ],
     purpose: ['Starts and stops one process.', 'It owns the listeners, the request threads and monitoring.'],
   },
-  doctor: {
-    imports: ['config', 'observe', 'disk', 'kv', 'hub-client', 'admin', 's3', 'storage', 'server'],
-    purpose: [
-      'The program behind `copyset doctor`.',
-      'It checks a machine and its configuration, and says how to fix what is wrong.',
-    ],
-  },
-  'cache-client': {
-    imports: ['s3-client'],
-    purpose: ['A cache for applications, with a lifetime for each value.', 'It is a client of an ordinary bucket.'],
-  },
-  library: {
-    imports: ['config', 'admin', 'storage', 'server'],
+  'server/library': {
+    imports: ['clients/admin', 'store/storage', 'server'],
     purpose: [
       'What programs import from the npm package.',
       'It starts a store inside their process, usually for a test, and exports the admin client.',
     ],
   },
-  scheduling: {
-    imports: ['observe', 'admin'],
-    purpose: [
-      'Brings jobs to their data, as a client of the admin API.',
-      'It assigns files to workers, and has the scheduler extender for Kubernetes.',
-    ],
-  },
-  command: {
-    imports: ['config', 's3-client', 'admin'],
-    purpose: [
-      'The type of a command, and helpers for its terminal output.',
-      'The commands themselves are in `cli` and `planner`.',
-    ],
-  },
   planner: {
-    imports: ['config', 'layout', 'admin', 'command'],
+    imports: ['clients/admin', 'clients/terminal', 'store/layout'],
     purpose: ['The capacity planner, a workspace beside `src/`.', 'The command line loads it for `copyset plan`.'],
   },
   console: {
-    imports: ['admin', 'command', 'hub-format'],
+    imports: ['clients/hub/format', 'clients/admin', 'clients/terminal'],
     purpose: [
       'The web console, a workspace beside `src/`.',
       'It runs in the browser, and calls the admin API and the S3 API.',
     ],
   },
+  'cli/doctor': {
+    imports: ['clients/hub', 'clients/admin', 'store/disk', 'store/kv', 'store/storage', 'api/s3', 'server'],
+    purpose: [
+      'The program behind `copyset doctor`.',
+      'It checks a machine and its configuration, and says how to fix what is wrong.',
+    ],
+  },
+  'cli/scheduling': {
+    imports: ['clients/admin'],
+    purpose: [
+      'Brings jobs to their data, as a client of the admin API.',
+      'It assigns files to workers, and has the scheduler extender for Kubernetes.',
+    ],
+  },
   cli: {
     imports: [
-      'backup',
-      'balancer',
-      'config',
-      'encryption',
-      's3-client',
-      'webhdfs',
-      'admin',
-      's3',
-      'storage',
+      'clients/s3',
+      'clients/webhdfs',
+      'clients/transfer',
+      'clients/hub/format',
+      'clients/hub',
+      'clients/admin',
+      'clients/balancer',
+      'clients/s3/cache',
+      'clients/terminal',
+      'store/storage',
+      'api/s3',
+      'features/backup',
       'server',
-      'doctor',
-      'cache-client',
-      'transfer',
-      'observe',
-      'scheduling',
-      'hub-format',
-      'hub-client',
-      'command',
       'planner',
+      'cli/doctor',
+      'cli/scheduling',
     ],
     purpose: ['The `copyset` command line.', 'It parses arguments, runs a command and reports its errors.'],
   },
-} as const satisfies Record<string, Module>;
+};
+
+/** The innermost module that contains `path`, which is relative to src/. */
+export function moduleOf(path: string): string | undefined {
+  const containing = Object.keys(modules).filter((module) => `${path}/`.startsWith(`${module}/`));
+  return containing.sort((left, right) => right.length - left.length)[0];
+}
+
+/** The first part of `path`: one of the seven folders, or a workspace. */
+export function folderOf(path: string): string {
+  return path.split('/')[0] ?? '';
+}

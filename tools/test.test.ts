@@ -23,7 +23,7 @@ test('an error outside of every test counts as failed', () => {
 
 test('an area that takes too long is reported', () => {
   const table = budgetTable([
-    { path: 'test/clients/a.test.ts', ms: 1_800_000 },
+    { path: 'test/api/s3/stock-clients/a.test.ts', ms: 1_800_000 },
     { path: 'src/base/b.test.ts', ms: 60_000 },
   ]);
   expect(table).toMatch(/clients and packages \| 30.0 \| \d+, exceeded/);

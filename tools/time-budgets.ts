@@ -8,9 +8,17 @@ import { markdownTable } from './docs/table.ts';
 
 /** The first area that matches the path of a test file applies. */
 const areas = [
-  { name: 'clusters and sites', minutes: 22, paths: /^(src|test)\/(cluster|nodes|sites?|simulation\/nodes)\// },
-  { name: 'engines and failover', minutes: 10, paths: /engines|failover|hdfs|ceph|postgres|etcd|redis|memcached/ },
-  { name: 'clients and packages', minutes: 8, paths: /^test\/(clients|deploy)\// },
+  {
+    name: 'clusters and sites',
+    minutes: 22,
+    paths: /^(src|test)\/(store\/cluster|features\/sites|simulation\/nodes)\//,
+  },
+  {
+    name: 'engines and failover',
+    minutes: 10,
+    paths: /engines|failover|^test\/store\/catalog|hdfs|ceph|postgres|etcd|redis|memcached/,
+  },
+  { name: 'clients and packages', minutes: 8, paths: /stock-clients|^test\/project\/deploy\// },
   { name: 'faults and simulations', minutes: 19, paths: /durability|faults|disks|planted|simulation|overload/ },
   { name: 'everything else', minutes: 31, paths: /^/ },
 ];

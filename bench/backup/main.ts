@@ -3,8 +3,8 @@
  * N] [--dir DIR] [--write]`.
  */
 import { parseArgs } from 'node:util';
+import { options } from '../../src/base/config/options.ts';
 import { KiB, MiB } from '../../src/base/units.ts';
-import { options } from '../../src/config/options.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { commonOptions, optionsOrExit, wholeNumber } from '../command-line.ts';
 import { loadText, machine } from '../machine.ts';

@@ -4,13 +4,13 @@
  */
 
 import { systemClock } from '../../src/base/clock.ts';
+import { silentLog } from '../../src/base/observe/log.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
-import type { CacheTier } from '../../src/cache/cache-tier.ts';
-import { MemoryCache } from '../../src/cache/memory-cache.ts';
-import { silentLog } from '../../src/observe/log.ts';
-import { openCacheTiers } from '../../src/storage/cache-tiers.ts';
-import { MemoryVolume } from '../../src/volume/memory/memory-volume.ts';
+import type { CacheTier } from '../../src/store/cache/cache-tier.ts';
+import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
+import { openCacheTiers } from '../../src/store/storage/cache-tiers.ts';
+import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
 import { bodyOf } from '../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../test/support/memory-storage.ts';
 import { percentile } from '../statistics.ts';

@@ -1,7 +1,7 @@
 /** The cost of a read from each cache tier, next to a client that asks the same server directly. */
 import { Redis } from 'ioredis';
-import { CacheConnection } from '../../src/cache/connection.ts';
-import { metaProtocol } from '../../src/cache/memcached/memcached-servers.ts';
+import { CacheConnection } from '../../src/store/cache/connection.ts';
+import { metaProtocol } from '../../src/store/cache/memcached/memcached-servers.ts';
 import { startMemcached } from '../../tools/engines/memcached.ts';
 import { startRedis } from '../../tools/engines/redis.ts';
 import { percentile } from '../statistics.ts';

@@ -1,7 +1,7 @@
 /** A store whose nodes run on machines of their own, and the load that is sent to it. */
 import { join } from 'node:path';
-import type { Machine } from '../../test/nodes/machines/machine.ts';
-import type { Network } from '../../test/nodes/machines/network.ts';
+import type { Machine } from '../../test/store/cluster/machines/machine.ts';
+import type { Network } from '../../test/store/cluster/machines/network.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';

@@ -1,7 +1,7 @@
 /** Measures the same workloads on several clusters, which take turns. */
 import { setTimeout as wait } from 'node:timers/promises';
 import { KiB, MiB } from '../../src/base/units.ts';
-import { run } from '../../test/nodes/machines/machine.ts';
+import { run } from '../../test/store/cluster/machines/machine.ts';
 import type { Sample } from '../run/cells.ts';
 import { requestsOf } from '../run/requests.ts';
 import { named, type Workload } from '../run/workload.ts';

@@ -2,10 +2,10 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type AdminClient, connectAdmin } from '../../src/admin/client.ts';
-import type { DatabaseKind } from '../../test/nodes/machines/databases.ts';
-import type { Machine } from '../../test/nodes/machines/machine.ts';
-import type { Network } from '../../test/nodes/machines/network.ts';
+import { type AdminClient, connectAdmin } from '../../src/clients/admin/client.ts';
+import type { DatabaseKind } from '../../test/store/cluster/machines/databases.ts';
+import type { Machine } from '../../test/store/cluster/machines/machine.ts';
+import type { Network } from '../../test/store/cluster/machines/network.ts';
 import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { addNodes, type Cluster, s3Port, untilWritable } from './cluster.ts';

@@ -1,6 +1,6 @@
 /** Measures what a site uses while no client calls it. */
 import { setTimeout as wait } from 'node:timers/promises';
-import { run } from '../../test/nodes/machines/machine.ts';
+import { run } from '../../test/store/cluster/machines/machine.ts';
 import type { Cluster } from './cluster.ts';
 import { metricsPort } from './copyset-site.ts';
 import {

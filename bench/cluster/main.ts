@@ -10,8 +10,8 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { MiB } from '../../src/base/units.ts';
-import { type DatabaseKind, etcdMembers, patroniPair } from '../../test/nodes/machines/databases.ts';
-import { Network, whyNoNetwork } from '../../test/nodes/machines/network.ts';
+import { type DatabaseKind, etcdMembers, patroniPair } from '../../test/store/cluster/machines/databases.ts';
+import { Network, whyNoNetwork } from '../../test/store/cluster/machines/network.ts';
 import { commonOptions, optionsOrExit, readCommon, wholeNumber } from '../command-line.ts';
 import { loadText, machine } from '../machine.ts';
 import { installPeer } from '../peers/packages.ts';

@@ -1,6 +1,6 @@
 /** Reads what machines have used: CPU time, memory, bytes on their links, and calls of etcd. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import type { Machine } from '../../test/nodes/machines/machine.ts';
+import type { Machine } from '../../test/store/cluster/machines/machine.ts';
 
 const ticksPerSecond = 100;
 

@@ -1,7 +1,7 @@
 /** MinIO, Garage and SeaweedFS on three nodes. Everything that is not set here has its default value. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Machine, run } from '../../test/nodes/machines/machine.ts';
+import { type Machine, run } from '../../test/store/cluster/machines/machine.ts';
 import { until } from '../../test/support/until.ts';
 import { serviceKey } from '../../tools/engines/s3-services.ts';
 import { region } from '../load/signed-head.ts';

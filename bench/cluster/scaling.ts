@@ -2,7 +2,7 @@
 import { setTimeout as wait } from 'node:timers/promises';
 import { mapBounded } from '../../src/base/async/promises.ts';
 import { MiB } from '../../src/base/units.ts';
-import { type Machine, run } from '../../test/nodes/machines/machine.ts';
+import { type Machine, run } from '../../test/store/cluster/machines/machine.ts';
 import { until } from '../../test/support/until.ts';
 import { bucket } from '../load/endpoint.ts';
 import type { PlanOutcome } from '../load/program.ts';

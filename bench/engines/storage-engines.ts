@@ -6,7 +6,7 @@ import { mkdir, open, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { openWebHdfs } from '../../src/webhdfs/open-webhdfs.ts';
+import { openWebHdfs } from '../../src/clients/webhdfs/open-webhdfs.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { startCeph, whyNoCeph } from '../../tools/engines/ceph.ts';
 import { startHdfs, whyNoHdfs } from '../../tools/engines/hdfs.ts';

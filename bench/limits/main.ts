@@ -5,8 +5,8 @@
 import { parseArgs } from 'node:util';
 import type { VolumeId } from '../../src/base/ids.ts';
 import { KiB } from '../../src/base/units.ts';
-import type { LayoutVolume } from '../../src/layout/layout.ts';
-import { planLayout } from '../../src/layout/plan-layout.ts';
+import type { LayoutVolume } from '../../src/store/layout/layout.ts';
+import { planLayout } from '../../src/store/layout/plan-layout.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { etcd } from '../../tools/engines/etcd.ts';
 import { postgres } from '../../tools/engines/postgres.ts';

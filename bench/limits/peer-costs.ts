@@ -4,9 +4,9 @@ import { runInNewContext } from 'node:vm';
 import { systemClock } from '../../src/base/clock.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { MemoryVolume } from '../../src/volume/memory/memory-volume.ts';
-import { nodeVolume } from '../../src/volume/node/node-volume.ts';
-import { volumeHandlers } from '../../src/volume/node/volume-handlers.ts';
+import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
+import { nodeVolume } from '../../src/store/volume/node/node-volume.ts';
+import { volumeHandlers } from '../../src/store/volume/node/volume-handlers.ts';
 import { startTestRpc } from '../../test/support/rpc.ts';
 import { cpuTimeOf } from './cpu-time.ts';
 

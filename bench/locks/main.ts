@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs, promisify } from 'node:util';
 import { Client } from 'undici';
-import { connectLocks } from '../../src/s3-client/locks.ts';
+import { connectLocks } from '../../src/clients/s3/locks.ts';
 import { startDev } from '../../test/support/dev-process.ts';
 import { markdownTable } from '../../tools/docs/table.ts';
 import { startEtcd, whyNoEtcd } from '../../tools/engines/etcd.ts';

@@ -1,6 +1,6 @@
 /** A site of three nodes with one volume each, started with `copyset dev --nodes`. */
 import { join } from 'node:path';
-import { connectAdmin } from '../../src/admin/client.ts';
+import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { type DevProcess, startDev } from '../../test/support/dev-process.ts';
 import type { NodeEvent, SiteReady } from '../../test/support/dev-site.ts';

@@ -5,7 +5,7 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { programsOf } from '../../test/deploy/conda.ts';
+import { programsOf } from '../../test/project/deploy/conda.ts';
 import { garage, minio, seaweedfs } from '../../tools/engines/s3-services.ts';
 
 export type Built = { readonly program: string } | { readonly missing: string };

@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
 import { join } from 'node:path';
-import type { NewEdge } from '../../src/admin/edge-service.ts';
 import { MiB } from '../../src/base/units.ts';
-import { amzDate } from '../../src/sigv4/canonical.ts';
+import type { NewEdge } from '../../src/clients/admin/edge-service.ts';
+import { amzDate } from '../../src/clients/s3/sigv4/canonical.ts';
 import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { CopysetProgram, copyset, startDev, whenReady } from '../../test/support/dev-process.ts';
 import { bytesOf } from '../../test/support/load/content.ts';

@@ -1,6 +1,6 @@
 /** Measures what a synchronous standby costs, and how long writes pause when the home moves or is lost. */
 import { setTimeout as wait } from 'node:timers/promises';
-import type { Missing } from '../../test/clients/support/presence.ts';
+import type { Missing } from '../../test/api/s3/stock-clients/support/presence.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { command, type LinkedSite, startLinkedSites } from '../../test/support/linked-sites.ts';
 import { bytesOf } from '../../test/support/load/content.ts';

@@ -1,8 +1,8 @@
 /** The three ways to get a bucket from the near end of a link to its far end. Every store keeps one copy. */
 import { join } from 'node:path';
-import { awsEnvironment } from '../../test/clients/python-tool.ts';
-import { findProgram, type Missing, output } from '../../test/clients/support/presence.ts';
-import { programsOf } from '../../test/deploy/conda.ts';
+import { awsEnvironment } from '../../test/api/s3/stock-clients/python-tool.ts';
+import { findProgram, type Missing, output } from '../../test/api/s3/stock-clients/support/presence.ts';
+import { programsOf } from '../../test/project/deploy/conda.ts';
 import { S3Client, type S3Target } from '../../test/support/client.ts';
 import { startDev } from '../../test/support/dev-process.ts';
 import { command, startLinkedSites } from '../../test/support/linked-sites.ts';

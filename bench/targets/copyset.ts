@@ -1,6 +1,7 @@
 /** Copyset as a user starts it, with one volume per copy, all on the same disk. */
-import { connectAdmin } from '../../src/admin/client.ts';
-import { options } from '../../src/config/options.ts';
+
+import { options } from '../../src/base/config/options.ts';
+import { connectAdmin } from '../../src/clients/admin/client.ts';
 import { S3Client } from '../../test/support/client.ts';
 import { launchDev, whenReady } from '../../test/support/dev-process.ts';
 import { bucket } from '../load/endpoint.ts';

@@ -4,7 +4,7 @@
  * does the same.
  */
 import { join } from 'node:path';
-import { sparePath } from '../../src/volume/file/paths.ts';
+import { sparePath } from '../../src/store/volume/file/paths.ts';
 import { fillFile, openDirect } from './work/fill-file.ts';
 
 const segmentBytes = 256 * 2 ** 20;

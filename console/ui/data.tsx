@@ -2,7 +2,7 @@
 import { Table, VisuallyHidden } from '@mantine/core';
 import { useInterval } from '@mantine/hooks';
 import { Fragment, type ReactNode, useState } from 'react';
-import { printDuration } from '../../src/command/print.ts';
+import { printDuration } from '../../src/clients/terminal/print.ts';
 
 export type Column<Row> = {
   readonly head: string;

@@ -1,7 +1,7 @@
 import { Stack, Text } from '@mantine/core';
-import type { JobProgress } from '../../src/admin/contract.ts';
-import { withVolumeNames } from '../../src/admin/volume-names.ts';
-import { describeProgress, fractionDone } from '../../src/command/describe-job.ts';
+import type { JobProgress } from '../../src/clients/admin/contract.ts';
+import { withVolumeNames } from '../../src/clients/admin/volume-names.ts';
+import { describeProgress, fractionDone } from '../../src/clients/terminal/describe-job.ts';
 import { useStatus } from '../api/admin.ts';
 import { ErrorNotice, Notice } from './notice.tsx';
 import { sentence } from './prose.tsx';

@@ -19,7 +19,7 @@ const execute = promisify(execFile);
 const copied = [
   'bin/{copyset,runtime}.mjs',
   'src/base/digests/digest-worker.js',
-  'src/kv/etcd/generated',
+  'src/store/kv/etcd/generated',
   'planner/model/vectors.json',
   'console/dist/*',
   '{README.md,CHANGELOG.md,LICENSE,docs}',
@@ -30,7 +30,7 @@ const copied = [
 const otherReferences = [
   { file: 'bin/copyset.mjs', module: 'src/cli/main' },
   { file: 'src/cli/dev-site/node-process.js', module: './node-main' },
-  { file: 'src/replica/layout-planner.js', module: './layout-planner-main' },
+  { file: 'src/store/replica/layout-planner.js', module: './layout-planner-main' },
   { file: 'src/server/threads/s3-threads.js', module: './thread-main' },
 ];
 

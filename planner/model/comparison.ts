@@ -3,7 +3,7 @@
  * It compares protocols by availability, latency and traffic.
  */
 import { CopysetError } from '../../src/base/errors.ts';
-import { type Column, printTable } from '../../src/command/print.ts';
+import { type Column, printTable } from '../../src/clients/terminal/print.ts';
 import { parseQuantity, printTime, type Unit, yearSec } from '../units.ts';
 import { docObjective, domainQuorumAvailability } from './availability.ts';
 import { paretoFront, recommend } from './choice.ts';

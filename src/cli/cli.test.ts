@@ -3,18 +3,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { accessKey, bucket, copies, draining, progress, status, volume } from '../../test/support/admin-data.ts';
-import { operator } from '../admin/caller.ts';
-import type { ConsoleService } from '../admin/console-service.ts';
-import type { AdminService, JobProgress } from '../admin/contract.ts';
-import type { EdgeService } from '../admin/edge-service.ts';
-import type { GroupService } from '../admin/group-service.ts';
-import type { LocalityService } from '../admin/locality-service.ts';
-import type { NodeService } from '../admin/node-service.ts';
-import type { ReplicationService } from '../admin/replication-service.ts';
-import { type AdminServer, startAdmin } from '../admin/server.ts';
-import type { TargetService } from '../admin/target-service.ts';
+import { type AdminServer, startAdmin } from '../api/admin/http/server.ts';
 import { CopysetError } from '../base/errors.ts';
-import { silentLog } from '../observe/log.ts';
+import { silentLog } from '../base/observe/log.ts';
+import { operator } from '../clients/admin/caller.ts';
+import type { ConsoleService } from '../clients/admin/console-service.ts';
+import type { AdminService, JobProgress } from '../clients/admin/contract.ts';
+import type { EdgeService } from '../clients/admin/edge-service.ts';
+import type { GroupService } from '../clients/admin/group-service.ts';
+import type { LocalityService } from '../clients/admin/locality-service.ts';
+import type { NodeService } from '../clients/admin/node-service.ts';
+import type { ReplicationService } from '../clients/admin/replication-service.ts';
+import type { TargetService } from '../clients/admin/target-service.ts';
 import { version } from '../server/version.ts';
 import { runProgram } from './program.ts';
 
@@ -40,7 +40,7 @@ function recordedJob(steps: readonly JobProgress[]) {
   };
 }
 
-const noRoles = () => Promise.reject(new Error('test/roles covers these commands'));
+const noRoles = () => Promise.reject(new Error('test/api/openid covers these commands'));
 const service: AdminService = {
   ...({} as ConsoleService & LocalityService & NodeService & GroupService & ReplicationService & TargetService),
   status: async () => ({ ...status, front: { ...status.front, threads } }),

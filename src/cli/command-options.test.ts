@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { planCommands } from '../../planner/commands.ts';
-import type { Command } from '../command/command.ts';
-import type { Environment, Given } from '../config/resolve.ts';
+import type { Environment, Given } from '../base/config/resolve.ts';
+import type { Command } from '../clients/terminal/command.ts';
 import { optionsOf } from './command-options.ts';
 import { commands } from './program.ts';
 

@@ -3,9 +3,8 @@
  * same file only to find that server and its root key.
  */
 import { access, constants } from 'node:fs/promises';
-import type { Command, CommandContext } from '../command/command.ts';
-import type { ConfigFile } from '../config/file.ts';
-import type { OptionName } from '../config/options.ts';
+import type { ConfigFile } from '../base/config/file.ts';
+import type { OptionName } from '../base/config/options.ts';
 import {
   type Environment,
   type Given,
@@ -13,7 +12,8 @@ import {
   rejectMisspelledVariables,
   resolveOptions,
   resolveWithOrigins,
-} from '../config/resolve.ts';
+} from '../base/config/resolve.ts';
+import type { Command, CommandContext } from '../clients/terminal/command.ts';
 import { rootKeyOf } from '../server/server-options.ts';
 import { devOptionNames } from './commands/dev.ts';
 
@@ -60,7 +60,7 @@ export async function optionsOf(
 /** Reads the configuration file, if there is one. The YAML parser is loaded only in that case. */
 async function readFileAt(path: string | undefined, names: readonly OptionName[]): Promise<ConfigFile | undefined> {
   if (path === undefined) return undefined;
-  const { readConfigFile } = await import('../config/file.ts');
+  const { readConfigFile } = await import('../base/config/file.ts');
   return readConfigFile(path, names);
 }
 

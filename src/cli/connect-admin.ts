@@ -2,14 +2,14 @@
 
 import { readFileSync } from 'node:fs';
 import { isAbsolute } from 'node:path';
-import { connectAdmin } from '../admin/client.ts';
+import type { OptionName } from '../base/config/options.ts';
+import { type Given, type Resolved, resolveOptions } from '../base/config/resolve.ts';
+import { absoluteLocation, isUrl } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
 import { shellWord } from '../base/shell-word.ts';
-import type { Command, CommandContext } from '../command/command.ts';
-import type { Terminal } from '../command/terminal.ts';
-import type { OptionName } from '../config/options.ts';
-import { type Given, type Resolved, resolveOptions } from '../config/resolve.ts';
-import { absoluteLocation, isUrl } from '../config/volume-location.ts';
+import { connectAdmin } from '../clients/admin/client.ts';
+import type { Command, CommandContext } from '../clients/terminal/command.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 import { environmentKey } from './environment-key.ts';
 import { resumingJobs } from './resume-jobs.ts';
 

@@ -3,18 +3,18 @@
  * data directory. Other endpoints are configured with the usual AWS environment variables.
  */
 
-import type { StoreStatus } from '../admin/contract.ts';
-import { countDevNodes } from '../admin/dev-site.ts';
-import { isLoopback } from '../admin/wire.ts';
 import type { CallOptions } from '../base/async/abort.ts';
 import { deadline, systemClock } from '../base/clock.ts';
+import type { OptionName } from '../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
-import type { Call, CommandContext } from '../command/command.ts';
-import type { OptionName } from '../config/options.ts';
-import type { S3ClientOptions, S3Credentials } from '../s3-client/client.ts';
-import { withExactKeys } from '../transfer/exact-keys.ts';
-import type { Connection } from '../transfer/transfer.ts';
+import type { StoreStatus } from '../clients/admin/contract.ts';
+import { countDevNodes } from '../clients/admin/dev-site.ts';
+import { isLoopback } from '../clients/admin/wire.ts';
+import type { S3ClientOptions, S3Credentials } from '../clients/s3/client.ts';
+import type { Call, CommandContext } from '../clients/terminal/command.ts';
+import { withExactKeys } from '../clients/transfer/exact-keys.ts';
+import type { Connection } from '../clients/transfer/transfer.ts';
 import { storeFlags } from './connect-admin.ts';
 import { environmentKey, missingKeys, sharedKeys } from './environment-key.ts';
 import { fencesOf } from './lock-variables.ts';
@@ -68,7 +68,7 @@ export async function connectForeignS3(
   credentials: string | undefined,
   use: ConnectionUse,
 ): Promise<Connection> {
-  const { readCredentials } = await import('../s3-client/location.ts');
+  const { readCredentials } = await import('../clients/s3/location.ts');
   const keys = credentials === undefined ? {} : { credentials: await readCredentials(credentials) };
   return open({ endpoint, ...keys }, use);
 }
@@ -88,7 +88,7 @@ export function blameService(error: unknown, { endpoint }: Connection, side: '--
 }
 
 async function open(endpoint: Endpoint, { userAgent, ...limits }: ConnectionUse): Promise<Connection> {
-  const { openS3Client } = await import('../s3-client/open-s3-client.ts');
+  const { openS3Client } = await import('../clients/s3/open-s3-client.ts');
   const options = { ...endpoint, ...(userAgent !== undefined && { userAgent }), limits };
   const client = openS3Client({ ...options, clock: systemClock, random: systemRandom });
   return {
@@ -107,7 +107,7 @@ async function clientCertificate({
   if (clientCert === undefined && clientKey === undefined) return {};
   if (clientCert === undefined || clientKey === undefined)
     throw new CopysetError('request.invalid', 'a client certificate needs both client-cert and client-key');
-  const { readCertificate } = await import('../s3/http/certificate-files.ts');
+  const { readCertificate } = await import('../api/s3/http/certificate-files.ts');
   const { cert, key } = await readCertificate({ cert: clientCert, key: clientKey });
   return { clientCertificate: { cert, key } };
 }
@@ -201,7 +201,7 @@ async function remoteStore(
 
 /** Returns the root key from the configuration or the data directory, or else the access key from the environment. */
 async function keyOfStore(dir: string, { configuredKey, terminal }: CommandContext): Promise<S3Credentials> {
-  const { keyOfDirectory } = await import('../storage/directory/root-key.ts');
+  const { keyOfDirectory } = await import('../store/storage/directory/root-key.ts');
   return (await configuredKey()) ?? (await keyOfDirectory(dir)) ?? sharedKeys(terminal) ?? missingKeys(dir);
 }
 

@@ -1,6 +1,7 @@
 /** The address of the console of `copyset dev`, and the link that it prints. */
+
+import { reserveAddress } from '../api/s3/http/http-server.ts';
 import { throwIfBug } from '../base/errors.ts';
-import { reserveAddress } from '../s3/http/http-server.ts';
 import type { RunningServer, ServerOptions } from '../server/running-server.ts';
 
 const preferredPort = 9080;

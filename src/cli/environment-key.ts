@@ -1,7 +1,7 @@
 /** Reads the access key from the usual AWS environment variables. */
 import { CopysetError } from '../base/errors.ts';
-import type { Terminal } from '../command/terminal.ts';
-import type { S3Credentials } from '../s3-client/client.ts';
+import type { S3Credentials } from '../clients/s3/client.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 
 /** Throws if there is no key. `where` names the server for that message. */
 export function environmentKey(terminal: Terminal, where: string): S3Credentials {

@@ -1,7 +1,7 @@
 /** Reads the metadata of an object that a user has named, and explains the problem if the object is missing. */
 import { CopysetError, isCopysetError, throwIfBug } from '../base/errors.ts';
-import type { S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../s3-client/client.ts';
-import { isDenied, unlessDenied } from '../transfer/denied.ts';
+import type { S3Client, S3ObjectInfo, S3Path, S3VersionOptions } from '../clients/s3/client.ts';
+import { isDenied, unlessDenied } from '../clients/transfer/denied.ts';
 import { parentOf, prefixBelow, printS3Location } from './s3-location.ts';
 
 /**

@@ -1,6 +1,7 @@
 /** The environment variables with which `copyset lock` passes its fencing token to the command that it runs. */
-import type { Terminal } from '../command/terminal.ts';
-import type { Grant } from '../s3-client/locks.ts';
+
+import type { Grant } from '../clients/s3/locks.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 
 type Environment = Terminal['environment'];
 

@@ -1,4 +1,4 @@
-import { processTerminal } from '../command/terminal.ts';
+import { processTerminal } from '../clients/terminal/terminal.ts';
 import { runProgram } from './program.ts';
 import { reportError, toCommandError, withHint } from './report-error.ts';
 

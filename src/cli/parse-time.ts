@@ -1,5 +1,5 @@
 /** Reads the points in time that operators type. */
-import { duration } from '../config/value.ts';
+import { duration } from '../base/config/value.ts';
 
 const age = duration(0, Number.MAX_SAFE_INTEGER);
 

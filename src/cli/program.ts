@@ -1,12 +1,12 @@
 /** Parses the command line, and runs the command. */
 
 import { CommanderError, Option, Command as Parser } from 'commander';
-import { type Command, type ExitCode, exitCodes } from '../command/command.ts';
-import { createOutput, escapingTerminal } from '../command/print.ts';
-import type { Terminal } from '../command/terminal.ts';
-import type { Option as OptionEntry } from '../config/option.ts';
-import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../config/options.ts';
-import type { Given } from '../config/resolve.ts';
+import type { Option as OptionEntry } from '../base/config/option.ts';
+import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../base/config/options.ts';
+import type { Given } from '../base/config/resolve.ts';
+import { type Command, type ExitCode, exitCodes } from '../clients/terminal/command.ts';
+import { createOutput, escapingTerminal } from '../clients/terminal/print.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 import { version } from '../server/version.ts';
 import { optionsOf } from './command-options.ts';
 import { backupCommands } from './commands/backup/commands.ts';

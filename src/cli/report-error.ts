@@ -6,8 +6,8 @@
 import { getSystemErrorMap } from 'node:util';
 import { CopysetError, type ErrorCode, type ErrorKind, toCopysetError } from '../base/errors.ts';
 import { shellWord } from '../base/shell-word.ts';
-import { type ExitCode, exitCodes } from '../command/command.ts';
-import type { Terminal } from '../command/terminal.ts';
+import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 
 const exitCodeOf: Readonly<Record<ErrorKind, ExitCode>> = {
   request: exitCodes.badInput,

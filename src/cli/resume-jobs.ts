@@ -3,10 +3,11 @@
  * the progress of the same job. If the server no longer has that job, or another node answers, a call that continues
  * earlier work is sent again.
  */
-import type { AdminService, JobProgress } from '../admin/contract.ts';
+
 import type { CallOptions } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError, isCopysetError } from '../base/errors.ts';
+import type { AdminService, JobProgress } from '../clients/admin/contract.ts';
 
 type JobCall = (input: never, options?: CallOptions) => AsyncIterable<JobProgress>;
 

@@ -2,13 +2,13 @@
 import { flushCompileCache } from 'node:module';
 import { raceAbort } from '../base/async/abort.ts';
 import { systemClock } from '../base/clock.ts';
+import type { Origins } from '../base/config/resolve.ts';
 import { type CopysetError, isCopysetError } from '../base/errors.ts';
-import { type ExitCode, exitCodes } from '../command/command.ts';
-import type { Terminal } from '../command/terminal.ts';
-import type { Origins } from '../config/resolve.ts';
+import { type ExitCode, exitCodes } from '../clients/terminal/command.ts';
+import type { Terminal } from '../clients/terminal/terminal.ts';
 import type { ListenAddress, RunningServer, ServerOptions } from '../server/running-server.ts';
-import { listenerNames, readAddresses } from '../storage/dev-group.ts';
-import { refuseOtherOwner } from '../storage/directory/store-owner.ts';
+import { listenerNames, readAddresses } from '../store/storage/dev-group.ts';
+import { refuseOtherOwner } from '../store/storage/directory/store-owner.ts';
 import { reportError } from './report-error.ts';
 
 export type ServerRun = {

@@ -1,5 +1,5 @@
 /** Makes the commands that `status` recommends work in the shell in which `status` ran. */
-import type { Issue, Remedy } from '../admin/issues.ts';
+import type { Issue, Remedy } from '../clients/admin/issues.ts';
 
 type Advised = {
   readonly issues?: readonly Issue[];

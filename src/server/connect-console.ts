@@ -2,21 +2,21 @@
 
 import { hostname } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import type { ConsoleService } from '../admin/console-service.ts';
-import type { RoleService } from '../admin/role-service.ts';
-import type { AdminOptions } from '../admin/server.ts';
-import type { KeyGateOptions } from '../admin-service/key-gate.ts';
+import type { AdminOptions } from '../api/admin/http/server.ts';
+import type { KeyGateOptions } from '../api/admin/key-gate.ts';
+import type { ConsoleAddress } from '../api/s3/http/browser-landing.ts';
 import { hex } from '../base/bytes.ts';
 import { systemClock } from '../base/clock.ts';
 import { CopysetError } from '../base/errors.ts';
 import { systemRandom } from '../base/random.ts';
-import type { Site } from '../cluster/site.ts';
-import type { ConsoleAddress } from '../s3/http/browser-landing.ts';
-import type { Sites } from '../site/start-sites.ts';
-import type { Storage } from '../storage/storage.ts';
-import type { ServerAccount } from './connect-sites.ts';
+import type { ConsoleService } from '../clients/admin/console-service.ts';
+import type { RoleService } from '../clients/admin/role-service.ts';
+import { roleSessionCounter } from '../features/sites/metrics/role-metrics.ts';
+import type { ServerAccount } from '../features/sites/start.ts';
+import type { Sites } from '../features/sites/start-sites.ts';
+import type { Site } from '../store/cluster/site.ts';
+import type { Storage } from '../store/storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
-import { roleSessionCounter } from './monitoring/role-metrics.ts';
 import type { ServerOptions } from './running-server.ts';
 import { storeOf } from './serve-s3.ts';
 import { version } from './version.ts';
@@ -60,8 +60,8 @@ export function connectConsole(
   if (options.console === 'off') return undefined;
   const { s3Url, consoleUrl, region } = options;
   return async (admin) => {
-    const { createConsole } = await import('../console-server/console.ts');
-    const { EndedTokens } = await import('../access/ended-tokens.ts');
+    const { createConsole } = await import('../api/console/console.ts');
+    const { EndedTokens } = await import('../store/access/ended-tokens.ts');
     return createConsole({
       ...{ ...access, ...admin, ...sealing(host), endpoint, s3Url, consoleUrl, version },
       signOn: options.signOn && {
@@ -95,7 +95,7 @@ export function consoleService(host: ConsoleHost): ConsoleService {
       const url = consoleUrlOf(host);
       if (url === undefined)
         throw new CopysetError('precondition_failed', 'The console is off. Start the server with `--console on`');
-      const { linkToken } = await import('../console-server/links.ts');
+      const { linkToken } = await import('../api/console/links.ts');
       const { accessKeyId } = host.account.current.key;
       const expiresAtMs = systemClock.wallMs() + minutes * 60_000;
       return { url: `${url}/#link=${linkToken(sealing(host), { accessKeyId, expiresAtMs })}`, expiresAtMs };

@@ -3,13 +3,13 @@ import { existsSync } from 'node:fs';
 import { readFile, realpath } from 'node:fs/promises';
 import { sep } from 'node:path';
 import { systemClock } from '../base/clock.ts';
+import { KeyRing } from '../base/encryption/key-ring.ts';
+import { Transit } from '../base/encryption/transit.ts';
 import { CopysetError } from '../base/errors.ts';
-import { readUsedKeys } from '../catalog/used-keys.ts';
-import { KeyRing } from '../encryption/key-ring.ts';
-import { Transit } from '../encryption/transit.ts';
-import type { KeySources } from '../object/context.ts';
-import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../storage/master-key-file.ts';
-import type { OpenStore } from '../storage/prepare-store.ts';
+import { readUsedKeys } from '../store/catalog/used-keys.ts';
+import type { KeySources } from '../store/object/context.ts';
+import { createMasterKeys, defaultMasterKeyFile, readMasterKeys } from '../store/storage/master-key-file.ts';
+import type { OpenStore } from '../store/storage/prepare-store.ts';
 
 export type KeySettings = {
   /** By default, the file in the data directory is used if there is one. */

@@ -1,4 +1,4 @@
-import { checkBucketName } from '../object/names.ts';
+import { checkBucketName } from '../store/object/names.ts';
 import type { ServerOptions } from './running-server.ts';
 
 /** Returns the only buckets for which the Hub API is served, or undefined if it is served for all. */

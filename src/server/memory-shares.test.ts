@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { defaultS3Limits } from '../api/s3/limits.ts';
 import { MiB } from '../base/units.ts';
-import { defaultS3Limits } from '../s3/limits.ts';
 import { divideMemory, type MemoryShares } from './memory-shares.ts';
 
 function sum({ s3Api, ...own }: MemoryShares): number {

@@ -2,7 +2,7 @@
  * Divides the memory budget (`memoryBytes`). The budget does not include the program itself, the caches of the catalog,
  * and connections without a body.
  */
-import { minHeldBytes, type S3Limits } from '../s3/limits.ts';
+import { minHeldBytes, type S3Limits } from '../api/s3/limits.ts';
 
 export type MemoryShares = {
   /**

@@ -1,7 +1,8 @@
 /** Tells /readyz which parts of a running server decide whether it can serve clients. */
-import type { Site } from '../cluster/site.ts';
-import type { Sites } from '../site/start-sites.ts';
-import type { Storage } from '../storage/storage.ts';
+
+import type { Sites } from '../features/sites/start-sites.ts';
+import type { Site } from '../store/cluster/site.ts';
+import type { Storage } from '../store/storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 

@@ -1,17 +1,17 @@
 /** The options and the interface of a server. The server is started by start.ts. */
 
 import type { Writable } from 'node:stream';
-import type { AccessKey } from '../access/credentials.ts';
-import type { AdminService } from '../admin/contract.ts';
-import type { BackupSettings } from '../backup/service/parts.ts';
-import type { BackendSettings } from '../balancer/backend.ts';
+import type { SignOnSettings } from '../api/openid/sign-on.ts';
+import type { CertificateFiles } from '../api/s3/http/certificate-files.ts';
+import type { WebhookSpec } from '../base/config/event-options.ts';
+import type { InitialVolumes } from '../base/config/initial-volumes.ts';
 import type { CopysetError } from '../base/errors.ts';
 import type { NameHash } from '../base/hash.ts';
-import type { NodeSettings } from '../cluster/open-node.ts';
-import type { WebhookSpec } from '../config/event-options.ts';
-import type { InitialVolumes } from '../config/initial-volumes.ts';
-import type { SignOnSettings } from '../openid/sign-on.ts';
-import type { CertificateFiles } from '../s3/http/certificate-files.ts';
+import type { AdminService } from '../clients/admin/contract.ts';
+import type { BackendSettings } from '../clients/balancer/backend.ts';
+import type { BackupSettings } from '../features/backup/service/parts.ts';
+import type { AccessKey } from '../store/access/credentials.ts';
+import type { NodeSettings } from '../store/cluster/open-node.ts';
 import type { KeySettings } from './connect-keys.ts';
 
 export type ListenAddress = { readonly host: string; readonly port: number };
@@ -32,7 +32,7 @@ type OwnOptions = {
   readonly siteAddress?: ListenAddress | undefined;
   /** The URL of the etcd or PostgreSQL that decides automatic failovers between sites. */
   readonly arbiter?: string | undefined;
-  /** These four are explained at `ReplicationLimits` in site/replication.ts. */
+  /** These four are explained at `ReplicationLimits` in features/sites/replication.ts. */
   readonly maxLogChanges?: number | undefined;
   readonly keepTombstonesMs?: number | undefined;
   readonly undoWindowMs?: number | undefined;

@@ -1,15 +1,16 @@
 /** Serves the admin API with this server's access keys, certificate and metrics. */
-import { type Credentials, storeCredentials } from '../access/credentials.ts';
-import type { AdminService } from '../admin/contract.ts';
-import { startAdmin } from '../admin/server.ts';
-import { isLoopback } from '../admin/wire.ts';
-import { keyGate } from '../admin-service/key-gate.ts';
+
+import { startAdmin } from '../api/admin/http/server.ts';
+import { keyGate } from '../api/admin/key-gate.ts';
+import { bucketRules } from '../api/s3/bucket-rules.ts';
+import { readCertificate, watchCertificate } from '../api/s3/http/certificate-files.ts';
+import { type Certificate, contextOptions, tlsOptions } from '../api/s3/http/http-server.ts';
 import { systemClock } from '../base/clock.ts';
-import { findKeyChain } from '../catalog/access-keys.ts';
-import { createObjectStore } from '../object/object-store.ts';
-import { bucketRules } from '../s3/bucket-rules.ts';
-import { readCertificate, watchCertificate } from '../s3/http/certificate-files.ts';
-import { type Certificate, contextOptions, tlsOptions } from '../s3/http/http-server.ts';
+import type { AdminService } from '../clients/admin/contract.ts';
+import { isLoopback } from '../clients/admin/wire.ts';
+import { type Credentials, storeCredentials } from '../store/access/credentials.ts';
+import { findKeyChain } from '../store/catalog/access-keys.ts';
+import { createObjectStore } from '../store/object/object-store.ts';
 import { type ConsoleHost, connectConsole } from './connect-console.ts';
 
 /** Returns the URL of the TCP port. */

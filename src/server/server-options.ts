@@ -2,10 +2,10 @@
 
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
+import type { ServerValues } from '../base/config/server-values.ts';
+import { readValue, secretKey } from '../base/config/value.ts';
+import { absoluteLocation } from '../base/config/volume-location.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { ServerValues } from '../config/server-values.ts';
-import { readValue, secretKey } from '../config/value.ts';
-import { absoluteLocation } from '../config/volume-location.ts';
 import { checkKeySettings } from './connect-keys.ts';
 import type { ServerOptions } from './running-server.ts';
 import { signOnOf } from './sign-on-options.ts';

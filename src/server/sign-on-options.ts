@@ -1,8 +1,8 @@
 /** Reads the settings of the console's single sign-on. */
 import { readFile } from 'node:fs/promises';
+import type { SignOnSettings } from '../api/openid/sign-on.ts';
+import type { ServerValues } from '../base/config/server-values.ts';
 import { CopysetError } from '../base/errors.ts';
-import type { ServerValues } from '../config/server-values.ts';
-import type { SignOnSettings } from '../openid/sign-on.ts';
 
 /** Returns undefined without single sign-on. The provider is not asked, so that its outage cannot delay the start. */
 export async function signOnOf(options: ServerValues): Promise<SignOnSettings | undefined> {

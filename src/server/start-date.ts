@@ -1,7 +1,7 @@
 /** Starts keeping the store's date, and connects it with the clocks of the other nodes. */
 import type { CallOptions } from '../base/async/abort.ts';
-import type { Site } from '../cluster/site.ts';
-import { StoreDate, type StoreDateOptions } from '../maintenance/store-date.ts';
+import type { Site } from '../store/cluster/site.ts';
+import { StoreDate, type StoreDateOptions } from '../store/maintenance/store-date.ts';
 
 type Parts = Omit<StoreDateOptions, 'vote'> & { readonly site: Site | undefined };
 

@@ -3,18 +3,18 @@
  * main thread and the S3 threads. Calls of the object API use a separate message port.
  */
 import type { MessagePort } from 'node:worker_threads';
-import { type AccessKey, type Account, storeCredentials } from '../access/credentials.ts';
+import { bucketRules } from '../api/s3/bucket-rules.ts';
+import type { Address, Certificate, HttpServerChoice, HttpServerStatus } from '../api/s3/http/http-server.ts';
+import type { RequestRecord } from '../api/s3/http/request-record.ts';
+import type { HubApi } from '../api/s3/hub-api.ts';
+import type { S3Limits } from '../api/s3/limits.ts';
+import type { S3Api, S3ApiOptions } from '../api/s3/s3-api.ts';
+import { type S3Options, type S3Server, startS3 } from '../api/s3/server.ts';
 import { systemClock } from '../base/clock.ts';
 import { systemRandom } from '../base/random.ts';
-import type { MirrorSettings } from '../hub/mirror/contract.ts';
-import type { ObjectStore } from '../object/store.ts';
-import { bucketRules } from '../s3/bucket-rules.ts';
-import type { Address, Certificate, HttpServerChoice, HttpServerStatus } from '../s3/http/http-server.ts';
-import type { RequestRecord } from '../s3/http/request-record.ts';
-import type { HubApi } from '../s3/hub-api.ts';
-import type { S3Limits } from '../s3/limits.ts';
-import type { S3Api, S3ApiOptions } from '../s3/s3-api.ts';
-import { type S3Options, type S3Server, startS3 } from '../s3/server.ts';
+import type { MirrorSettings } from '../features/hub/mirror/contract.ts';
+import { type AccessKey, type Account, storeCredentials } from '../store/access/credentials.ts';
+import type { ObjectStore } from '../store/object/store.ts';
 import { deserializeError, type SerializedError, serializeError } from './threads/messages.ts';
 
 /** The settings that are the same in all threads. */
@@ -53,7 +53,7 @@ export async function startOnStore(
 
 /** Loads the code of the hub, which most stores never need. */
 export async function openHub(s3Api: S3Api, options: S3ApiOptions, mirror?: MirrorSettings): Promise<HubApi> {
-  return new (await import('../hub/hub.ts')).Hub(s3Api, options, mirror);
+  return new (await import('../features/hub/hub.ts')).Hub(s3Api, options, mirror);
 }
 
 /** Returns the options of an S3 API on the store, and the function that changes its root key and account id. */

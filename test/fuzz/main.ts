@@ -9,12 +9,12 @@ import { targets } from './targets.ts';
 
 /** The coverage of these folders guides the fuzzer. Instrumenting the store below them would only slow it down. */
 const instrumented = [
-  's3/',
-  'sigv4/',
-  'access/',
-  'hub/',
-  'hub-format/',
-  'object/tensors/',
+  'api/s3/',
+  'clients/s3/sigv4/',
+  'store/access/',
+  'features/hub/',
+  'clients/hub/format/',
+  'store/object/tensors/',
   'base/xml',
   'base/json',
   'base/encoded',

@@ -11,8 +11,8 @@
  */
 import { createHmac } from 'node:crypto';
 import { systemClock } from '../../src/base/clock.ts';
-import { amzDate, canonicalQueryText, queryPairs, splitTarget } from '../../src/sigv4/canonical.ts';
-import { tokenOf } from '../hub/read-requests.ts';
+import { amzDate, canonicalQueryText, queryPairs, splitTarget } from '../../src/clients/s3/sigv4/canonical.ts';
+import { tokenOf } from '../features/hub/read-requests.ts';
 import { testKey } from '../support/s3-api.ts';
 import { type HeaderList, presign, presignV2, sha256Hex, sign, signedChunks } from '../support/s3-signer.ts';
 import { latin1 } from './target.ts';

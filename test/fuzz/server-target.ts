@@ -1,7 +1,7 @@
 /** A fuzz target that sends each input to both HTTP servers, each of which has a store of its own in memory. */
 import assert from 'node:assert/strict';
 import { seededRandom } from '../../src/base/random.ts';
-import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
+import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
 import { startMemoryStorage } from '../support/memory-storage.ts';
 import { startTestS3Api, type TestS3Api } from '../support/s3-api.ts';
 import { exchange } from './exchange.ts';

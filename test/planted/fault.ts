@@ -40,10 +40,10 @@ export async function readFaults(list: 'simulation' | 'journal' | 'nodes' | 'fai
 const copied = [
   'bin',
   'src',
-  'test/linearizability',
+  'test/store/linearizability',
   'test/simulation',
   'test/support',
-  'test/wire',
+  'test/api/s3/wire',
   'tools',
   'vitest.config.ts',
   'package.json',

@@ -1,5 +1,5 @@
 /** Runs one seed: clients, faults and repairs, then a quiet time after which everything must be correct. */
-import { createObjectStore } from '../../src/object/object-store.ts';
+import { createObjectStore } from '../../src/store/object/object-store.ts';
 import { checkQuiescence } from './check/quiescence.ts';
 import { verifyObjects } from './check/verify-objects.ts';
 import type { Life } from './life.ts';

@@ -1,7 +1,7 @@
 /** Counts what happened in the simulation. A fault that never happened proves nothing, so it fails the run. */
 
 import type { FaultSchedule } from '../../src/base/fault-schedule.ts';
-import type { CollectionReport } from '../../src/object/collect/collector.ts';
+import type { CollectionReport } from '../../src/store/object/collect/collector.ts';
 
 /** The counts in a form that can be sent between threads. */
 export type Counts = {

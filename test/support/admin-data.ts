@@ -6,9 +6,9 @@ import type {
   JobProgress,
   StoreStatus,
   VolumeStatus,
-} from '../../src/admin/contract.ts';
-import type { BlockCopies, CopyState } from '../../src/admin/object-data.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../src/admin/replication-status.ts';
+} from '../../src/clients/admin/contract.ts';
+import type { BlockCopies, CopyState } from '../../src/clients/admin/object-data.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../src/clients/admin/replication-status.ts';
 
 export const volume = (id: string): VolumeStatus => ({
   id: id.repeat(16),

@@ -1,12 +1,12 @@
 /**
  * Tests that the advice of `status` works. A test causes a problem, and then calls one of these functions with the code
- * as a literal. test/admin/issue-codes.test.ts looks for these calls, and fails if a code has none.
+ * as a literal. test/api/admin/issue-codes.test.ts looks for these calls, and fails if a code has none.
  */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { expect } from 'vitest';
-import type { IssueCode } from '../../src/admin/issue-codes.ts';
-import type { Issue } from '../../src/admin/issues.ts';
+import type { IssueCode } from '../../src/clients/admin/issue-codes.ts';
+import type { Issue } from '../../src/clients/admin/issues.ts';
 import { runWithText } from './run-command.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;

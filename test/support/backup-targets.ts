@@ -3,11 +3,11 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { targetConformance } from '../../src/backup/target.conformance.ts';
-import { openTarget } from '../../src/backup/targets/open-target.ts';
 import { utf8 } from '../../src/base/bytes.ts';
-import type { S3Credentials } from '../../src/s3-client/client.ts';
-import { openHdfsLocation, parseHdfsLocation } from '../../src/webhdfs/location.ts';
+import type { S3Credentials } from '../../src/clients/s3/client.ts';
+import { openHdfsLocation, parseHdfsLocation } from '../../src/clients/webhdfs/location.ts';
+import { targetConformance } from '../../src/features/backup/target.conformance.ts';
+import { openTarget } from '../../src/features/backup/targets/open-target.ts';
 
 export type S3Service = S3Credentials & { readonly endpoint: string; readonly bucket: string };
 

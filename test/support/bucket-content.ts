@@ -1,6 +1,6 @@
 /** Everything that an import must keep: to compare two buckets, oldest version first. */
 import { createHash } from 'node:crypto';
-import type { S3Client } from '../../src/s3-client/client.ts';
+import type { S3Client } from '../../src/clients/s3/client.ts';
 
 export async function contentOf(client: S3Client, bucket: string): Promise<readonly unknown[]> {
   const listed = (await Array.fromAsync(client.listVersions(bucket))).flatMap(({ objects }) => objects);

@@ -2,8 +2,8 @@
 
 import { eventNames } from '../../src/base/notifications.ts';
 import { pick, type Random } from '../../src/base/random.ts';
-import { changeBucket } from '../../src/catalog/buckets.ts';
-import { setQuota } from '../../src/catalog/quotas.ts';
+import { changeBucket } from '../../src/store/catalog/buckets.ts';
+import { setQuota } from '../../src/store/catalog/quotas.ts';
 import { lifecycleOf } from './lifecycle.ts';
 import type { MemoryStorage } from './memory-storage.ts';
 

@@ -3,9 +3,9 @@ import { afterAll, beforeAll, describe, test } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import type { StoreId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
-import { createS3Volume, openS3Volume, type S3Volume } from '../../src/volume/s3/open-s3-volume.ts';
-import { placeVolume, type VolumePlace } from '../../src/volume/s3/place.ts';
+import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
+import { createS3Volume, openS3Volume, type S3Volume } from '../../src/store/volume/s3/open-s3-volume.ts';
+import { placeVolume, type VolumePlace } from '../../src/store/volume/s3/place.ts';
 import { type RunningCeph, startCeph, whyNoCeph } from '../../tools/engines/ceph.ts';
 
 const storeId = '00000000000000aa' as StoreId;

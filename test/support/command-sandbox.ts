@@ -2,11 +2,11 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
-import type { AccessKey } from '../../src/access/credentials.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
-import type { S3Client } from '../../src/s3-client/client.ts';
-import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
+import type { S3Client } from '../../src/clients/s3/client.ts';
+import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
+import type { AccessKey } from '../../src/store/access/credentials.ts';
 import { type CommandResult, runCommand } from './run-command.ts';
 import { startTestS3Api, type TestS3Api, testKey } from './s3-api.ts';
 import { UnrulyProxy } from './unruly-proxy.ts';

@@ -2,10 +2,10 @@
 import { createValidatedPolicy } from '@cloud-copilot/iam-policy';
 import { runUnsafeSimulation } from '@cloud-copilot/iam-simulate';
 import { expect } from 'vitest';
-import type { Action, ContextKey } from '../../src/access/action.ts';
-import { type Decision, decide } from '../../src/access/decide.ts';
-import { parseKeyPolicy, parsePolicy } from '../../src/access/policy.ts';
 import { pick, type Random, seededRandom } from '../../src/base/random.ts';
+import type { Action, ContextKey } from '../../src/store/access/action.ts';
+import { type Decision, decide } from '../../src/store/access/decide.ts';
+import { parseKeyPolicy, parsePolicy } from '../../src/store/access/policy.ts';
 
 const accountId = '123456789012';
 const ann = `arn:aws:iam::${accountId}:user/ann`;

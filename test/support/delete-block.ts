@@ -1,5 +1,5 @@
 import type { BlockAddress } from '../../src/base/block-address.ts';
-import type { Volume } from '../../src/volume/volume.ts';
+import type { Volume } from '../../src/store/volume/volume.ts';
 
 /** Deletes a block with a new token. Returns whether it was deleted. */
 export async function deleteBlock(volume: Volume, address: BlockAddress): Promise<boolean> {

@@ -4,8 +4,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
-import { connectAdmin } from '../../src/admin/client.ts';
-import type { StoreStatus } from '../../src/admin/contract.ts';
+import { connectAdmin } from '../../src/clients/admin/client.ts';
+import type { StoreStatus } from '../../src/clients/admin/contract.ts';
 
 const projectRoot = fileURLToPath(new URL('../..', import.meta.url));
 

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, vi } from 'vitest';
-import { type AdminClient, connectAdmin } from '../../src/admin/client.ts';
+import { type AdminClient, connectAdmin } from '../../src/clients/admin/client.ts';
 import { S3Client } from './client.ts';
 import { type CopysetProgram, launchDev, type Ready } from './dev-process.ts';
 import { type CommandResult, runCommand } from './run-command.ts';

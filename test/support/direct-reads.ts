@@ -5,14 +5,14 @@ import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { newId, type StoreId, type VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
-import type { RpcConnection } from '../../src/rpc/rpc.ts';
-import { driverOf, openDirectReader } from '../../src/storage/volumes/volume-drivers.ts';
-import { nodeVolume } from '../../src/volume/node/node-volume.ts';
-import { readOperation } from '../../src/volume/node/operations.ts';
-import { volumeHandlers } from '../../src/volume/node/volume-handlers.ts';
-import { readBlockRange, readWholeBlock } from '../../src/volume/read-block.ts';
-import { type SealedBlock, sealBlock } from '../../src/volume/stored-form.ts';
-import type { Volume } from '../../src/volume/volume.ts';
+import type { RpcConnection } from '../../src/store/rpc/rpc.ts';
+import { driverOf, openDirectReader } from '../../src/store/storage/volumes/volume-drivers.ts';
+import { nodeVolume } from '../../src/store/volume/node/node-volume.ts';
+import { readOperation } from '../../src/store/volume/node/operations.ts';
+import { volumeHandlers } from '../../src/store/volume/node/volume-handlers.ts';
+import { readBlockRange, readWholeBlock } from '../../src/store/volume/read-block.ts';
+import { type SealedBlock, sealBlock } from '../../src/store/volume/stored-form.ts';
+import type { Volume } from '../../src/store/volume/volume.ts';
 import { startTestRpc } from './rpc.ts';
 
 export type TwoNodes = AsyncDisposable & {

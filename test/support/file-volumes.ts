@@ -4,10 +4,10 @@ import { systemClock } from '../../src/base/clock.ts';
 import type { StoreId, VolumeId } from '../../src/base/ids.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import type { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
-import { openOsDisk } from '../../src/disk/os/os-disk.ts';
-import type { FileRange } from '../../src/object/store.ts';
-import { createFileVolume, openFileVolume } from '../../src/volume/file/open-file-volume.ts';
-import type { Volume } from '../../src/volume/volume.ts';
+import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
+import type { FileRange } from '../../src/store/object/store.ts';
+import { createFileVolume, openFileVolume } from '../../src/store/volume/file/open-file-volume.ts';
+import type { Volume } from '../../src/store/volume/volume.ts';
 
 const storeId = '00000000000000aa' as StoreId;
 

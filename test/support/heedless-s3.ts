@@ -1,5 +1,5 @@
 /** Makes an S3 client behave as if the endpoint ignored the conditions of a put, like some endpoints do. */
-import type { S3Client } from '../../src/s3-client/client.ts';
+import type { S3Client } from '../../src/clients/s3/client.ts';
 
 export function withoutConditions(client: S3Client): S3Client {
   return {

@@ -3,7 +3,7 @@ import { cp, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { S3 } from '@aws-sdk/client-s3';
-import { type Server, type StartOptions, startServer } from '../../src/library/start-server.ts';
+import { type Server, type StartOptions, startServer } from '../../src/server/library/start-server.ts';
 
 /** A site on one machine whose data directory survives restarts. `await using` stops it and deletes the directory. */
 export class TestSite implements AsyncDisposable {

@@ -1,7 +1,8 @@
 /** Lifecycle rules and passes for tests. */
-import type { Lifecycle, LifecycleRule } from '../../src/catalog/records/lifecycle.ts';
-import { type LifecycleOptions, LifecyclePasses } from '../../src/maintenance/lifecycle.ts';
-import { createLog } from '../../src/observe/log.ts';
+
+import { createLog } from '../../src/base/observe/log.ts';
+import type { Lifecycle, LifecycleRule } from '../../src/store/catalog/records/lifecycle.ts';
+import { type LifecycleOptions, LifecyclePasses } from '../../src/store/maintenance/lifecycle.ts';
 
 /** The rules are enabled, and are called `rule 1`, `rule 2` and so on. */
 export function lifecycleOf(...rules: readonly Partial<LifecycleRule>[]): Lifecycle {

@@ -1,9 +1,9 @@
 /** Writes large numbers of records straight into a catalog, because as many requests would take too long. */
 import { present } from '../../src/base/assert.ts';
 import type { UploadId } from '../../src/base/ids.ts';
-import { partCodec, partKey } from '../../src/catalog/records/part.ts';
-import { listParts } from '../../src/catalog/uploads.ts';
-import type { Kv, Put } from '../../src/kv/kv.ts';
+import { partCodec, partKey } from '../../src/store/catalog/records/part.ts';
+import { listParts } from '../../src/store/catalog/uploads.ts';
+import type { Kv, Put } from '../../src/store/kv/kv.ts';
 import { elementTexts, type TestS3Api } from './s3-api.ts';
 import type { HeaderList } from './s3-signer.ts';
 

@@ -1,20 +1,21 @@
 /** A site that has only its group: the real code on a catalog in memory, with TLS on the loopback interface. */
-import { type AccessKey, type Account, SecretBox } from '../../src/access/credentials.ts';
-import { openDataKey } from '../../src/access/data-key.ts';
-import type { GroupService, GroupStatus } from '../../src/admin/group-service.ts';
+
 import { type Clock, systemClock } from '../../src/base/clock.ts';
 import { hashAlgorithms } from '../../src/base/hash.ts';
 import { newId, type StoreId } from '../../src/base/ids.ts';
+import { createLog } from '../../src/base/observe/log.ts';
 import { systemRandom as random } from '../../src/base/random.ts';
-import { addAccessKey, isRefused, listAccessKeys } from '../../src/catalog/access-keys.ts';
-import { copyCatalog } from '../../src/catalog/copy-catalog.ts';
-import { readStore } from '../../src/catalog/format-level.ts';
-import { accountIdOfStore, storeCodec, storeKey } from '../../src/catalog/records/store-entry.ts';
-import { type Commit, type Kv, withCommit } from '../../src/kv/kv.ts';
-import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
-import { createLog } from '../../src/observe/log.ts';
-import { Group } from '../../src/site/group/group.ts';
-import { newAccessKey } from '../../src/storage/directory/root-key.ts';
+import type { GroupService, GroupStatus } from '../../src/clients/admin/group-service.ts';
+import { Group } from '../../src/features/sites/group/group.ts';
+import { type AccessKey, type Account, SecretBox } from '../../src/store/access/credentials.ts';
+import { openDataKey } from '../../src/store/access/data-key.ts';
+import { addAccessKey, isRefused, listAccessKeys } from '../../src/store/catalog/access-keys.ts';
+import { copyCatalog } from '../../src/store/catalog/copy-catalog.ts';
+import { readStore } from '../../src/store/catalog/format-level.ts';
+import { accountIdOfStore, storeCodec, storeKey } from '../../src/store/catalog/records/store-entry.ts';
+import { type Commit, type Kv, withCommit } from '../../src/store/kv/kv.ts';
+import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
+import { newAccessKey } from '../../src/store/storage/directory/root-key.ts';
 
 export type MemorySiteOptions = {
   /** A root key from the configuration, which the site cannot replace. */

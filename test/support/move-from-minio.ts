@@ -8,9 +8,9 @@ import { expect } from 'vitest';
 import { systemClock } from '../../src/base/clock.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { MiB } from '../../src/base/units.ts';
-import type { S3Client } from '../../src/s3-client/client.ts';
-import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
-import { output } from '../clients/support/presence.ts';
+import type { S3Client } from '../../src/clients/s3/client.ts';
+import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
+import { output } from '../api/s3/stock-clients/support/presence.ts';
 import { contentOf } from './bucket-content.ts';
 import { startDev } from './dev-process.ts';
 
@@ -43,7 +43,8 @@ export async function moveFromMinio(minioEndpoint: string): Promise<void> {
     await run('--delete');
     await expectEqual(minio, copyset);
     expect(await run('key create')).toContain('photo-app');
-    expect(commands.shift()).toContain('xl.meta'); // needs the disks of MinIO; test/commands/minio.ci.test.ts runs it
+    // This command needs the disks of MinIO, so test/cli/commands/minio.ci.test.ts runs it.
+    expect(commands.shift()).toContain('xl.meta');
     await copyset.put(photos('cat'), Buffer.from('written after the switch'));
     await copyset.put(models('new'), Buffer.from('written after the switch'));
     await run('export --all-buckets');

@@ -7,13 +7,13 @@ import { fileURLToPath } from 'node:url';
 export type Plant = { readonly file: string; readonly original: string; readonly planted: string };
 
 export const withoutFileSync: Plant = {
-  file: 'src/disk/os/os-disk.ts',
+  file: 'src/store/disk/os/os-disk.ts',
   original: 'fdatasync(fd, done)',
   planted: 'setImmediate(done, null)',
 };
 
 export const withoutDirectorySync: Plant = {
-  file: 'src/disk/os/os-disk.ts',
+  file: 'src/store/disk/os/os-disk.ts',
   original: 'await handle.sync();',
   planted: 'await Promise.resolve();',
 };

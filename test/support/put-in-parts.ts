@@ -1,6 +1,6 @@
 import { MiB } from '../../src/base/units.ts';
-import type { S3Client, S3Path, S3UploadChecksum } from '../../src/s3-client/client.ts';
-import { checksumOf } from '../../src/transfer/checksums.ts';
+import type { S3Client, S3Path, S3UploadChecksum } from '../../src/clients/s3/client.ts';
+import { checksumOf } from '../../src/clients/transfer/checksums.ts';
 
 /** Uploads more than 11 MiB in three parts of different sizes, with a checksum as other clients send it. */
 export async function putInParts(

@@ -1,9 +1,9 @@
 /** Helpers for tests of repair: store single blocks in a site in memory, find their copies, damage them. */
 import type { BlockAddress } from '../../src/base/block-address.ts';
 import type { VolumeId } from '../../src/base/ids.ts';
-import { copysetOf } from '../../src/layout/layout.ts';
-import type { MemoryVolume } from '../../src/volume/memory/memory-volume.ts';
-import { readWholeBlock } from '../../src/volume/read-block.ts';
+import { copysetOf } from '../../src/store/layout/layout.ts';
+import type { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
+import { readWholeBlock } from '../../src/store/volume/read-block.ts';
 import { bodyOf } from './bodies.ts';
 import type { MemoryStorage } from './memory-storage.ts';
 

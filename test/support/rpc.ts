@@ -1,7 +1,7 @@
 /** A listener on loopback with connections to it, for tests of everything that runs between nodes. */
-import { type ConnectOptions, connectRpc } from '../../src/rpc/connect.ts';
-import { type ListenOptions, listenRpc, type RpcListener, type RpcService } from '../../src/rpc/listen.ts';
-import type { RpcConnection, RpcHandlers } from '../../src/rpc/rpc.ts';
+import { type ConnectOptions, connectRpc } from '../../src/store/rpc/connect.ts';
+import { type ListenOptions, listenRpc, type RpcListener, type RpcService } from '../../src/store/rpc/listen.ts';
+import type { RpcConnection, RpcHandlers } from '../../src/store/rpc/rpc.ts';
 
 export const testSecret = new Uint8Array(32).fill(7);
 /** Long enough that a busy test machine is not mistaken for a paused node. */

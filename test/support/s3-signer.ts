@@ -3,7 +3,7 @@
  * Paths and queries must be percent-encoded, and queries sorted.
  */
 import { createHash, createHmac } from 'node:crypto';
-import type { AccessKey } from '../../src/access/credentials.ts';
+import type { AccessKey } from '../../src/store/access/credentials.ts';
 
 export type HeaderList = readonly (readonly [string, string])[];
 

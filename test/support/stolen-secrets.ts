@@ -1,14 +1,15 @@
 /** What a thief can compute from a root key and a catalog, and the ports at which it can be tried. */
-import { readDataKey } from '../../src/access/data-key.ts';
+
 import { present } from '../../src/base/assert.ts';
 import { systemClock } from '../../src/base/clock.ts';
+import { decrypt } from '../../src/base/encryption/cipher.ts';
 import { isCopysetError } from '../../src/base/errors.ts';
-import { groupCodec, groupKey, groupSecretsCodec, groupSecretsLabel } from '../../src/catalog/records/group.ts';
-import { readRecord } from '../../src/catalog/stored.ts';
-import { decrypt } from '../../src/encryption/cipher.ts';
-import type { Kv } from '../../src/kv/kv.ts';
-import { dial, type Route } from '../../src/site/wire/dial.ts';
-import { newSecureContext } from '../../src/site/wire/protocol.ts';
+import { dial, type Route } from '../../src/features/sites/wire/dial.ts';
+import { newSecureContext } from '../../src/features/sites/wire/protocol.ts';
+import { readDataKey } from '../../src/store/access/data-key.ts';
+import { groupCodec, groupKey, groupSecretsCodec, groupSecretsLabel } from '../../src/store/catalog/records/group.ts';
+import { readRecord } from '../../src/store/catalog/stored.ts';
+import type { Kv } from '../../src/store/kv/kv.ts';
 
 export async function stealSecrets(kv: Kv, rootSecret: string) {
   const dataKey = present(await readDataKey(kv, rootSecret), 'the data key');

@@ -1,13 +1,13 @@
 /** Opens the catalog of a store on one machine with the product's own code, while no server uses the store. */
 import { join } from 'node:path';
 import { systemClock } from '../../src/base/clock.ts';
+import { Jobs } from '../../src/base/jobs/jobs.ts';
+import { silentLog } from '../../src/base/observe/log.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { openOsDisk } from '../../src/disk/os/os-disk.ts';
-import { Jobs } from '../../src/jobs/jobs.ts';
-import type { Kv } from '../../src/kv/kv.ts';
-import { silentLog } from '../../src/observe/log.ts';
-import { openCatalog } from '../../src/storage/catalog/open-catalog.ts';
-import { readStoreDirectory } from '../../src/storage/directory/open-directory.ts';
+import { openOsDisk } from '../../src/store/disk/os/os-disk.ts';
+import type { Kv } from '../../src/store/kv/kv.ts';
+import { openCatalog } from '../../src/store/storage/catalog/open-catalog.ts';
+import { readStoreDirectory } from '../../src/store/storage/directory/open-directory.ts';
 
 export async function withCatalog<T>(store: string, work: (kv: Kv) => Promise<T>): Promise<T> {
   const room = { clock: systemClock, random: systemRandom, log: silentLog };

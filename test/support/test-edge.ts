@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { S3 } from '@aws-sdk/client-s3';
-import type { AccessKey } from '../../src/access/credentials.ts';
-import type { AdminService } from '../../src/admin/contract.ts';
-import type { NewEdge, StatusAtEdge } from '../../src/admin/edge-service.ts';
 import { MiB } from '../../src/base/units.ts';
+import type { AdminService } from '../../src/clients/admin/contract.ts';
+import type { NewEdge, StatusAtEdge } from '../../src/clients/admin/edge-service.ts';
 import { type EdgeServerOptions, type RunningEdge, startEdge } from '../../src/server/start-edge.ts';
+import type { AccessKey } from '../../src/store/access/credentials.ts';
 import { runCommand } from './run-command.ts';
 import { SlowLink } from './slow-link.ts';
 

@@ -3,9 +3,9 @@
  * site in memory provides its store: `channel` (through a message channel) or `thread` (to another thread and back).
  */
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
-import type { ObjectStore } from '../../src/object/store.ts';
 import { serveStore } from '../../src/server/threads/serve-store.ts';
 import { connectStore } from '../../src/server/threads/thread-store.ts';
+import type { ObjectStore } from '../../src/store/object/store.ts';
 
 export async function storeAsAsked(store: ObjectStore): Promise<ObjectStore> {
   const asked = process.env.COPYSET_TEST_STORE;

@@ -8,17 +8,17 @@ import { FaultSchedule } from '../../src/base/fault-schedule.ts';
 import { newId, type VolumeId } from '../../src/base/ids.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { ReadBufferPool } from '../../src/base/read-buffer-pool.ts';
-import { MemoryCache } from '../../src/cache/memory-cache.ts';
-import { Stamps } from '../../src/catalog/stamps.ts';
-import { MemoryKv } from '../../src/kv/memory/memory-kv.ts';
-import { createObjectStore } from '../../src/object/object-store.ts';
-import type { BlockLocation } from '../../src/replica/block-store.ts';
-import { changeVolumes } from '../../src/replica/change-volumes.ts';
-import type { RegisteredVolume } from '../../src/replica/volume-registry.ts';
-import { assembleStorage, enqueueBadCopy, type Storage } from '../../src/storage/storage.ts';
-import { withVolumeFaults } from '../../src/volume/faults/faulty-volume.ts';
-import { MemoryVolume } from '../../src/volume/memory/memory-volume.ts';
-import type { Volume } from '../../src/volume/volume.ts';
+import { MemoryCache } from '../../src/store/cache/memory-cache.ts';
+import { Stamps } from '../../src/store/catalog/stamps.ts';
+import { MemoryKv } from '../../src/store/kv/memory/memory-kv.ts';
+import { createObjectStore } from '../../src/store/object/object-store.ts';
+import type { BlockLocation } from '../../src/store/replica/block-store.ts';
+import { changeVolumes } from '../../src/store/replica/change-volumes.ts';
+import type { RegisteredVolume } from '../../src/store/replica/volume-registry.ts';
+import { assembleStorage, enqueueBadCopy, type Storage } from '../../src/store/storage/storage.ts';
+import { withVolumeFaults } from '../../src/store/volume/faults/faulty-volume.ts';
+import { MemoryVolume } from '../../src/store/volume/memory/memory-volume.ts';
+import type { Volume } from '../../src/store/volume/volume.ts';
 import { SimTime } from './sim-clock.ts';
 
 export type TimedDisk = {

@@ -6,14 +6,13 @@
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { planCommands } from '../../planner/commands.ts';
-import { issueCodes } from '../../src/admin/issue-codes.ts';
-import { operationNames, operationOf } from '../../src/admin/operations.ts';
+import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/base/config/options.ts';
 import { errorCodes } from '../../src/base/errors.ts';
 import { commands } from '../../src/cli/program.ts';
-import { defaultText, flagOf, hasFlag, type OptionName, options, variableOf } from '../../src/config/options.ts';
-import { routes } from '../../src/hub/routes.ts';
+import { issueCodes } from '../../src/clients/admin/issue-codes.ts';
+import { operationNames, operationOf } from '../../src/clients/admin/operations.ts';
+import { routes } from '../../src/features/hub/routes.ts';
 import { modules } from '../layers.ts';
-import type { Module } from '../lower-layers.ts';
 import { root } from '../process.ts';
 import { printDiagram } from './module-diagram.ts';
 import { printResultSchemas, resultSchemasPath } from './result-schemas.ts';
@@ -42,7 +41,7 @@ export const generatedParts: readonly GeneratedPart[] = [
   { path: 'docs/reference/s3.md', name: 'unsupported operations', print: printUnsupportedOperations },
   { path: 'docs/reference/s3.md', name: 'refused headers', print: printRefusedHeaders },
   { path: 'docs/reference/s3.md', name: 'codes', print: printCodes },
-  ...Object.entries<Module>(modules).map(([module, { purpose }]) => ({
+  ...Object.entries(modules).map(([module, { purpose }]) => ({
     path: `${['planner', 'console'].includes(module) ? module : `src/${module}`}/README.md`,
     name: 'purpose',
     print: () => purpose.join(' '),
@@ -50,7 +49,7 @@ export const generatedParts: readonly GeneratedPart[] = [
 ];
 
 function printModules(): string {
-  const rows = Object.entries<Module>(modules).map(([name, { purpose, imports }]) => [
+  const rows = Object.entries(modules).map(([name, { purpose, imports }]) => [
     `\`${name}\``,
     purpose.join(' '),
     describeImports(imports),

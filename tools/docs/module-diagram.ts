@@ -1,4 +1,5 @@
 /** The diagram in ARCHITECTURE.md: the modules and the imports between them, read from the source code. */
+import { moduleOf } from '../layers.ts';
 import { readTree } from '../tidy/main.ts';
 import { isTestCode, productPath } from '../tidy/source.ts';
 
@@ -8,12 +9,12 @@ type Graph = ReadonlyMap<string, ReadonlySet<string>>;
 export async function printDiagram(): Promise<string> {
   const graph = new Map<string, Set<string>>();
   for (const { path, imports } of await readTree()) {
-    const module = moduleOf(path);
+    const module = moduleOfFile(path);
     if (module === undefined || module === 'base' || isTestCode(path)) continue;
     const targets = graph.get(module) ?? new Set();
     graph.set(module, targets);
     for (const { file = '' } of imports) {
-      const target = moduleOf(file);
+      const target = moduleOfFile(file);
       if (target !== undefined && target !== 'base' && target !== module) targets.add(target);
     }
   }
@@ -23,8 +24,8 @@ export async function printDiagram(): Promise<string> {
   return ['```mermaid', 'graph TD', ...edges.sort(), '```'].join('\n');
 }
 
-function moduleOf(path: string): string | undefined {
-  return productPath(path)?.split('/')[0];
+function moduleOfFile(path: string): string | undefined {
+  return moduleOf(productPath(path) ?? '');
 }
 
 /** Drops each edge whose target can also be reached by a longer path (transitive reduction). */

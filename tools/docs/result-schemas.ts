@@ -12,11 +12,11 @@ import {
   type TypeReference,
   type Symbol as TypeSymbol,
 } from 'typescript/unstable/sync';
-import { operationNames } from '../../src/admin/operations.ts';
 import { present } from '../../src/base/assert.ts';
+import { operationNames } from '../../src/clients/admin/operations.ts';
 import { root } from '../process.ts';
 
-export const resultSchemasPath = 'src/admin/generated/results.json';
+export const resultSchemasPath = 'src/api/admin/http/generated/results.json';
 
 type Schema = Readonly<Record<string, unknown>>;
 
@@ -26,7 +26,7 @@ export function printResultSchemas(): string {
   const api = cleanup.adopt(new API({ cwd: root }), (each) => each.close());
   const [project] = api.updateSnapshot({ openProjects: [`${root}tools/docs/tsconfig.results.json`] }).getProjects();
   const { checker, program } = present(project, 'the TypeScript project');
-  const file = present(program.getSourceFile(`${root}src/admin/contract.ts`), 'the contract');
+  const file = present(program.getSourceFile(`${root}src/clients/admin/contract.ts`), 'the contract');
   const module = present(checker.getSymbolAtLocation(file), 'the module of the contract');
   const service = present(checker.getMemberInModuleExports(module, 'AdminService'), 'AdminService');
   const converter = new Converter(checker);

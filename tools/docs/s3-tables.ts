@@ -1,8 +1,8 @@
 /** Tables of the S3 reference, generated from the declarations of the operations. */
-import { s3Codes } from '../../src/s3/errors.ts';
-import type { AnyOperation } from '../../src/s3/operation.ts';
-import { operations } from '../../src/s3/operations/operations.ts';
-import { refusedHeaders, unsupportedOperations } from '../../src/s3/routes.ts';
+import { s3Codes } from '../../src/api/s3/errors.ts';
+import type { AnyOperation } from '../../src/api/s3/operation.ts';
+import { operations } from '../../src/api/s3/operations/operations.ts';
+import { refusedHeaders, unsupportedOperations } from '../../src/api/s3/routes.ts';
 import { markdownTable } from './table.ts';
 
 const targets = { service: '/', bucket: '/bucket', object: '/bucket/key' } as const;

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { systemClock } from '../../src/base/clock.ts';
 import { systemRandom } from '../../src/base/random.ts';
-import { openS3Client } from '../../src/s3-client/open-s3-client.ts';
+import { openS3Client } from '../../src/clients/s3/open-s3-client.ts';
 import { freePort, freePorts, hasEnded, kill } from './child.ts';
 import { whyNotInstalled } from './debian.ts';
 import type { Engine } from './engine.ts';

@@ -9,7 +9,7 @@ import { cp, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { hdfsServers } from '../../test/clients/support/java-libraries.ts';
+import { hdfsServers } from '../../test/api/s3/stock-clients/support/java-libraries.ts';
 import { freePorts, kill } from './child.ts';
 import { installIfPossible, whyNotInstalled } from './debian.ts';
 import type { Engine } from './engine.ts';

@@ -1,18 +1,14 @@
 /** Checks that imports follow tools/layers.ts, and that no files import each other in a cycle. */
 import { driverFolders, driverUsers } from '../folder-rules.ts';
-import { modules } from '../layers.ts';
-import type { Module } from '../lower-layers.ts';
+import { folderOf, folders, moduleOf, modules } from '../layers.ts';
 import { isTestCode, isWithin, productPath, type Rule, type Source, type Violation } from './source.ts';
-
-const table: Readonly<Record<string, Module>> = modules;
 
 export const layering: Rule = (sources) => sources.filter((source) => !isTestCode(source.path)).flatMap(checkImports);
 
 function checkImports(source: Source): Violation[] {
   const from = productPath(source.path);
   if (from === undefined) return [];
-  const module = moduleOf(from);
-  if (table[module] === undefined) return [violation(source, 1, `"${module}" is not a module in tools/layers.ts`)];
+  if (moduleOf(from) === undefined) return [violation(source, 1, 'the file is in no module of tools/layers.ts')];
   return source.imports.flatMap(({ file, line, typeOnly }) => {
     const problem = file === undefined ? undefined : problemOf(from, file, typeOnly);
     return problem === undefined ? [] : [violation(source, line, problem)];
@@ -22,15 +18,37 @@ function checkImports(source: Source): Violation[] {
 function problemOf(from: string, file: string, typeOnly: boolean): string | undefined {
   const to = productPath(file);
   if (to === undefined) return `product code may not import ${file}`;
-  const module = moduleOf(from);
+  const module = moduleOf(from) ?? from;
+  const imported = moduleOf(to) ?? to;
   const driver = driverFolders.find((folder) => isWithin(to, [folder]));
   if (driver !== undefined && !isWithin(from, [driver]) && !typeOnly && !driverUsers.includes(module)) {
     const users = `${driverUsers.join(', ')} and tests`;
-    return `${driver} is a driver: only ${users} import its code; import the contract in ${moduleOf(to)}/ instead`;
+    return `${driver} is a driver: only ${users} import its code; import the contract in ${imported}/ instead`;
   }
-  const allowed = table[module]?.imports ?? [];
-  if ([module, 'base', ...allowed].includes(moduleOf(to))) return undefined;
-  return `${module} may not import ${moduleOf(to)}; it may import: ${['base', ...allowed].join(', ')}`;
+  if (imported === module) return undefined;
+  return problemOfFolders(module, imported) ?? problemOfModules(module, imported);
+}
+
+/** Checks the rules that no entry in the table of modules can override. */
+function problemOfFolders(module: string, imported: string): string | undefined {
+  const from = folderOf(module);
+  const to = folderOf(imported);
+  const order = Object.keys(folders);
+  if (order.includes(to) && order.indexOf(to) < order.indexOf(from)) {
+    return `${from}/ may not import ${to}/: a folder imports only the folders below it`;
+  }
+  const isEdgeUsingSites = module === 'features/edge' && imported === 'features/sites';
+  if (from === 'features' && to === 'features' && !isEdgeUsingSites) {
+    return `${module} may not import ${imported}: connect features in server/`;
+  }
+  return undefined;
+}
+
+function problemOfModules(module: string, imported: string): string | undefined {
+  if (folderOf(imported) === 'base' && folderOf(module) !== 'base') return undefined;
+  const allowed = ['base', ...(modules[module]?.imports ?? [])];
+  if (allowed.includes(imported)) return undefined;
+  return `${module} may not import ${imported}; it may import: ${allowed.join(', ')}`;
 }
 
 /** Imports of types count too, because a reader has to follow them as well. */
@@ -52,10 +70,6 @@ export const noCycles: Rule = (sources) => {
   };
   return [...byPath.values()].flatMap((source) => visit(source, []));
 };
-
-function moduleOf(path: string): string {
-  return path.split('/')[0] ?? '';
-}
 
 function violation({ path }: Source, line: number, message: string): Violation {
   return { path, line, message };

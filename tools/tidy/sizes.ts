@@ -1,14 +1,13 @@
-/** Limits for the size of files, lines, functions and parameter lists. */
+/**
+ * Limits for the size of files, lines, functions and parameter lists. Lines of data do not count, so that nobody packs
+ * fields into one line to satisfy a limit.
+ */
 import { isTestCode, type Rule, type Source, type Violation } from './source.ts';
 
 const maxColumns = 120;
 const maxFileLines = 400;
-const hardFileLines = 800;
 const maxFunctionLines = 70;
 const maxPositional = 4;
-
-/** Files that may have more than 400 lines, with the reason. */
-export const longFiles: Readonly<Record<string, string>> = {};
 
 type Span = { readonly start: number; readonly end: number };
 type FunctionShape = Span & { readonly params: readonly { readonly type: string }[] };
@@ -16,10 +15,35 @@ type FunctionShape = Span & { readonly params: readonly { readonly type: string 
 export const sizes: Rule = (sources) =>
   sources.flatMap((source) => [...fileSize(source), ...lineWidths(source), ...functionSizes(source)]);
 
-function fileSize({ path, lines }: Source): Violation[] {
-  const limit = longFiles[path] === undefined ? maxFileLines : hardFileLines;
-  if (lines.length <= limit) return [];
-  return [{ path, line: 1, message: `${lines.length} lines, at most ${limit}: split it by responsibility` }];
+function fileSize(source: Source): Violation[] {
+  if (source.lines.length <= maxFileLines) return [];
+  const lines = countCodeLines(source, 1, source.lines.length);
+  if (lines <= maxFileLines) return [];
+  return [
+    { path: source.path, line: 1, message: `${lines} lines, at most ${maxFileLines}: split it by responsibility` },
+  ];
+}
+
+/**
+ * Counts the lines from `first` to `last`, without those inside object literals, arrays and type declarations. The
+ * body of a function counts even if the function is a field of an object.
+ */
+function countCodeLines({ lines, lineOf, visit }: Source, first: number, last: number): number {
+  const isCode = lines.map(() => true);
+  const markInside = (value: boolean) => (node: Span) => {
+    isCode.fill(value, lineOf(node.start), lineOf(node.end) - 1);
+  };
+  // Outer nodes are visited first, so the innermost node decides.
+  visit({
+    ObjectExpression: markInside(false),
+    ArrayExpression: markInside(false),
+    TSTypeLiteral: markInside(false),
+    TSTypeAliasDeclaration: markInside(false),
+    TSInterfaceBody: markInside(false),
+    FunctionExpression: markInside(true),
+    ArrowFunctionExpression: markInside(true),
+  });
+  return isCode.slice(first - 1, last).filter(Boolean).length;
 }
 
 function lineWidths({ path, lines }: Source): Violation[] {
@@ -45,9 +69,11 @@ function functionSizes(source: Source): Violation[] {
     .flatMap((shape) => [...tooLong(source, shape), ...tooManyParameters(source, shape)]);
 }
 
-function tooLong({ path, lineOf }: Source, { start, end }: Span): Violation[] {
+function tooLong(source: Source, { start, end }: Span): Violation[] {
+  const { path, lineOf } = source;
   const line = lineOf(start);
-  const lines = lineOf(end) - line + 1;
+  if (lineOf(end) - line < maxFunctionLines) return [];
+  const lines = countCodeLines(source, line, lineOf(end));
   if (lines <= maxFunctionLines) return [];
   return [{ path, line, message: `a function of ${lines} lines, at most ${maxFunctionLines}: split it into steps` }];
 }

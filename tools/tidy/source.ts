@@ -64,7 +64,7 @@ export function isTestCode(path: string): boolean {
   return /\.(test|conformance|bench)\.ts$/.test(path);
 }
 
-/** `src/kv/sqlite/x.ts` -> `kv/sqlite/x.ts`; `planner/x.ts` stays; undefined outside the product. */
+/** `src/store/kv/x.ts` -> `store/kv/x.ts`; `planner/x.ts` stays; undefined outside the product. */
 export function productPath(path: string): string | undefined {
   if (isWithin(path, ['planner', 'console'])) return path;
   return path.startsWith('src/') ? path.slice('src/'.length) : undefined;

@@ -1,9 +1,10 @@
+import { existsSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { ioFolders } from '../folder-rules.ts';
-import { modules } from '../layers.ts';
+import { folders, modules } from '../layers.ts';
+import { root } from '../process.ts';
 import { layering } from './layering.ts';
 import { findViolations, readTree } from './main.ts';
-import { longFiles } from './sizes.ts';
 import { parseSource } from './source.ts';
 
 /** The violations in a file with this content. */
@@ -18,32 +19,55 @@ function lines(count: number, text: string): string {
 
 describe('layers', () => {
   test('a module may import what its row in the table allows', () => {
-    expect(messages('src/catalog/x.ts', "import { a } from '../kv/kv.ts';\nimport { b } from '../base/x.ts';")).toEqual(
-      [],
-    );
+    expect(
+      messages('src/store/catalog/x.ts', "import { a } from '../kv/kv.ts';\nimport { b } from '../../base/x.ts';"),
+    ).toEqual([]);
   });
 
   test('the error for a forbidden import lists the allowed modules', () => {
-    const [message] = messages('src/kv/x.ts', "import { a } from '../catalog/x.ts';");
-    expect(message).toBe('kv may not import catalog; it may import: base, observe, disk, rpc');
+    const [message] = messages('src/store/kv/x.ts', "import { a } from '../catalog/x.ts';");
+    expect(message).toBe('store/kv may not import store/catalog; it may import: base, store/disk, store/rpc');
   });
 
-  test.each(['src/catalog/x.ts', 'src/kv/x.ts', 'src/kv/memory/x.ts'])('%s may not import a driver', (path) => {
-    expect(
-      messages(path, `import { a } from '${path.split('/').length > 3 ? '../' : './'}../kv/sqlite/x.ts';`),
-    ).toEqual([expect.stringContaining('kv/sqlite is a driver')]);
-  });
-
-  test.each(['src/server/x.ts', 'src/catalog/x.test.ts', 'src/catalog/x.bench.ts', 'src/catalog/x.conformance.ts'])(
-    '%s may import a driver',
+  test.each(['src/store/catalog/x.ts', 'src/store/kv/x.ts', 'src/store/kv/memory/x.ts'])(
+    '%s may not import a driver',
     (path) => {
-      expect(messages(path, "import { a } from '../kv/sqlite/x.ts';")).toEqual([]);
+      expect(
+        messages(path, `import { a } from '${path.split('/').length > 4 ? '../' : './'}../kv/sqlite/x.ts';`),
+      ).toEqual([expect.stringContaining('kv/sqlite is a driver')]);
     },
   );
 
+  test.each([
+    'src/store/storage/x.ts',
+    'src/store/catalog/x.test.ts',
+    'src/store/catalog/x.bench.ts',
+    'src/store/catalog/x.conformance.ts',
+  ])('%s may import a driver', (path) => {
+    expect(messages(path, "import { a } from '../kv/sqlite/x.ts';")).toEqual([]);
+  });
+
   test('product code may not import tools, and every folder in src must be a module', () => {
-    expect(messages('src/kv/x.ts', "import { a } from '../../tools/x.ts';")).toHaveLength(1);
-    expect(messages('src/helpers/x.ts', '')).toEqual(['"helpers" is not a module in tools/layers.ts']);
+    expect(messages('src/store/kv/x.ts', "import { a } from '../../../tools/x.ts';")).toHaveLength(1);
+    expect(messages('src/helpers/x.ts', '')).toEqual(['the file is in no module of tools/layers.ts']);
+  });
+
+  test('src has exactly the seven folders', () => {
+    expect(readdirSync(`${root}src`).sort()).toEqual(Object.keys(folders).sort());
+  });
+
+  test.each(['store/object', 'api/admin', 'api/s3'])('%s may not import a feature, not even its types', (module) => {
+    expect(messages(`src/${module}/x.ts`, "import type { A } from '../../features/sites/x.ts';")).toEqual([
+      expect.stringContaining('may not import features/: a folder imports only the folders below it'),
+    ]);
+  });
+
+  test('no feature imports another one, except that edges use sites', () => {
+    const text = "import { a } from '../sites/x.ts';";
+    expect(messages('src/features/edge/x.ts', text)).toEqual([]);
+    expect(messages('src/features/targets/x.ts', text)).toEqual([
+      expect.stringContaining('connect features in server/'),
+    ]);
   });
 
   test('the project follows the table', async () => {
@@ -51,12 +75,12 @@ describe('layers', () => {
   });
 
   test('dynamic imports and re-exports are checked too', () => {
-    expect(messages('src/kv/x.ts', "await import('../catalog/x.ts');")).toHaveLength(1);
-    expect(messages('src/kv/x.ts', "export { a } from '../catalog/x.ts';")).toHaveLength(1);
+    expect(messages('src/store/kv/x.ts', "await import('../catalog/x.ts');")).toHaveLength(1);
+    expect(messages('src/store/kv/x.ts', "export { a } from '../catalog/x.ts';")).toHaveLength(1);
   });
 
   test('any module may import the types of a driver', () => {
-    expect(messages('src/catalog/x.ts', "import type { A } from '../kv/sqlite/x.ts';")).toEqual([]);
+    expect(messages('src/store/catalog/x.ts', "import type { A } from '../kv/sqlite/x.ts';")).toEqual([]);
   });
 
   test('a module may import only modules that come before it, so the table has no cycle', () => {
@@ -67,47 +91,57 @@ describe('layers', () => {
   });
 
   test('files may not import each other, not even for types', () => {
-    const first = parseSource('src/kv/a.ts', "import { b } from './b.ts';");
-    const second = parseSource('src/kv/b.ts', "import type { A } from './a.ts';");
+    const first = parseSource('src/store/kv/a.ts', "import { b } from './b.ts';");
+    const second = parseSource('src/store/kv/b.ts', "import type { A } from './a.ts';");
     expect(findViolations([first, second])).toMatchObject([
-      { message: 'import cycle: src/kv/a.ts -> src/kv/b.ts -> src/kv/a.ts' },
+      { message: 'import cycle: src/store/kv/a.ts -> src/store/kv/b.ts -> src/store/kv/a.ts' },
     ]);
   });
 
   test('the folders with exceptions exist', () => {
-    for (const folder of ioFolders) expect(Object.keys(modules)).toContain(folder.split('/')[0]);
+    for (const folder of ioFolders)
+      expect(existsSync(`${root}src/${folder}`) || existsSync(root + folder), folder).toBe(true);
   });
 });
 
 describe('sizes', () => {
   test('a file of 400 lines is allowed, one more line is not', () => {
-    expect(messages('src/kv/x.ts', lines(400, '//'))).toEqual([]);
-    expect(messages('src/kv/x.ts', lines(401, '//'))).toEqual([expect.stringContaining('401 lines, at most 400')]);
+    expect(messages('src/store/kv/x.ts', lines(400, '//'))).toEqual([]);
+    expect(messages('src/store/kv/x.ts', lines(401, '//'))).toEqual([
+      expect.stringContaining('401 lines, at most 400'),
+    ]);
   });
 
-  test('every exception has a reason', () => {
-    for (const reason of Object.values(longFiles)) expect(reason.length).toBeGreaterThan(20);
+  test('object literals, tables and types do not count, but the functions in them do', () => {
+    const inFunction = (body: string) => messages('src/store/kv/x.ts', `function f() {\n${body}\n}`);
+    expect(inFunction(`return {\n${lines(500, 'a: 1,')}};`)).toEqual([]);
+    expect(inFunction(`return [\n${lines(500, '1,')}];`)).toEqual([]);
+    expect(inFunction(`type A = {\n${lines(500, 'a: 1;')}};`)).toEqual([]);
+    const method = `a() {\n${lines(40, 'b();')}},`;
+    expect(inFunction(`return {\n${lines(2, method)}};`)).toEqual([expect.stringContaining('a function of 84 lines')]);
   });
 
   test('a line of 121 columns is rejected', () => {
-    expect(messages('src/kv/x.ts', `// ${'x'.repeat(118)}`)).toEqual(['121 columns, at most 120']);
+    expect(messages('src/store/kv/x.ts', `// ${'x'.repeat(118)}`)).toEqual(['121 columns, at most 120']);
   });
 
   test.each(['function f() {', 'const f = () => {', 'class A { f() {'])('"%s ..." of 71 lines is rejected', (start) => {
     const text = `${start}\n${lines(69, '  a();')}}${start.startsWith('class') ? '}' : ''}`;
-    expect(messages('src/kv/x.ts', text)).toEqual([expect.stringContaining('a function of 71 lines, at most 70')]);
+    expect(messages('src/store/kv/x.ts', text)).toEqual([
+      expect.stringContaining('a function of 71 lines, at most 70'),
+    ]);
   });
 
   test('a test suite may be longer than a function', () => {
     const suite = `describe('x', () => {\n${lines(80, "  test('y', () => {});")}});`;
-    expect(messages('src/kv/x.test.ts', suite)).toEqual([]);
-    expect(messages('src/kv/x.ts', suite)).toHaveLength(1);
+    expect(messages('src/store/kv/x.test.ts', suite)).toEqual([]);
+    expect(messages('src/store/kv/x.ts', suite)).toHaveLength(1);
   });
 
   test('four positional parameters, then options', () => {
-    expect(messages('src/kv/x.ts', 'export const f = (a, b, c, z, options) => a;')).toEqual([]);
-    expect(messages('src/kv/x.ts', 'export const f = (a, b, c, z, { signal } = {}) => a;')).toEqual([]);
-    expect(messages('src/kv/x.ts', 'export const f = (a, b, c, z, d) => a;')).toHaveLength(1);
+    expect(messages('src/store/kv/x.ts', 'export const f = (a, b, c, z, options) => a;')).toEqual([]);
+    expect(messages('src/store/kv/x.ts', 'export const f = (a, b, c, z, { signal } = {}) => a;')).toEqual([]);
+    expect(messages('src/store/kv/x.ts', 'export const f = (a, b, c, z, d) => a;')).toHaveLength(1);
   });
 });
 
@@ -125,29 +159,29 @@ describe('bans', () => {
     ['process.env.HOME', 'an option'],
     ["new Error('x')", 'CopysetError'],
   ])('the error for %s names the replacement', (use, instead) => {
-    expect(messages('src/kv/x.ts', `export const a = ${use};`)).toEqual([expect.stringContaining(instead)]);
+    expect(messages('src/store/kv/x.ts', `export const a = ${use};`)).toEqual([expect.stringContaining(instead)]);
   });
 
   test('similar code is allowed', () => {
     const text =
       "export const a = [new Date(1), clock.now(), 'Date.now()', env.process, /Math.random()/]; // setTimeout()";
-    expect(messages('src/kv/x.ts', text)).toEqual([]);
+    expect(messages('src/store/kv/x.ts', text)).toEqual([]);
   });
 
   test('tests may read the clock, but random numbers need a seed', () => {
-    expect(messages('src/kv/x.test.ts', 'setTimeout(f, Date.now());')).toEqual([]);
-    expect(messages('src/kv/x.test.ts', 'Math.random();')).toHaveLength(1);
+    expect(messages('src/store/kv/x.test.ts', 'setTimeout(f, Date.now());')).toEqual([]);
+    expect(messages('src/store/kv/x.test.ts', 'Math.random();')).toHaveLength(1);
   });
 
   test('node modules are only allowed in some folders, their types everywhere', () => {
     const text = "import { readFile } from 'node:fs/promises';";
-    expect(messages('src/catalog/x.ts', text)).toEqual([expect.stringContaining('node:fs/promises')]);
-    expect(messages('src/kv/sqlite/x.ts', text)).toEqual([]);
-    expect(messages('src/catalog/x.ts', "import type { Readable } from 'node:stream';")).toEqual([]);
+    expect(messages('src/store/catalog/x.ts', text)).toEqual([expect.stringContaining('node:fs/promises')]);
+    expect(messages('src/store/kv/sqlite/x.ts', text)).toEqual([]);
+    expect(messages('src/store/catalog/x.ts', "import type { Readable } from 'node:stream';")).toEqual([]);
   });
 
   test('unfinished work and module state are rejected', () => {
-    expect(messages('src/kv/x.ts', `// ${'TO'}${'DO'}: later`)).toEqual([expect.stringContaining('unfinished')]);
-    expect(messages('src/kv/x.ts', 'let count = 0;')).toEqual([expect.stringContaining('module state')]);
+    expect(messages('src/store/kv/x.ts', `// ${'TO'}${'DO'}: later`)).toEqual([expect.stringContaining('unfinished')]);
+    expect(messages('src/store/kv/x.ts', 'let count = 0;')).toEqual([expect.stringContaining('module state')]);
   });
 });

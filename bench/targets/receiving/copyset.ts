@@ -1,9 +1,10 @@
 /** The complete S3 API, with a store that discards every body. */
-import { rootCredentials } from '../../../src/access/credentials.ts';
+
+import { startS3 } from '../../../src/api/s3/server.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { systemRandom } from '../../../src/base/random.ts';
-import type { Body, ObjectStore } from '../../../src/object/store.ts';
-import { startS3 } from '../../../src/s3/server.ts';
+import { rootCredentials } from '../../../src/store/access/credentials.ts';
+import type { Body, ObjectStore } from '../../../src/store/object/store.ts';
 import type { HttpEndpoint } from '../../load/endpoint.ts';
 
 export async function startCopysetReceiver({ host, port, ...key }: HttpEndpoint): Promise<void> {

@@ -1,7 +1,7 @@
 /** Allocates and writes files, so that later writes reuse their space. */
 import { constants } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
-import { alignedMemory } from '../../../src/disk/direct.ts';
+import { alignedMemory } from '../../../src/store/disk/direct.ts';
 
 const pieceBytes = 2 ** 23;
 

@@ -4,7 +4,7 @@
  */
 import type { FileHandle } from 'node:fs/promises';
 import { systemRandom } from '../../../src/base/random.ts';
-import { alignedMemory } from '../../../src/disk/direct.ts';
+import { alignedMemory } from '../../../src/store/disk/direct.ts';
 import { fillFile, openDirect } from './fill-file.ts';
 import { blockBytes, type Done, type WorkJob } from './job.ts';
 

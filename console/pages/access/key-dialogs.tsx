@@ -1,7 +1,7 @@
 /** The dialogs that create, change and delete access keys. */
 import { Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
-import type { AccessKeyStatus } from '../../../src/admin/contract.ts';
+import type { AccessKeyStatus } from '../../../src/clients/admin/contract.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

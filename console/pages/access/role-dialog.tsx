@@ -1,7 +1,7 @@
 /** Creates or changes a role. The rarer settings, such as the issuer's CA, are left to the command line. */
 import { SimpleGrid, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
-import type { RoleStatus } from '../../../src/admin/role-service.ts';
+import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';

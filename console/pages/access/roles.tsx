@@ -1,8 +1,8 @@
 /** The roles, which people and pods use through temporary credentials. */
 import { Text } from '@mantine/core';
 import { Users } from 'lucide-react';
-import type { RoleStatus } from '../../../src/admin/role-service.ts';
-import { describeMembers } from '../../../src/command/describe-role.ts';
+import type { RoleStatus } from '../../../src/clients/admin/role-service.ts';
+import { describeMembers } from '../../../src/clients/terminal/describe-role.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';

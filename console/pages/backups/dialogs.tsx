@@ -2,9 +2,9 @@
 import { Checkbox, List, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import { useEffect, useState } from 'react';
-import type { BackupProgress, SnapshotStatus } from '../../../src/admin/backup-service.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { printBytes } from '../../../src/command/print.ts';
+import type { BackupProgress, SnapshotStatus } from '../../../src/clients/admin/backup-service.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { type FollowedJob, streamAdmin, useJob } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { BucketInput } from '../../ui/bucket-input.tsx';

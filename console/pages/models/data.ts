@@ -10,9 +10,9 @@ import {
   readRevision,
   repositoryRoots,
   type StoredRepository,
-} from '../../../src/hub-format/browse.ts';
-import type { Commit } from '../../../src/hub-format/documents.ts';
-import { type RepositoryPlace, repositoryPrefix } from '../../../src/hub-format/layout.ts';
+} from '../../../src/clients/hub/format/browse.ts';
+import type { Commit } from '../../../src/clients/hub/format/documents.ts';
+import { type RepositoryPlace, repositoryPrefix } from '../../../src/clients/hub/format/layout.ts';
 import { type Cursor, headObject, type Listing, listObjects } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { isMissing, requirePermission, s3 } from '../../api/s3.ts';

@@ -1,6 +1,6 @@
 /** Shows which owners of a hub are local. */
 import { Stack } from '@mantine/core';
-import type { OwnerEntry } from '../../../src/hub-format/owners.ts';
+import type { OwnerEntry } from '../../../src/clients/hub/format/owners.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { Command, sh } from '../../ui/command.tsx';

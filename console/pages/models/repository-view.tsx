@@ -3,7 +3,6 @@ import { Anchor, Group, NativeSelect, Stack } from '@mantine/core';
 import { Boxes } from 'lucide-react';
 import { Link, useLocation } from 'wouter';
 import { counted } from '../../../src/base/counted.ts';
-import { printBytes, printLine } from '../../../src/command/print.ts';
 import {
   type BucketReader,
   findRepository,
@@ -12,8 +11,9 @@ import {
   readRevision,
   refsTo,
   totalBytes,
-} from '../../../src/hub-format/browse.ts';
-import { repositoryPrefix, revisionPrefix } from '../../../src/hub-format/layout.ts';
+} from '../../../src/clients/hub/format/browse.ts';
+import { repositoryPrefix, revisionPrefix } from '../../../src/clients/hub/format/layout.ts';
+import { printBytes, printLine } from '../../../src/clients/terminal/print.ts';
 import { useBucket } from '../../api/buckets.ts';
 import { useSession } from '../../api/session.ts';
 import { Command, sh } from '../../ui/command.tsx';

@@ -1,6 +1,6 @@
 /** Shows how much space is saved because files and revisions share their tensors. */
 import { Text } from '@mantine/core';
-import { printBytes, printCount } from '../../../src/command/print.ts';
+import { printBytes, printCount } from '../../../src/clients/terminal/print.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { Section } from '../../ui/page.tsx';

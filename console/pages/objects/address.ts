@@ -1,6 +1,6 @@
 /** The addresses of folders and objects: in the console, in S3, and for people. */
 import { useSearch } from 'wouter/use-browser-location';
-import { printLine } from '../../../src/command/print.ts';
+import { printLine } from '../../../src/clients/terminal/print.ts';
 
 /** Keys are in the query, because a browser would remove `.` and `..` from a path. */
 type View = {

@@ -3,8 +3,8 @@ import { Anchor, Button, Group, NativeSelect, Text, TextInput } from '@mantine/c
 import { Database, Folder, Plus } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import { Link, useLocation } from 'wouter';
-import type { BucketStatus } from '../../../src/admin/contract.ts';
-import { printBytes, printCount, printLine } from '../../../src/command/print.ts';
+import type { BucketStatus } from '../../../src/clients/admin/contract.ts';
+import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { useBuckets } from '../../api/buckets.ts';
 import { s3, s3Xml, useS3 } from '../../api/s3.ts';

@@ -1,7 +1,7 @@
 /** The headers, the metadata and the tags of an object. */
 import { Button, CloseButton, Group, Text, TextInput, Title } from '@mantine/core';
 import { useState } from 'react';
-import { printBytes, printCount, printLine } from '../../../src/command/print.ts';
+import { printBytes, printCount, printLine } from '../../../src/clients/terminal/print.ts';
 import { getTags, type ObjectHead, type ObjectRef, putTags, type Tag } from '../../api/objects.ts';
 import { isDenied } from '../../api/request.ts';
 import { useS3 } from '../../api/s3.ts';

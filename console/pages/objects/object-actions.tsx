@@ -2,7 +2,7 @@
 import { NativeSelect, Stack, Text } from '@mantine/core';
 import { useRef, useState } from 'react';
 import { useLocation } from 'wouter';
-import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/admin/console-contract.ts';
+import { consolePaths, type ShareLink, type ShareRequest } from '../../../src/clients/admin/console-contract.ts';
 import { useDocument } from '../../api/buckets.ts';
 import type { ObjectRef } from '../../api/objects.ts';
 import { post } from '../../api/request.ts';

@@ -1,4 +1,4 @@
-import { printBytes } from '../../../src/command/print.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 

@@ -5,7 +5,7 @@ import { Trash2 } from 'lucide-react';
 import { useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import { counted } from '../../../src/base/counted.ts';
-import { printBytes } from '../../../src/command/print.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { useDocument } from '../../api/buckets.ts';
 import { type Cursor, type ListedObject, listObjects, type ObjectRef, restoreVersion } from '../../api/objects.ts';
 import { useCan } from '../../api/session.ts';

@@ -3,9 +3,9 @@ import { Anchor, Group, SimpleGrid, Stack, Text, Title } from '@mantine/core';
 import { Archive, Globe, HardDrive, type LucideIcon } from 'lucide-react';
 import type { ReactNode } from 'react';
 import { Link } from 'wouter';
-import type { StoreStatus } from '../../../src/admin/contract.ts';
-import { linksOf } from '../../../src/admin/replication-status.ts';
 import { counted } from '../../../src/base/counted.ts';
+import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import { linksOf } from '../../../src/clients/admin/replication-status.ts';
 import { Ago } from '../../ui/data.tsx';
 import { Badge, type Tone } from '../../ui/state.tsx';
 

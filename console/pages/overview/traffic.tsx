@@ -1,6 +1,6 @@
 /** Four small charts of the recent requests. They are a few lines of SVG, so they need no chart library. */
 import { Group, SimpleGrid, Stack, Text } from '@mantine/core';
-import { printBytes, printCount, printDuration } from '../../../src/command/print.ts';
+import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
 import { useAdmin } from '../../api/admin.ts';
 import { Section } from '../../ui/page.tsx';
 import type { Tone } from '../../ui/state.tsx';

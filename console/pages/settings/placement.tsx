@@ -1,9 +1,9 @@
 /** How many copies a bucket has, where they are, and how much it may hold. */
 import { Box, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import type { BucketStatus, JobProgress } from '../../../src/admin/contract.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { printBytes } from '../../../src/command/print.ts';
+import type { BucketStatus, JobProgress } from '../../../src/clients/admin/contract.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, type FollowedJob, streamAdmin, useJob, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

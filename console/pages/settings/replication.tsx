@@ -2,9 +2,9 @@
 import { Anchor, Checkbox, Group, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
 import { Link } from 'wouter';
-import type { BucketStatus } from '../../../src/admin/contract.ts';
-import type { GroupStatus } from '../../../src/admin/group-service.ts';
-import { describeState } from '../../../src/command/describe-links.ts';
+import type { BucketStatus } from '../../../src/clients/admin/contract.ts';
+import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin, useStatus } from '../../api/admin.ts';
 import { useCan } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

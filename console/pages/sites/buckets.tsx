@@ -2,10 +2,10 @@
 import { Anchor, Group, Stack, Text } from '@mantine/core';
 import { ArrowRightLeft } from 'lucide-react';
 import { Link } from 'wouter';
-import type { JobProgress, StoreStatus } from '../../../src/admin/contract.ts';
-import type { GroupStatus } from '../../../src/admin/group-service.ts';
-import type { BucketReplicationStatus } from '../../../src/admin/replication-status.ts';
-import { describeState } from '../../../src/command/describe-links.ts';
+import type { JobProgress, StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import { describeState } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';

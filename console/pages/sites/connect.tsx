@@ -1,7 +1,7 @@
 /** Connects two sites: one creates an invitation, and the other one uses it. */
 import { Text, Textarea, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
-import type { GroupStatus, SiteInvitation } from '../../../src/admin/group-service.ts';
+import type { GroupStatus, SiteInvitation } from '../../../src/clients/admin/group-service.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

@@ -2,7 +2,7 @@
  * The read-only copies of buckets that are no longer replicated to this site. The section is hidden if there are none.
  */
 import { Text } from '@mantine/core';
-import type { DroppedCopy } from '../../../src/admin/replication-status.ts';
+import type { DroppedCopy } from '../../../src/clients/admin/replication-status.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

@@ -1,7 +1,7 @@
 /** The edges of this site. The section is hidden if there are none. */
 import { Text } from '@mantine/core';
-import type { EdgeStatus } from '../../../src/admin/edge-service.ts';
-import { printBytes, printDuration } from '../../../src/command/print.ts';
+import type { EdgeStatus } from '../../../src/clients/admin/edge-service.ts';
+import { printBytes, printDuration } from '../../../src/clients/terminal/print.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { ActionButton } from '../../ui/actions.tsx';

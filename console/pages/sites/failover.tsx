@@ -2,9 +2,9 @@
 import { Checkbox, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { type ReactNode, useState } from 'react';
-import type { FailoverReport, FailoverStep } from '../../../src/admin/failover-service.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { keyOfStep } from '../../../src/command/describe-failover.ts';
+import type { FailoverReport, FailoverStep } from '../../../src/clients/admin/failover-service.ts';
+import { keyOfStep } from '../../../src/clients/terminal/describe-failover.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { ApiError } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

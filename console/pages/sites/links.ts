@@ -1,9 +1,9 @@
 /** How the picture and the tables show links and sites. */
-import type { StoreStatus } from '../../../src/admin/contract.ts';
-import type { GroupSiteStatus } from '../../../src/admin/group-service.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../../src/admin/replication-status.ts';
-import { printTime } from '../../../src/command/describe-links.ts';
-import { printBytes } from '../../../src/command/print.ts';
+import type { StoreStatus } from '../../../src/clients/admin/contract.ts';
+import type { GroupSiteStatus } from '../../../src/clients/admin/group-service.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+import { printTime } from '../../../src/clients/terminal/describe-links.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import type { Tone } from '../../ui/state.tsx';
 
 export const siteTones = {

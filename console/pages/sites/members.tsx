@@ -1,9 +1,9 @@
 /** The sites of the group. */
 import { Group, NumberInput, Text } from '@mantine/core';
 import { useState } from 'react';
-import type { GroupSiteStatus, GroupStatus } from '../../../src/admin/group-service.ts';
 import { MiB } from '../../../src/base/units.ts';
-import { printSkew } from '../../../src/command/describe-links.ts';
+import type { GroupSiteStatus, GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import { printSkew } from '../../../src/clients/terminal/describe-links.ts';
 import { callAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { type Action, ActionButton, ActionMenu } from '../../ui/actions.tsx';

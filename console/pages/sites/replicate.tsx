@@ -1,8 +1,8 @@
 /** The dialog that chooses the sites of a bucket and their roles. */
 import { Checkbox, Group, NativeSelect, Radio, Stack } from '@mantine/core';
 import { useState } from 'react';
-import type { GroupStatus } from '../../../src/admin/group-service.ts';
-import type { BucketReplicationStatus } from '../../../src/admin/replication-status.ts';
+import type { GroupStatus } from '../../../src/clients/admin/group-service.ts';
+import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
 import { callAdmin, useAdmin } from '../../api/admin.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';
 import { sh } from '../../ui/command.tsx';

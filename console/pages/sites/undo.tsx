@@ -2,10 +2,10 @@
 import { Button, Group, Text, TextInput } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import { useState } from 'react';
-import type { KeptVersions, UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { describeUndo } from '../../../src/command/describe-undo.ts';
-import { printBytes, printCount, printDuration } from '../../../src/command/print.ts';
+import type { KeptVersions, UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
+import { describeUndo } from '../../../src/clients/terminal/describe-undo.ts';
+import { printBytes, printCount, printDuration } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -2,10 +2,10 @@
 import { Checkbox, Group, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { useState } from 'react';
-import type { UnreplicatedWrites } from '../../../src/admin/replication-status.ts';
-import type { UnreplicatedRequest } from '../../../src/admin/unreplicated-service.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { UnreplicatedSums } from '../../../src/command/describe-unreplicated.ts';
+import type { UnreplicatedWrites } from '../../../src/clients/admin/replication-status.ts';
+import type { UnreplicatedRequest } from '../../../src/clients/admin/unreplicated-service.ts';
+import { UnreplicatedSums } from '../../../src/clients/terminal/describe-unreplicated.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

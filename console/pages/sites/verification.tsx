@@ -1,9 +1,9 @@
 /** The last verification of each replica, and a dialog that runs a new one. */
 import { Checkbox, Stack, Text } from '@mantine/core';
 import { useState } from 'react';
-import type { BucketReplicationStatus } from '../../../src/admin/replication-status.ts';
-import { describeCounts, type LastVerification, type Verification } from '../../../src/admin/verification.ts';
 import { counted } from '../../../src/base/counted.ts';
+import type { BucketReplicationStatus } from '../../../src/clients/admin/replication-status.ts';
+import { describeCounts, type LastVerification, type Verification } from '../../../src/clients/admin/verification.ts';
 import { streamAdmin } from '../../api/admin.ts';
 import { useNewSignal } from '../../api/signal.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -2,10 +2,10 @@
 import { NativeSelect, Text } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
 import type { ReactNode } from 'react';
-import type { JobProgress } from '../../../src/admin/contract.ts';
-import type { InputOf } from '../../../src/admin/operations.ts';
-import type { NodeStatus } from '../../../src/admin/site-status.ts';
-import { describeEstimate } from '../../../src/command/describe-job.ts';
+import type { JobProgress } from '../../../src/clients/admin/contract.ts';
+import type { InputOf } from '../../../src/clients/admin/operations.ts';
+import type { NodeStatus } from '../../../src/clients/admin/site-status.ts';
+import { describeEstimate } from '../../../src/clients/terminal/describe-job.ts';
 import { callAdmin, streamAdmin, useAdmin } from '../../api/admin.ts';
 import { isDenied } from '../../api/request.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -2,9 +2,9 @@
 
 import { Box, Group, Stack, Text, Title } from '@mantine/core';
 import { Server, ServerOff } from 'lucide-react';
-import { describeMember } from '../../../src/admin/catalog-database.ts';
-import type { NodeStatus } from '../../../src/admin/site-status.ts';
-import { printDuration } from '../../../src/command/print.ts';
+import { describeMember } from '../../../src/clients/admin/catalog-database.ts';
+import type { NodeStatus } from '../../../src/clients/admin/site-status.ts';
+import { printDuration } from '../../../src/clients/terminal/print.ts';
 import { ActionMenu, useParameter } from '../../ui/actions.tsx';
 import { Notice } from '../../ui/notice.tsx';
 import { SearchInput } from '../../ui/search-input.tsx';

@@ -1,10 +1,10 @@
 /** A list of volumes with their state and fill, and the actions on each. */
 import { Stack, Text, TextInput } from '@mantine/core';
 import { useInputState } from '@mantine/hooks';
-import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/admin/contract.ts';
-import { withVolumeNames } from '../../../src/admin/volume-names.ts';
 import { counted } from '../../../src/base/counted.ts';
-import { printBytes } from '../../../src/command/print.ts';
+import type { JobProgress, StoreStatus, VolumeCondition, VolumeStatus } from '../../../src/clients/admin/contract.ts';
+import { withVolumeNames } from '../../../src/clients/admin/volume-names.ts';
+import { printBytes } from '../../../src/clients/terminal/print.ts';
 import { callAdmin, type FollowedJob, streamAdmin } from '../../api/admin.ts';
 import { useSession } from '../../api/session.ts';
 import { ActionDialog } from '../../ui/action-dialog.tsx';

@@ -1,13 +1,13 @@
-import { type Balancer, refuse, settingNames } from '../../balancer/balancer.ts';
-import { haproxy } from '../../balancer/haproxy.ts';
-import { install } from '../../balancer/install.ts';
-import { lvs } from '../../balancer/lvs.ts';
-import { nginx } from '../../balancer/nginx.ts';
-import { describePool, poolOf } from '../../balancer/pool.ts';
-import { type WatchEvent, watch } from '../../balancer/watch.ts';
 import { systemClock } from '../../base/clock.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import type { Output } from '../../command/print.ts';
+import { type Balancer, refuse, settingNames } from '../../clients/balancer/balancer.ts';
+import { haproxy } from '../../clients/balancer/haproxy.ts';
+import { install } from '../../clients/balancer/install.ts';
+import { lvs } from '../../clients/balancer/lvs.ts';
+import { nginx } from '../../clients/balancer/nginx.ts';
+import { describePool, poolOf } from '../../clients/balancer/pool.ts';
+import { type WatchEvent, watch } from '../../clients/balancer/watch.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import type { Output } from '../../clients/terminal/print.ts';
 import { stopSignal } from '../serving.ts';
 
 const balancers = new Map<string, Balancer>(Object.entries({ nginx, haproxy, lvs }));

@@ -1,9 +1,9 @@
-import type { BucketSettings, BucketStatus } from '../../admin/contract.ts';
+import { bytes, readValue } from '../../base/config/value.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, toCopysetError } from '../../base/errors.ts';
-import { type Call, type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, type Output, printBytes, printCount } from '../../command/print.ts';
-import { bytes, readValue } from '../../config/value.ts';
+import type { BucketSettings, BucketStatus } from '../../clients/admin/contract.ts';
+import { type Call, type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, type Output, printBytes, printCount } from '../../clients/terminal/print.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { readVersioning, setVersioning } from '../import/s3-objects.ts';
 import { followProgress } from '../progress.ts';

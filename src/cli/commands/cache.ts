@@ -2,8 +2,8 @@
 import { readFile } from 'node:fs/promises';
 import { buffer } from 'node:stream/consumers';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type CacheClient, cacheOn } from '../../cache-client/values.ts';
-import { type Call, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import { type CacheClient, cacheOn } from '../../clients/s3/cache/values.ts';
+import { type Call, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { connectS3, credentialsFor, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 
@@ -14,7 +14,7 @@ type CacheCall = Call<(typeof connection)[number]>;
 async function connect(call: CacheCall, context: CommandContext): Promise<CacheClient> {
   const { hosts, dir } = call.options;
   if (hosts.length === 0) return cacheOn([await connectS3(call, context, { maxConnections: 1, maxAttempts: 1 })]);
-  const { connectCache } = await import('../../cache-client/client.ts');
+  const { connectCache } = await import('../../clients/s3/cache/client.ts');
   return connectCache({ hosts, credentials: await credentialsFor(dir, context) });
 }
 

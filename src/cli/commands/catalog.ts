@@ -1,11 +1,11 @@
 import { resolve } from 'node:path';
-import type { CatalogService } from '../../admin/catalog-service.ts';
+import { catalogUrl, readValue } from '../../base/config/value.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { printCount } from '../../command/print.ts';
-import { catalogUrl, readValue } from '../../config/value.ts';
-import type { JournalLoss } from '../../storage/catalog/accepted-loss.ts';
-import { becomeOwner } from '../../storage/directory/store-owner.ts';
+import type { CatalogService } from '../../clients/admin/catalog-service.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printCount } from '../../clients/terminal/print.ts';
+import type { JournalLoss } from '../../store/storage/catalog/accepted-loss.ts';
+import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { catalogAcceptOld, catalogTakeVolumes } from './old-catalog.ts';
@@ -62,7 +62,7 @@ const catalogAcceptLoss = defineCommand({
   run: async ({ args: [newDisk], options }, context) => {
     refuseRemote(context, 'catalog accept-loss');
     const { output } = context;
-    const { acceptJournalLoss, findJournalLoss } = await import('../../storage/catalog/accepted-loss.ts');
+    const { acceptJournalLoss, findJournalLoss } = await import('../../store/storage/catalog/accepted-loss.ts');
     const directory = resolve(options.dir);
     await becomeOwner(directory);
     const loss = await findJournalLoss(directory);
@@ -127,7 +127,7 @@ async function openCatalog(directory: string, { connect, adminUrls }: CommandCon
 /** Prepares this process to work on a stopped store. */
 async function loadOffline(directory: string) {
   await becomeOwner(directory);
-  return import('../../storage/catalog/offline-catalog.ts');
+  return import('../../store/storage/catalog/offline-catalog.ts');
 }
 
 export const catalogCommands: readonly Command[] = [

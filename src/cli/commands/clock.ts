@@ -1,4 +1,4 @@
-import { defineCommand, exitCodes } from '../../command/command.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 
 export const clockConfirm = defineCommand({
   name: 'clock confirm',

@@ -1,9 +1,9 @@
 /** Shows the options and where each value comes from. */
 
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import type { Option } from '../../config/option.ts';
-import { keyOf, type OptionName, options as table } from '../../config/options.ts';
-import { serverOptionNames } from '../../config/server-values.ts';
+import type { Option } from '../../base/config/option.ts';
+import { keyOf, type OptionName, options as table } from '../../base/config/options.ts';
+import { serverOptionNames } from '../../base/config/server-values.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import { serveDefaults } from './serve.ts';
 

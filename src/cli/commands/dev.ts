@@ -1,10 +1,10 @@
-import { countDevNodes, countDevSites } from '../../admin/dev-site.ts';
+import { serverOptionNames } from '../../base/config/server-values.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { printDuration } from '../../command/print.ts';
-import type { Terminal } from '../../command/terminal.ts';
-import { serverOptionNames } from '../../config/server-values.ts';
+import { countDevNodes, countDevSites } from '../../clients/admin/dev-site.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printDuration } from '../../clients/terminal/print.ts';
+import type { Terminal } from '../../clients/terminal/terminal.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import { reachable } from '../connect-s3.ts';

@@ -1,9 +1,10 @@
 /** Checks the machine and the configuration, whether or not the server runs. */
+
+import { serverOptionNames } from '../../base/config/server-values.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { serverOptionNames } from '../../config/server-values.ts';
-import type { Diagnosis } from '../../doctor/diagnosis.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { serverOptions } from '../../server/server-options.ts';
+import type { Diagnosis } from '../doctor/diagnosis.ts';
 import { serveDefaults } from './serve.ts';
 
 export const doctor = defineCommand({
@@ -14,7 +15,7 @@ export const doctor = defineCommand({
   inFile: serverOptionNames,
   defaults: serveDefaults,
   run: async ({ options }, { connect, output }) => {
-    const { diagnose } = await import('../../doctor/doctor.ts');
+    const { diagnose } = await import('../doctor/doctor.ts');
     let hasProblem = false;
     for await (const diagnosis of diagnose(await serverOptions(options), await statusOf(connect, options.dir))) {
       output.value(diagnosis, () => describe(diagnosis));

@@ -2,12 +2,18 @@
 
 import { once } from 'node:events';
 import { resolve } from 'node:path';
-import { isEdgeDirectory } from '../../admin/edge-directory.ts';
-import type { EdgeStatus, StatusAtEdge, Warmup } from '../../admin/edge-service.ts';
 import { systemClock } from '../../base/clock.ts';
-import { type Command, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes, printDuration, printTable } from '../../command/print.ts';
-import { printAddress } from '../../config/value.ts';
+import { printAddress } from '../../base/config/value.ts';
+import { isEdgeDirectory } from '../../clients/admin/edge-directory.ts';
+import type { EdgeStatus, StatusAtEdge, Warmup } from '../../clients/admin/edge-service.ts';
+import {
+  type Command,
+  type CommandContext,
+  defineCommand,
+  type ExitCode,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
+import { type Column, printBytes, printDuration, printTable } from '../../clients/terminal/print.ts';
 import { tlsOf } from '../../server/server-options.ts';
 import { followProgress } from '../progress.ts';
 import { stopSignal } from '../serving.ts';

@@ -1,19 +1,19 @@
 /** The commands for encryption at rest. All but `rewrap` work on the master key file, and need no running server. */
 import { resolve } from 'node:path';
-import { describeKeys } from '../../admin/backup-service.ts';
-import type { StoreStatus } from '../../admin/contract.ts';
+import { defaultKeyName, isKeyName } from '../../base/encryption/key-source.ts';
+import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../base/encryption/master-keys.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
 import { systemRandom } from '../../base/random.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, printTable } from '../../command/print.ts';
-import { defaultKeyName, isKeyName } from '../../encryption/key-source.ts';
-import { type MasterKey, type MasterKeys, rotated, withNextKey } from '../../encryption/master-keys.ts';
+import { describeKeys } from '../../clients/admin/backup-service.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, printTable } from '../../clients/terminal/print.ts';
 import {
   changeMasterKeys,
   createMasterKeys,
   defaultMasterKeyFile,
   readMasterKeys,
-} from '../../storage/master-key-file.ts';
+} from '../../store/storage/master-key-file.ts';
 import { refuseRemote } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { describeNeeds } from './backup/status.ts';

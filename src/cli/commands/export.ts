@@ -2,9 +2,15 @@
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import type { Connection, TransferContext } from '../../transfer/transfer.ts';
-import { isHdfsLocation } from '../../webhdfs/location.ts';
+import {
+  type Call,
+  type CommandContext,
+  defineCommand,
+  type ExitCode,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
+import type { Connection, TransferContext } from '../../clients/transfer/transfer.ts';
+import { isHdfsLocation } from '../../clients/webhdfs/location.ts';
 import { blameService, connectForeignS3, connectS3 } from '../connect-s3.ts';
 import { exportFiles } from '../export/export-files.ts';
 import { ExportedFiles } from '../export/exported-files.ts';

@@ -1,20 +1,20 @@
 /** The commands for the outage of a site and for its return. Each prints its plan, and then the result of each step. */
 
-import type { AdminService } from '../../admin/contract.ts';
-import type { FailoverReport, FailoverStep } from '../../admin/failover-service.ts';
-import type { TakeOver } from '../../admin/replication-status.ts';
 import { mapBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
+import type { AdminService } from '../../clients/admin/contract.ts';
+import type { FailoverReport, FailoverStep } from '../../clients/admin/failover-service.ts';
+import type { TakeOver } from '../../clients/admin/replication-status.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import {
   type CommandLine,
   describeRisks,
   describeStep,
   keyOfStep,
   nextSteps,
-} from '../../command/describe-failover.ts';
+} from '../../clients/terminal/describe-failover.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { parseBucket } from '../s3-location.ts';
 

@@ -3,10 +3,16 @@
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { type Call, type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { presenceOf, printName } from '../../hub-format/browse.ts';
-import { revisionPrefix } from '../../hub-format/layout.ts';
-import { maxPortableLength } from '../../hub-format/tokens.ts';
+import { presenceOf, printName } from '../../clients/hub/format/browse.ts';
+import { revisionPrefix } from '../../clients/hub/format/layout.ts';
+import { maxPortableLength } from '../../clients/hub/format/tokens.ts';
+import {
+  type Call,
+  type Command,
+  type CommandContext,
+  defineCommand,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { hubAccessOf } from '../hub/hub-access.ts';
 import { revisionForm } from '../hub/hub-location.ts';

@@ -1,7 +1,7 @@
 /** Copies from MinIO, another S3 service or HDFS to this store. */
 import { CopysetError } from '../../base/errors.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../command/command.ts';
-import { isHdfsLocation } from '../../webhdfs/location.ts';
+import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../clients/terminal/command.ts';
+import { isHdfsLocation } from '../../clients/webhdfs/location.ts';
 import { blameService, connectForeignS3, connectS3 } from '../connect-s3.ts';
 import {
   connectionUse,

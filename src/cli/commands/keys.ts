@@ -1,12 +1,12 @@
 /** The `copyset key` commands, which manage access keys and their policies. */
 
 import { readFile } from 'node:fs/promises';
-import type { AccessKeyStatus } from '../../admin/contract.ts';
-import type { RootKeyReplacement } from '../../admin/root-key-replacement.ts';
+import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import type { Column } from '../../command/print.ts';
-import type { Values } from '../../config/options.ts';
+import type { AccessKeyStatus } from '../../clients/admin/contract.ts';
+import type { RootKeyReplacement } from '../../clients/admin/root-key-replacement.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import type { Column } from '../../clients/terminal/print.ts';
 import { readSecret } from '../../server/server-options.ts';
 import { reasonOf } from '../report-error.ts';
 

@@ -1,11 +1,18 @@
 /** Shows what lifecycle rules would delete, and prints their lines in `status`. */
 import { readFile } from 'node:fs/promises';
-import type { LifecycleEffect, LifecycleStatus } from '../../admin/lifecycle-service.ts';
+import type { XmlFields } from '../../api/s3/xml.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes, printCount, printDuration, printLine, printTable } from '../../command/print.ts';
-import type { XmlFields } from '../../s3/xml.ts';
+import type { LifecycleEffect, LifecycleStatus } from '../../clients/admin/lifecycle-service.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import {
+  type Column,
+  printBytes,
+  printCount,
+  printDuration,
+  printLine,
+  printTable,
+} from '../../clients/terminal/print.ts';
 import { parseBucket } from '../s3-location.ts';
 
 /** On a terminal, this many objects are listed unless `--details` is given. */
@@ -76,7 +83,7 @@ const listElements = new Map(
 
 /** Returns the rules as XML, which is what the AWS CLI would send. */
 async function readRules(file: string): Promise<string> {
-  const { writeXml } = await import('../../s3/xml.ts');
+  const { writeXml } = await import('../../api/s3/xml.ts');
   try {
     const text = (await readFile(file, 'utf8')).trim();
     if (text.startsWith('<')) return text;

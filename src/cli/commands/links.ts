@@ -1,15 +1,16 @@
 /** The lines of `status` about the replication between sites. */
-import type { GroupStatus } from '../../admin/group-service.ts';
+
+import { counted } from '../../base/counted.ts';
+import type { GroupStatus } from '../../clients/admin/group-service.ts';
 import {
   type BucketLink,
   type BucketReplicationStatus,
   type LinkStatus,
   linksOf,
   nameBuckets,
-} from '../../admin/replication-status.ts';
-import { counted } from '../../base/counted.ts';
-import { describeState, printTime } from '../../command/describe-links.ts';
-import { printLine } from '../../command/print.ts';
+} from '../../clients/admin/replication-status.ts';
+import { describeState, printTime } from '../../clients/terminal/describe-links.ts';
+import { printLine } from '../../clients/terminal/print.ts';
 
 /** If more buckets go from one site to another, they share one line. */
 const maxBucketsPerPair = 4;

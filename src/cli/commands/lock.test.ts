@@ -8,8 +8,8 @@ import { runCommand } from '../../../test/support/run-command.ts';
 import { startTestS3Api, type TestS3Api } from '../../../test/support/s3-api.ts';
 import { systemClock } from '../../base/clock.ts';
 import { MiB } from '../../base/units.ts';
-import { setQuota } from '../../catalog/quotas.ts';
-import type { Grant } from '../../s3-client/locks.ts';
+import type { Grant } from '../../clients/s3/locks.ts';
+import { setQuota } from '../../store/catalog/quotas.ts';
 
 let api: TestS3Api;
 let folder: string;

@@ -1,8 +1,8 @@
 /** Runs a command under a lock, and lists the locks that are held. Both need nothing but S3 credentials. */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import type { Column } from '../../command/print.ts';
-import type { Grant, LockClient } from '../../s3-client/locks.ts';
+import type { Grant, LockClient } from '../../clients/s3/locks.ts';
+import { type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import type { Column } from '../../clients/terminal/print.ts';
 import { connectS3, type EndpointCall, endpointOf, endpointOptionNames } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { runLocked } from '../run-locked.ts';
@@ -78,7 +78,7 @@ async function allBuckets(call: EndpointCall, context: CommandContext) {
 }
 
 async function connect(call: EndpointCall, context: CommandContext): Promise<LockClient> {
-  const { connectLocks } = await import('../../s3-client/locks.ts');
+  const { connectLocks } = await import('../../clients/s3/locks.ts');
   return connectLocks(await endpointOf(call, context));
 }
 

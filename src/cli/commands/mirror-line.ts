@@ -1,7 +1,8 @@
 /** The lines of `status` about the Hub API and its mirror. */
-import type { MirrorStatus } from '../../admin/mirror-status.ts';
+
 import { counted } from '../../base/counted.ts';
-import { printDuration } from '../../command/print.ts';
+import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
+import { printDuration } from '../../clients/terminal/print.ts';
 
 export function printHubBuckets(buckets: readonly string[] | undefined): string {
   if (buckets === undefined) return '';

@@ -1,10 +1,16 @@
-import { type CatalogDatabase, type CatalogMember, describeMember } from '../../admin/catalog-database.ts';
-import type { AdminService, JobProgress, StoreStatus } from '../../admin/contract.ts';
-import type { NodeStatus } from '../../admin/site-status.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import { describeEstimate } from '../../command/describe-job.ts';
-import { type Column, printBytes, printCount, printTable } from '../../command/print.ts';
+import { type CatalogDatabase, type CatalogMember, describeMember } from '../../clients/admin/catalog-database.ts';
+import type { AdminService, JobProgress, StoreStatus } from '../../clients/admin/contract.ts';
+import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import {
+  type Command,
+  type CommandContext,
+  defineCommand,
+  type ExitCode,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
+import { describeEstimate } from '../../clients/terminal/describe-job.ts';
+import { type Column, printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
 import { followProgress } from '../progress.ts';
 
 /** Prints the table of nodes, and which failures the site survives. */

@@ -1,8 +1,8 @@
-import type { ObjectPath } from '../../admin/contract.ts';
-import type { BlockCopies, BlockPlacement, LostObject } from '../../admin/object-data.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { printBytes, printLine } from '../../command/print.ts';
+import type { ObjectPath } from '../../clients/admin/contract.ts';
+import type { BlockCopies, BlockPlacement, LostObject } from '../../clients/admin/object-data.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printBytes, printLine } from '../../clients/terminal/print.ts';
 import { printS3Location } from '../s3-location.ts';
 
 /** For each hash function, the standard tool with which a user can compute the same digest. */

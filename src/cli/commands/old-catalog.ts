@@ -1,9 +1,9 @@
-import type { StoreStatus } from '../../admin/contract.ts';
-import { withVolumeNames } from '../../admin/volume-names.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { printDuration } from '../../command/print.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { withVolumeNames } from '../../clients/admin/volume-names.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printDuration } from '../../clients/terminal/print.ts';
 
 const consequences = `If you accept it, garbage collection deletes the data of all objects that were written later.
 If the current catalog still exists, start the store on that instead.`;

@@ -1,10 +1,10 @@
 /** The commands that replicate a bucket to other sites. */
 
-import type { ReplicationChange } from '../../admin/replication-service.ts';
-import type { BucketReplicationStatus } from '../../admin/replication-status.ts';
+import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import type { Values } from '../../config/options.ts';
+import type { ReplicationChange } from '../../clients/admin/replication-service.ts';
+import type { BucketReplicationStatus } from '../../clients/admin/replication-status.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { followProgress } from '../progress.ts';
 import { parseBucket } from '../s3-location.ts';
 import { describeRoles } from './links.ts';

@@ -1,12 +1,12 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { printCount } from '../../command/print.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printCount } from '../../clients/terminal/print.ts';
 import { rootKeyOf } from '../../server/server-options.ts';
-import type { RestoredCatalog } from '../../storage/catalog/restore-catalog.ts';
-import { makeDirectory } from '../../storage/directory/make-directory.ts';
-import { becomeOwner } from '../../storage/directory/store-owner.ts';
+import type { RestoredCatalog } from '../../store/storage/catalog/restore-catalog.ts';
+import { makeDirectory } from '../../store/storage/directory/make-directory.ts';
+import { becomeOwner } from '../../store/storage/directory/store-owner.ts';
 import { refuseRemote } from '../connect-admin.ts';
 
 const settings = ['catalog', 'rootAccessKeyId', 'rootSecretKey', 'rootSecretKeyFile'] as const;
@@ -21,14 +21,14 @@ export const catalogRestore = defineCommand({
     refuseRemote(context, 'catalog restore');
     const { output } = context;
     const directory = resolve(options.dir);
-    const { keyOfDirectory } = await import('../../storage/directory/root-key.ts');
+    const { keyOfDirectory } = await import('../../store/storage/directory/root-key.ts');
     const key = (await rootKeyOf(options)) ?? (await keyOfDirectory(directory));
     if (key === undefined) {
       const hint = `set root-access-key-id and root-secret-key-file, or put root-key.json back into ${directory}`;
       throw new CopysetError('request.invalid', "The store's root key is needed", { details: { hint } });
     }
-    const { withNewestCopy } = await import('../../backup/catalog-copy/read-copy.ts');
-    const { restoreCatalog } = await import('../../storage/catalog/restore-catalog.ts');
+    const { withNewestCopy } = await import('../../features/backup/catalog-copy/read-copy.ts');
+    const { restoreCatalog } = await import('../../store/storage/catalog/restore-catalog.ts');
     await makeDirectory(directory);
     await becomeOwner(directory);
     await using stack = new AsyncDisposableStack();

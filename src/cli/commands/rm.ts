@@ -1,11 +1,18 @@
 /** `rm` deletes objects, or their versions. */
+
+import type { Values } from '../../base/config/options.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode, exitCodes } from '../../command/command.ts';
-import { printBytes } from '../../command/print.ts';
-import type { Values } from '../../config/options.ts';
-import type { S3Client } from '../../s3-client/client.ts';
-import { unlessDenied } from '../../transfer/denied.ts';
+import type { S3Client } from '../../clients/s3/client.ts';
+import {
+  type Call,
+  type CommandContext,
+  defineCommand,
+  type ExitCode,
+  exitCodes,
+} from '../../clients/terminal/command.ts';
+import { printBytes } from '../../clients/terminal/print.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
 import { connectS3, endpointOptionNames } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';
 import { objectsWithVersions } from '../import/s3-objects.ts';

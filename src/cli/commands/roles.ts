@@ -1,11 +1,11 @@
 /** The `copyset role` commands, which manage roles and who may assume them. */
 import { readFile } from 'node:fs/promises';
-import type { RoleStatus, RoleTrust } from '../../admin/role-service.ts';
+import type { Values } from '../../base/config/options.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import { describeMembers } from '../../command/describe-role.ts';
-import type { Column } from '../../command/print.ts';
-import type { Values } from '../../config/options.ts';
+import type { RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { describeMembers } from '../../clients/terminal/describe-role.ts';
+import type { Column } from '../../clients/terminal/print.ts';
 import { reasonOf } from '../report-error.ts';
 import { chosenPolicy, stateColumn } from './keys.ts';
 

@@ -1,10 +1,11 @@
 /** The commands for objects and local files, as in `aws s3`. `rm` has its own file. */
+
+import type { Values } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
-import { type Command, type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, type Output, printBytes, printCount, printLine } from '../../command/print.ts';
-import type { Values } from '../../config/options.ts';
-import type { S3Client, S3ListedObject, S3ListedVersion } from '../../s3-client/client.ts';
-import { isDenied, unlessDenied } from '../../transfer/denied.ts';
+import type { S3Client, S3ListedObject, S3ListedVersion } from '../../clients/s3/client.ts';
+import { type Command, type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, type Output, printBytes, printCount, printLine } from '../../clients/terminal/print.ts';
+import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 import { connectS3, type EndpointCall, endpointOptionNames, givenEndpoint } from '../connect-s3.ts';
 import { headObject } from '../head-object.ts';
 import { withHint } from '../report-error.ts';

@@ -1,15 +1,15 @@
 /** The commands that bring work to its data. They load the module `scheduling` late, so that others start quickly. */
 import { readFile } from 'node:fs/promises';
-import type { LocatedObject, ServingNode } from '../../admin/locality-service.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import { printBytes, printCount, printTable } from '../../command/print.ts';
-import { createLog } from '../../observe/log.ts';
-import { type DataLocation, type Holder, locateDataSet, pagesOf } from '../../scheduling/data-set.ts';
-import type { GivenWorker, ShardPlan } from '../../scheduling/shard-plan.ts';
+import { createLog } from '../../base/observe/log.ts';
+import type { LocatedObject, ServingNode } from '../../clients/admin/locality-service.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printBytes, printCount, printTable } from '../../clients/terminal/print.ts';
 import { parseS3Location } from '../s3-location.ts';
+import { type DataLocation, type Holder, locateDataSet, pagesOf } from '../scheduling/data-set.ts';
+import type { GivenWorker, ShardPlan } from '../scheduling/shard-plan.ts';
 import { stopSignal } from '../serving.ts';
 
 const dataSetArgument = { name: 'prefix', text: 's3://BUCKET, s3://BUCKET/PREFIX or s3://BUCKET/KEY' } as const;
@@ -55,7 +55,7 @@ const shards = defineCommand({
   arguments: [dataSetArgument],
   options: ['workers', 'previous', 'dir', 'json'],
   run: async ({ args: [prefix = ''], options }, { connect, output, terminal }) => {
-    const { planShards, readPlan } = await import('../../scheduling/shard-plan.ts');
+    const { planShards, readPlan } = await import('../scheduling/shard-plan.ts');
     const dataSet = parseS3Location(prefix);
     const workers = await workersOf(options.workers);
     const path = options.previous;
@@ -83,7 +83,7 @@ const shards = defineCommand({
 });
 
 async function workersOf(given: string | undefined): Promise<GivenWorker[]> {
-  const { maxWorkers, readWorkers } = await import('../../scheduling/shard-plan.ts');
+  const { maxWorkers, readWorkers } = await import('../scheduling/shard-plan.ts');
   if (given !== undefined && !/^-?[\d.]+$/.test(given))
     return readWorkers(await readDocument(given, (await import('yaml')).parse), given);
   const length = Number(given);
@@ -122,7 +122,7 @@ const extender = defineCommand({
   arguments: [],
   options: ['extenderListen', 'zoneLabel', 'dir', 'json'],
   run: async ({ options }, { connect, output, terminal }) => {
-    const { startExtender } = await import('../../scheduling/extender.ts');
+    const { startExtender } = await import('../scheduling/extender.ts');
     const stopping = stopSignal();
     const clock = systemClock;
     const log = createLog({ level: 'warn', clock, write: (line) => terminal.err(`${line}\n`) });

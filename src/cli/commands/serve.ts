@@ -4,11 +4,11 @@
  */
 import { resolve } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
+import type { Defaults } from '../../base/config/resolve.ts';
+import { serverOptionNames } from '../../base/config/server-values.ts';
 import { counted } from '../../base/counted.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import { defineCommand } from '../../command/command.ts';
-import type { Defaults } from '../../config/resolve.ts';
-import { serverOptionNames } from '../../config/server-values.ts';
+import { defineCommand } from '../../clients/terminal/command.ts';
 import type { RunningServer } from '../../server/running-server.ts';
 import { serverOptions } from '../../server/server-options.ts';
 import { runServer, withSavedAddresses } from '../serving.ts';

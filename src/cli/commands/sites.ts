@@ -1,12 +1,12 @@
 /** The `copyset site` commands, which connect sites to a group and change that group. */
 
-import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../admin/group-service.ts';
 import { systemClock } from '../../base/clock.ts';
+import { bytes, readValue } from '../../base/config/value.ts';
 import { KiB } from '../../base/units.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import { printSkew } from '../../command/describe-links.ts';
-import { printBytes, printDuration, printTable } from '../../command/print.ts';
-import { bytes, readValue } from '../../config/value.ts';
+import type { GroupSiteStatus, GroupStatus, GroupTakeOver } from '../../clients/admin/group-service.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { printSkew } from '../../clients/terminal/describe-links.ts';
+import { printBytes, printDuration, printTable } from '../../clients/terminal/print.ts';
 import { siteVerify } from './verify-sites.ts';
 
 const siteArgument = { name: 'name', text: 'name of the site' };

@@ -1,11 +1,17 @@
-import { describeTierTrouble } from '../../admin/cache-tiers.ts';
-import type { CacheTierStatus, JournalStatus, OpenUploads, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
-import { withVolumeNames } from '../../admin/volume-names.ts';
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { describeProgress } from '../../command/describe-job.ts';
-import { type Column, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
+import { describeTierTrouble } from '../../clients/admin/cache-tiers.ts';
+import type {
+  CacheTierStatus,
+  JournalStatus,
+  OpenUploads,
+  StoreStatus,
+  VolumeStatus,
+} from '../../clients/admin/contract.ts';
+import { withVolumeNames } from '../../clients/admin/volume-names.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { describeProgress } from '../../clients/terminal/describe-job.ts';
+import { type Column, printBytes, printCount, printLine, printTable } from '../../clients/terminal/print.ts';
 import { storeFlags } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { adviceOf } from '../store-advice.ts';

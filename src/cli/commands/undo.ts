@@ -1,11 +1,12 @@
 /** Undoes deletes in a replicated bucket, from a site that keeps the deleted versions. */
-import type { KeptVersions, UndoneVersion, UndoProgress } from '../../admin/undo-service.ts';
+
 import { systemClock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { describeUndo } from '../../command/describe-undo.ts';
-import { printBytes, printCount, printDuration, printLine } from '../../command/print.ts';
+import type { KeptVersions, UndoneVersion, UndoProgress } from '../../clients/admin/undo-service.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { describeUndo } from '../../clients/terminal/describe-undo.ts';
+import { printBytes, printCount, printDuration, printLine } from '../../clients/terminal/print.ts';
 import { parseTime } from '../parse-time.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 

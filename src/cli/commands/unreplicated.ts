@@ -1,9 +1,10 @@
 /** Lists, restores or discards the writes that a rejoin has set aside. */
-import type { UnreplicatedWrite } from '../../admin/unreplicated-service.ts';
+
 import { CopysetError } from '../../base/errors.ts';
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { UnreplicatedSums } from '../../command/describe-unreplicated.ts';
-import { printBytes, printCount, printLine } from '../../command/print.ts';
+import type { UnreplicatedWrite } from '../../clients/admin/unreplicated-service.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { UnreplicatedSums } from '../../clients/terminal/describe-unreplicated.ts';
+import { printBytes, printCount, printLine } from '../../clients/terminal/print.ts';
 import { parseS3Location, printS3Location } from '../s3-location.ts';
 
 export const unreplicated = defineCommand({

@@ -1,7 +1,7 @@
-import type { AdminService, VolumeCondition, VolumeStatus } from '../../admin/contract.ts';
+import { absoluteLocation } from '../../base/config/volume-location.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Command, defineCommand, exitCodes } from '../../command/command.ts';
-import { absoluteLocation } from '../../config/volume-location.ts';
+import type { AdminService, VolumeCondition, VolumeStatus } from '../../clients/admin/contract.ts';
+import { type Command, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
 import { locationOnServer } from '../connect-admin.ts';
 import { followProgress } from '../progress.ts';
 import { volumeColumns } from './status.ts';

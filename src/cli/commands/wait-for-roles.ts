@@ -1,10 +1,11 @@
 /** Waits until a bucket's standby is ready, or until all sites of a multi-primary bucket accept writes. */
-import type { AdminService } from '../../admin/contract.ts';
-import type { BucketReplicationStatus, LinkStatus } from '../../admin/replication-status.ts';
+
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { CommandContext } from '../../command/command.ts';
-import { describeState } from '../../command/describe-links.ts';
+import type { AdminService } from '../../clients/admin/contract.ts';
+import type { BucketReplicationStatus, LinkStatus } from '../../clients/admin/replication-status.ts';
+import type { CommandContext } from '../../clients/terminal/command.ts';
+import { describeState } from '../../clients/terminal/describe-links.ts';
 
 const pollMs = 200;
 /** A link may still report the trouble that the operator has just ended, so the wait does not give up at once. */

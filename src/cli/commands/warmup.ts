@@ -1,11 +1,11 @@
-import type { AdminService } from '../../admin/contract.ts';
 import { eachBounded } from '../../base/async/promises.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError, fromWire, isCopysetError } from '../../base/errors.ts';
-import { type CommandContext, defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes } from '../../command/print.ts';
-import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
-import type { Transfer } from '../../transfer/transfer.ts';
+import type { AdminService } from '../../clients/admin/contract.ts';
+import type { S3Client, S3ListedObject } from '../../clients/s3/client.ts';
+import { type CommandContext, defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, printBytes } from '../../clients/terminal/print.ts';
+import type { Transfer } from '../../clients/transfer/transfer.ts';
 import {
   connectS3,
   type EndpointCall,

@@ -1,7 +1,8 @@
 /** The lines of `status` about event notifications. */
-import type { WebhookStatus } from '../../admin/webhook-status.ts';
+
 import { counted } from '../../base/counted.ts';
-import { printDuration } from '../../command/print.ts';
+import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
+import { printDuration } from '../../clients/terminal/print.ts';
 
 export function printWebhooks(webhooks: readonly WebhookStatus[] = []): string {
   return webhooks.map((webhook) => `Webhook ${webhook.name}: ${describe(webhook)}\n`).join('');

@@ -3,7 +3,7 @@
 import { fileURLToPath } from 'node:url';
 import { counted } from '../../base/counted.ts';
 import { shellWord } from '../../base/shell-word.ts';
-import { printTable } from '../../command/print.ts';
+import { printTable } from '../../clients/terminal/print.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { reachable } from '../connect-s3.ts';
 import type { ReadyNode } from '../dev-site/messages.ts';

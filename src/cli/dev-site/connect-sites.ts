@@ -1,8 +1,9 @@
 /** Connects the sites of a development group, and replicates an example bucket to them. */
-import { type AdminClient, connectAdmin } from '../../admin/client.ts';
+
 import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { type AdminClient, connectAdmin } from '../../clients/admin/client.ts';
 
 type StartedSite = { readonly name: string; readonly dir: string; readonly isNew: boolean };
 

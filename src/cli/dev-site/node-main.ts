@@ -1,8 +1,8 @@
 /** This is the program of one node of a development site, or one site of a group. node-process.ts starts it. */
 import { anySignal } from '../../base/async/abort.ts';
 import { toWire } from '../../base/errors.ts';
-import { exitCodes } from '../../command/command.ts';
-import { processTerminal as terminal } from '../../command/terminal.ts';
+import { exitCodes } from '../../clients/terminal/command.ts';
+import { processTerminal as terminal } from '../../clients/terminal/terminal.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import { signInLink } from '../dev-console.ts';
 import { toCommandError } from '../report-error.ts';

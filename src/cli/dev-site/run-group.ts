@@ -3,13 +3,14 @@
  * connects new sites with the same admin calls that an operator would use. The sites share nothing with the parent. A
  * site that has ended stays down until the user starts it again, so that an outage can last as long as the user likes.
  */
-import { devSiteDirectory, devSiteNames } from '../../admin/dev-site.ts';
+
 import { anySignal } from '../../base/async/abort.ts';
 import { CopysetError } from '../../base/errors.ts';
+import { devSiteDirectory, devSiteNames } from '../../clients/admin/dev-site.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { openDevGroup, readAddresses, saveAddresses } from '../../storage/dev-group.ts';
-import { refuseOtherOwner } from '../../storage/directory/store-owner.ts';
-import { createSharedMasterKey } from '../../storage/master-key-file.ts';
+import { openDevGroup, readAddresses, saveAddresses } from '../../store/storage/dev-group.ts';
+import { refuseOtherOwner } from '../../store/storage/directory/store-owner.ts';
+import { createSharedMasterKey } from '../../store/storage/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import { connectSites } from './connect-sites.ts';
 import type { ReadyNode } from './messages.ts';

@@ -3,16 +3,17 @@
  * again some seconds after it has ended, as a service manager would. The pause gives the user time to watch the site
  * work without that node.
  */
-import { connectAdmin } from '../../admin/client.ts';
-import type { StoreStatus } from '../../admin/contract.ts';
-import { countDevNodes } from '../../admin/dev-site.ts';
+
 import { anySignal, throwIfAborted } from '../../base/async/abort.ts';
 import { deadline, systemClock } from '../../base/clock.ts';
 import { throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { connectAdmin } from '../../clients/admin/client.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { countDevNodes } from '../../clients/admin/dev-site.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
-import { openDevSite } from '../../storage/dev-site.ts';
-import { refuseOtherOwner } from '../../storage/directory/store-owner.ts';
-import { createSharedMasterKey } from '../../storage/master-key-file.ts';
+import { openDevSite } from '../../store/storage/dev-site.ts';
+import { refuseOtherOwner } from '../../store/storage/directory/store-owner.ts';
+import { createSharedMasterKey } from '../../store/storage/master-key-file.ts';
 import { onSameAddresses, stopSignal } from '../serving.ts';
 import type { ReadyNode } from './messages.ts';
 import { type NodeOptions, optionsOfNodes } from './node-options.ts';

@@ -5,7 +5,12 @@
  */
 import { eachBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type ImportSource, isSourceChanged, type SourceObject, type SourceVersion } from '../../transfer/source.ts';
+import {
+  type ImportSource,
+  isSourceChanged,
+  type SourceObject,
+  type SourceVersion,
+} from '../../clients/transfer/source.ts';
 import type { Findings } from '../import/findings.ts';
 import { findChanges } from '../import/import-objects.ts';
 import type { ListingFile } from '../import/sorted-listing.ts';

@@ -7,8 +7,8 @@ import { startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s
 import { utf8 } from '../../base/bytes.ts';
 import { systemClock } from '../../base/clock.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { S3Client } from '../../s3-client/client.ts';
-import { openS3Client } from '../../s3-client/open-s3-client.ts';
+import type { S3Client } from '../../clients/s3/client.ts';
+import { openS3Client } from '../../clients/s3/open-s3-client.ts';
 
 let api: TestS3Api;
 let client: S3Client;

@@ -6,7 +6,7 @@ import { chmodSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { CopysetError } from '../../base/errors.ts';
-import { defaultStateDirectory } from '../../transfer/upload-states.ts';
+import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
 
 export type FileState = { readonly bytes: number; readonly modifiedAtMs: number };
 

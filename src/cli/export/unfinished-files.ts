@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { throwIfBug } from '../../base/errors.ts';
-import type { WebHdfs } from '../../webhdfs/webhdfs.ts';
+import type { WebHdfs } from '../../clients/webhdfs/webhdfs.ts';
 
 /**
  * Returns the temporary name for `file`, which is a path relative to the export's target. During the upload, the HDFS

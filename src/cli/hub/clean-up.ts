@@ -4,11 +4,11 @@
  */
 import { counted } from '../../base/counted.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../command/command.ts';
-import { type Column, printBytes, printTable } from '../../command/print.ts';
-import { findRepository, printName } from '../../hub-format/browse.ts';
-import type { RepositoryName } from '../../hub-format/layout.ts';
-import type { PruneResult } from '../../hub-format/prune.ts';
+import { findRepository, printName } from '../../clients/hub/format/browse.ts';
+import type { RepositoryName } from '../../clients/hub/format/layout.ts';
+import type { PruneResult } from '../../clients/hub/format/prune.ts';
+import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, printBytes, printTable } from '../../clients/terminal/print.ts';
 import { connectS3 } from '../connect-s3.ts';
 import { withHint } from '../report-error.ts';
 import { parseBucket } from '../s3-location.ts';

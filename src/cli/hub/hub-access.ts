@@ -1,7 +1,8 @@
 /** Derives the settings of Hugging Face clients from the endpoint and the access key that the S3 commands use. */
-import type { CommandContext } from '../../command/command.ts';
-import { hubEndpoint } from '../../hub-format/layout.ts';
-import { makeToken } from '../../hub-format/tokens.ts';
+
+import { hubEndpoint } from '../../clients/hub/format/layout.ts';
+import { makeToken } from '../../clients/hub/format/tokens.ts';
+import type { CommandContext } from '../../clients/terminal/command.ts';
 import { type EndpointCall, endpointOf } from '../connect-s3.ts';
 import { missingKeys } from '../environment-key.ts';
 

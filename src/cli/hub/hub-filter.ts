@@ -1,5 +1,5 @@
 /** Chooses among the files of a repository. */
-import type { Values } from '../../config/options.ts';
+import type { Values } from '../../base/config/options.ts';
 
 type Filters = Values<'exclude' | 'include'>;
 

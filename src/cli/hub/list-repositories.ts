@@ -2,7 +2,6 @@
 import { mapBounded } from '../../base/async/promises.ts';
 import { counted } from '../../base/counted.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import { type Column, type Output, printBytes, printCount, printLine, printTable } from '../../command/print.ts';
 import {
   type BucketReader,
   findPlaces,
@@ -14,9 +13,17 @@ import {
   type StoredRepository,
   totalBytes,
   traitsOf,
-} from '../../hub-format/browse.ts';
-import { type Commit, hashOf } from '../../hub-format/documents.ts';
-import type { RepositoryPlace } from '../../hub-format/layout.ts';
+} from '../../clients/hub/format/browse.ts';
+import { type Commit, hashOf } from '../../clients/hub/format/documents.ts';
+import type { RepositoryPlace } from '../../clients/hub/format/layout.ts';
+import {
+  type Column,
+  type Output,
+  printBytes,
+  printCount,
+  printLine,
+  printTable,
+} from '../../clients/terminal/print.ts';
 import { requireRevision } from './stored-hub.ts';
 
 const parallelReads = 8;

@@ -1,7 +1,8 @@
 /** `copyset hub owners` shows and changes which owners of a hub are local. It calls the admin API. */
-import { defineCommand, exitCodes } from '../../command/command.ts';
-import { type Column, printLine, printTable } from '../../command/print.ts';
-import type { HubOwners, OwnerEntry } from '../../hub-format/owners.ts';
+
+import type { HubOwners, OwnerEntry } from '../../clients/hub/format/owners.ts';
+import { defineCommand, exitCodes } from '../../clients/terminal/command.ts';
+import { type Column, printLine, printTable } from '../../clients/terminal/print.ts';
 import { parseBucket } from '../s3-location.ts';
 
 const columns: readonly Column<OwnerEntry>[] = [

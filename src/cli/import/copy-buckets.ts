@@ -5,16 +5,16 @@
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { systemClock } from '../../base/clock.ts';
+import type { OptionName } from '../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../command/command.ts';
-import { printBytes, printCount } from '../../command/print.ts';
-import type { OptionName } from '../../config/options.ts';
-import type { S3Client } from '../../s3-client/client.ts';
-import { isDenied } from '../../transfer/denied.ts';
-import type { ImportSource } from '../../transfer/source.ts';
-import type { Connection } from '../../transfer/transfer.ts';
-import { defaultStateDirectory } from '../../transfer/upload-states.ts';
-import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
+import type { S3Client } from '../../clients/s3/client.ts';
+import { type Call, type CommandContext, type ExitCode, exitCodes } from '../../clients/terminal/command.ts';
+import { printBytes, printCount } from '../../clients/terminal/print.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
+import type { ImportSource } from '../../clients/transfer/source.ts';
+import type { Connection } from '../../clients/transfer/transfer.ts';
+import { defaultStateDirectory } from '../../clients/transfer/upload-states.ts';
+import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { endpointOptionNames, isSameEndpoint } from '../connect-s3.ts';
 import { toCommandError } from '../report-error.ts';
 import {

@@ -3,9 +3,9 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { utf8 } from '../../base/bytes.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { S3BucketSetting, S3Client } from '../../s3-client/client.ts';
-import { parseXml, type XmlNode } from '../../s3-client/wire/xml.ts';
-import { isDenied, unlessDenied } from '../../transfer/denied.ts';
+import type { S3BucketSetting, S3Client } from '../../clients/s3/client.ts';
+import { parseXml, type XmlNode } from '../../clients/s3/wire/xml.ts';
+import { isDenied, unlessDenied } from '../../clients/transfer/denied.ts';
 
 export type SettingResult = {
   readonly setting: string;

@@ -4,7 +4,7 @@
  * versions would otherwise replace each other.
  */
 import { isCopysetError } from '../../base/errors.ts';
-import { isDenied } from '../../transfer/denied.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
 import { withHint } from '../report-error.ts';
 import { changedInTarget, readRecord, type SettingResult, type SettingsCopy, writeRecord } from './copy-settings.ts';
 import { setVersioning, versioningOf } from './s3-objects.ts';

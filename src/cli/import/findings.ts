@@ -3,8 +3,8 @@
  * a few examples.
  */
 import { counted } from '../../base/counted.ts';
-import type { CommandContext } from '../../command/command.ts';
-import { printLine } from '../../command/print.ts';
+import type { CommandContext } from '../../clients/terminal/command.ts';
+import { printLine } from '../../clients/terminal/print.ts';
 
 const texts = {
   conflict:

@@ -4,9 +4,14 @@
  */
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import { type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from '../../transfer/source.ts';
-import { openHdfsLocation, parseHdfsLocation } from '../../webhdfs/location.ts';
-import type { HdfsEntry, WebHdfs } from '../../webhdfs/webhdfs.ts';
+import {
+  type ImportSource,
+  type SourceObject,
+  type SourceVersion,
+  sourceChanged,
+} from '../../clients/transfer/source.ts';
+import { openHdfsLocation, parseHdfsLocation } from '../../clients/webhdfs/location.ts';
+import type { HdfsEntry, WebHdfs } from '../../clients/webhdfs/webhdfs.ts';
 import { isUnfinished } from '../export/unfinished-files.ts';
 
 export function openHdfsSource({ client, pathOf, urlOf }: HdfsDirectory): ImportSource {

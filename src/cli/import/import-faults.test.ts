@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { CommandSandbox } from '../../../test/support/command-sandbox.ts';
 import { putInParts } from '../../../test/support/put-in-parts.ts';
 import { seededRandom } from '../../base/random.ts';
-import { checksumOf } from '../../transfer/checksums.ts';
+import { checksumOf } from '../../clients/transfer/checksums.ts';
 import { versioningOf } from './s3-objects.ts';
 
 let source: CommandSandbox;

@@ -4,9 +4,9 @@
  */
 import { eachBounded, mapBounded } from '../../base/async/promises.ts';
 import { isCopysetError } from '../../base/errors.ts';
-import type { S3Condition, S3Path, S3Tags } from '../../s3-client/client.ts';
-import { copyVersion, type VersionCopy } from '../../transfer/copy-version.ts';
-import { unlessDenied } from '../../transfer/denied.ts';
+import type { S3Condition, S3Path, S3Tags } from '../../clients/s3/client.ts';
+import { copyVersion, type VersionCopy } from '../../clients/transfer/copy-version.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
 import {
   type ImportSource,
   isSourceChanged,
@@ -15,8 +15,8 @@ import {
   type SourceObject,
   type SourceVersion,
   versionIdIn,
-} from '../../transfer/source.ts';
-import type { TransferContext } from '../../transfer/transfer.ts';
+} from '../../clients/transfer/source.ts';
+import type { TransferContext } from '../../clients/transfer/transfer.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { endsAll } from '../transfer/run-transfers.ts';

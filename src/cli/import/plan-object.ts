@@ -1,5 +1,5 @@
 /** Compares the versions of one object at the source and in the target. */
-import type { Origin, SourceVersion } from '../../transfer/source.ts';
+import type { Origin, SourceVersion } from '../../clients/transfer/source.ts';
 
 /** A version in the target. `origin` is empty if the version was written by another client rather than by an import. */
 export type TargetVersion = SourceVersion & { readonly origin: Origin };

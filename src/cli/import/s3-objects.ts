@@ -3,10 +3,15 @@
  * list its target.
  */
 import { isCopysetError } from '../../base/errors.ts';
-import type { S3Client, S3ListedObject } from '../../s3-client/client.ts';
-import { partsOf } from '../../transfer/checksums.ts';
-import { unlessDenied } from '../../transfer/denied.ts';
-import { type ImportSource, type SourceObject, type SourceVersion, sourceChanged } from '../../transfer/source.ts';
+import type { S3Client, S3ListedObject } from '../../clients/s3/client.ts';
+import { partsOf } from '../../clients/transfer/checksums.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
+import {
+  type ImportSource,
+  type SourceObject,
+  type SourceVersion,
+  sourceChanged,
+} from '../../clients/transfer/source.ts';
 import { normalEndpoint } from '../connect-s3.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 

@@ -13,7 +13,7 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip, createGzip } from 'node:zlib';
 import { compareBytes, utf8 } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { SourceObject } from '../../transfer/source.ts';
+import type { SourceObject } from '../../clients/transfer/source.ts';
 
 const compression = { level: 1 };
 

@@ -10,9 +10,9 @@ import { randomBytes } from 'node:crypto';
 import { rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import type { S3Client, S3Path } from '../../s3-client/client.ts';
-import { isDenied } from '../../transfer/denied.ts';
-import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
+import type { S3Client, S3Path } from '../../clients/s3/client.ts';
+import { isDenied } from '../../clients/transfer/denied.ts';
+import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { overlaps, prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 
 /** The file system type that statfs(2) reports for FUSE on Linux (`FUSE_SUPER_MAGIC`). */

@@ -3,10 +3,10 @@
  * request, it is copied in ranges. The copy fails if the source is replaced meanwhile.
  */
 import { isCopysetError } from '../../base/errors.ts';
-import type { S3Path } from '../../s3-client/client.ts';
-import { partsOf, type StoredObject } from '../../transfer/checksums.ts';
-import { maxPutBytes, type Outcome, type TransferContext } from '../../transfer/transfer.ts';
-import { cutParts, type SendPart, uploadParts } from '../../transfer/uploaded-parts.ts';
+import type { S3Path } from '../../clients/s3/client.ts';
+import { partsOf, type StoredObject } from '../../clients/transfer/checksums.ts';
+import { maxPutBytes, type Outcome, type TransferContext } from '../../clients/transfer/transfer.ts';
+import { cutParts, type SendPart, uploadParts } from '../../clients/transfer/uploaded-parts.ts';
 
 export async function copyWithinEndpoint(source: StoredObject, to: S3Path, context: TransferContext): Promise<Outcome> {
   const { client, pieces, onBytes } = context;

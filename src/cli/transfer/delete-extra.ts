@@ -4,7 +4,7 @@
  */
 import { access, unlink } from 'node:fs/promises';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3Client } from '../../s3-client/client.ts';
+import type { S3Client } from '../../clients/s3/client.ts';
 import { toCommandError } from '../report-error.ts';
 import { prefixBelow, printS3Location, type S3Location } from '../s3-location.ts';
 import { localFiles } from './local-files.ts';

@@ -1,8 +1,8 @@
 /** Deletes the sources of `mv` after they were copied. A source that has changed since then is not deleted. */
 import { realpath, unlink } from 'node:fs/promises';
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3Client, S3Path } from '../../s3-client/client.ts';
-import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
+import type { S3Client, S3Path } from '../../clients/s3/client.ts';
+import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { localFiles } from './local-files.ts';
 import { nameFilter } from './name-filter.ts';
 import { versionAt } from './source-file.ts';

@@ -3,7 +3,7 @@
  * and the last filter that matches decides. `*` matches any text, including slashes. `?` matches one character. `[ab]`
  * matches one character in a set, and `[!ab]` matches one character outside it.
  */
-import type { OrderedPattern } from '../../config/value.ts';
+import type { OrderedPattern } from '../../base/config/value.ts';
 
 export type NameFilter = {
   includes(name: string): boolean;

@@ -2,10 +2,10 @@
 import { lstat, stat, utimes } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../s3-client/client.ts';
-import { hasSameContent, isSameChecksum } from '../../transfer/checksums.ts';
-import type { Connection, Transfer, TransferContext } from '../../transfer/transfer.ts';
-import { unlessMissingOrDenied } from '../../transfer/uploaded-parts.ts';
+import type { S3ListedObject, S3ObjectInfo, S3Path, S3VersionOptions } from '../../clients/s3/client.ts';
+import { hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
+import type { Connection, Transfer, TransferContext } from '../../clients/transfer/transfer.ts';
+import { unlessMissingOrDenied } from '../../clients/transfer/uploaded-parts.ts';
 import { headObject } from '../head-object.ts';
 import {
   type LocalLocation,

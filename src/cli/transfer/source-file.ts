@@ -2,7 +2,7 @@
 import { constants, type FileHandle, open, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { CopysetError } from '../../base/errors.ts';
-import type { S3StreamBody } from '../../s3-client/client.ts';
+import type { S3StreamBody } from '../../clients/s3/client.ts';
 import { reasonOf } from '../report-error.ts';
 
 const chunkBytes = 2 ** 20;

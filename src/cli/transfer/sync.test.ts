@@ -9,8 +9,8 @@ import { putInParts } from '../../../test/support/put-in-parts.ts';
 import type { ChecksumKind } from '../../base/checksum.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
-import type { S3UploadChecksum } from '../../s3-client/client.ts';
-import { checksumOf } from '../../transfer/checksums.ts';
+import type { S3UploadChecksum } from '../../clients/s3/client.ts';
+import { checksumOf } from '../../clients/transfer/checksums.ts';
 
 const large = seededRandom(1).bytes(11 * MiB + 3);
 

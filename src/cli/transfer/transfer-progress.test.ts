@@ -2,9 +2,9 @@ import { expect, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { MiB } from '../../base/units.ts';
-import { createOutput } from '../../command/print.ts';
-import type { Terminal } from '../../command/terminal.ts';
-import type { Transfer } from '../../transfer/transfer.ts';
+import { createOutput } from '../../clients/terminal/print.ts';
+import type { Terminal } from '../../clients/terminal/terminal.ts';
+import type { Transfer } from '../../clients/transfer/transfer.ts';
 import { TransferProgress } from './transfer-progress.ts';
 
 const transfer = (bytes: number): Transfer => ({

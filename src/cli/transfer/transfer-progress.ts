@@ -1,8 +1,8 @@
 /** Shows how much was copied, how fast, and the remaining time. */
 import type { Clock } from '../../base/clock.ts';
 import { counted } from '../../base/counted.ts';
-import { type Output, printBytes, printCount, printDuration } from '../../command/print.ts';
-import type { Outcome, Transfer } from '../../transfer/transfer.ts';
+import { type Output, printBytes, printCount, printDuration } from '../../clients/terminal/print.ts';
+import type { Outcome, Transfer } from '../../clients/transfer/transfer.ts';
 
 const showEveryMs = 100;
 const lineEveryMs = 1_000;

@@ -3,11 +3,11 @@
  * for later comparisons. An interrupted upload resumes where it stopped.
  */
 import { CopysetError, isCopysetError } from '../../base/errors.ts';
-import type { S3ObjectHeaders, S3Path, S3UploadPath } from '../../s3-client/client.ts';
-import { checksumOf, hasSameContent, isSameChecksum } from '../../transfer/checksums.ts';
-import { unlessDenied } from '../../transfer/denied.ts';
-import { maxParts, type Outcome, type TransferContext } from '../../transfer/transfer.ts';
-import { withFence } from '../../transfer/upload-states.ts';
+import type { S3ObjectHeaders, S3Path, S3UploadPath } from '../../clients/s3/client.ts';
+import { checksumOf, hasSameContent, isSameChecksum } from '../../clients/transfer/checksums.ts';
+import { unlessDenied } from '../../clients/transfer/denied.ts';
+import { maxParts, type Outcome, type TransferContext } from '../../clients/transfer/transfer.ts';
+import { withFence } from '../../clients/transfer/upload-states.ts';
 import {
   abandonUpload,
   cutParts,
@@ -15,7 +15,7 @@ import {
   type SendPart,
   type UploadedParts,
   uploadParts,
-} from '../../transfer/uploaded-parts.ts';
+} from '../../clients/transfer/uploaded-parts.ts';
 import type { SourceFile } from './source-file.ts';
 
 const kind = 'sha256';

@@ -1,12 +1,17 @@
 /** Lists and verifies backups in a process that has no store. Nothing is written to them. */
 
-import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../admin/backup-service.ts';
-import { startJob } from '../../backup/service/backup-job.ts';
-import { type Location, readRepository } from '../../backup/service/repositories.ts';
-import { checkSnapshot, chooseSnapshot, failIfUnrestorable, listSnapshots } from '../../backup/service/snapshots.ts';
 import { systemClock } from '../../base/clock.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
 import { dayMs } from '../../base/units.ts';
-import { Jobs } from '../../jobs/jobs.ts';
+import type { BackupProgress, SnapshotChoice, SnapshotList } from '../../clients/admin/backup-service.ts';
+import { startJob } from '../../features/backup/service/backup-job.ts';
+import { type Location, readRepository } from '../../features/backup/service/repositories.ts';
+import {
+  checkSnapshot,
+  chooseSnapshot,
+  failIfUnrestorable,
+  listSnapshots,
+} from '../../features/backup/service/snapshots.ts';
 import { type KeySettings, openNamedKeys } from '../connect-keys.ts';
 
 /** Rejects with `not_found` if there are no backups, because the URL is probably wrong. */

@@ -1,5 +1,5 @@
 /** The metrics about wrong clocks. */
-import type { StatusGauge } from './status-gauge.ts';
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 
 export function defineClocks(gauge: StatusGauge): void {
   gauge('copyset_node_clock_skew_seconds', "How far the node's clock is ahead of the site's.", ({ nodes = [] }) =>

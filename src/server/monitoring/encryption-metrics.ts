@@ -1,5 +1,5 @@
 /** The metric about encryption at rest. */
-import type { StatusGauge } from './status-gauge.ts';
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 
 export function defineEncryption(gauge: StatusGauge): void {
   const help = 'Master keys that this node lacks, plus key sources that it cannot use.';

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { startTestS3Api } from '../../../test/support/s3-api.ts';
-import { MetricRegistry } from '../../observe/metrics/registry.ts';
+import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { objectLockMetrics } from './object-lock-metrics.ts';
 
 test('each version that object lock saves is counted, and no other failure', async () => {

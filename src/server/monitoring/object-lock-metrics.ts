@@ -1,7 +1,8 @@
 /** The metrics of object lock. */
-import type { Metrics } from '../../observe/metrics/metrics.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
-import type { StatusGauge } from './status-gauge.ts';
+
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
+import type { Metrics } from '../../base/observe/metrics/metrics.ts';
 
 export function defineObjectLock(gauge: StatusGauge): void {
   gauge('copyset_object_lock_buckets', 'Buckets that have object lock.', ({ objectLockBuckets = [] }) => [

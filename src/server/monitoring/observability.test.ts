@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
 import { systemClock } from '../../base/clock.ts';
-import { silentLog } from '../../observe/log.ts';
-import { MetricRegistry } from '../../observe/metrics/registry.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { MetricRegistry } from '../../base/observe/metrics/registry.ts';
 import { boundedWriter } from './request-log.ts';
 import { StoreReadiness, serveObservability } from './serve-observability.ts';
 

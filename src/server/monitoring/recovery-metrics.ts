@@ -1,5 +1,5 @@
 /** The metrics about losing and restoring the catalog. */
-import type { StatusGauge } from './status-gauge.ts';
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 
 export function defineRecovery(gauge: StatusGauge): void {
   gauge('copyset_catalog_old', '1 if the catalog is older than the volumes, so no blocks are deleted.', (status) => [

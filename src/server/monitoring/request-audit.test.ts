@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
 import { type Ask, elementTexts, startTestS3Api, type TestS3Api, testKey } from '../../../test/support/s3-api.ts';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import { systemClock } from '../../base/clock.ts';
-import { createAuditLog } from '../../observe/audit.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+import { createAuditLog } from '../../base/observe/audit.ts';
 import { auditEntries } from './request-audit.ts';
 
 function linesOf(record: RequestRecord, includesWrites = false): Record<string, string>[] {

@@ -1,7 +1,8 @@
 /** Selects the S3 requests that belong in the audit log. */
-import type { AuditEntry } from '../../observe/audit.ts';
-import { type S3Code, s3Codes } from '../../s3/errors.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+
+import { type S3Code, s3Codes } from '../../api/s3/errors.ts';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
+import type { AuditEntry } from '../../base/observe/audit.ts';
 
 /**
  * The actions that change only object data. All other changes count as administrative, so that a new operation is

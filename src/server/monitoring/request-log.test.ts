@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import { systemClock } from '../../base/clock.ts';
 import { CopysetError } from '../../base/errors.ts';
-import { createLog } from '../../observe/log.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+import { createLog } from '../../base/observe/log.ts';
 import { logRequest } from './request-log.ts';
 
 const clock = { ...systemClock, wallMs: () => 0 };

@@ -1,8 +1,8 @@
 /** Logs requests with the id that the client received. */
 import type { Writable } from 'node:stream';
-import type { Log, LogFields } from '../../observe/log.ts';
-import type { Counter } from '../../observe/metrics/metrics.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
+import type { Log, LogFields } from '../../base/observe/log.ts';
+import type { Counter } from '../../base/observe/metrics/metrics.ts';
 
 /** Logs a request that failed with a server error as a warning, and any other request at level debug. */
 export function logRequest(log: Log, record: RequestRecord): void {

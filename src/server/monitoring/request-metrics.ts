@@ -3,9 +3,9 @@
  * process.
  */
 import { readdir, readFile } from 'node:fs/promises';
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import { getOrCreate } from '../../base/memoize.ts';
-import { latencyBounds, type Metrics } from '../../observe/metrics/metrics.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+import { latencyBounds, type Metrics } from '../../base/observe/metrics/metrics.ts';
 
 /** The operations that count as object reads and writes in the planner's metric. Uploads of parts do not count. */
 const objectRequests: Readonly<Record<string, string>> = {

@@ -3,10 +3,17 @@
  * its own port, queue and limits, so S3 clients cannot block it.
  */
 import type { ServerResponse } from 'node:http';
-import { cameByForeignName, type Handler, listen, refuseName, stopListening, urlOf } from '../../admin/listener.ts';
+import {
+  cameByForeignName,
+  type Handler,
+  listen,
+  refuseName,
+  stopListening,
+  urlOf,
+} from '../../api/admin/http/listener.ts';
 import type { VolumeId } from '../../base/ids.ts';
-import type { Log } from '../../observe/log.ts';
-import type { Storage } from '../../storage/storage.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { Storage } from '../../store/storage/storage.ts';
 
 export type ObservabilityOptions = {
   readonly listen: { readonly host: string; readonly port: number };

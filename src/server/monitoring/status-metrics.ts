@@ -3,24 +3,24 @@
  * omits these metrics.
  */
 
-import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../admin/contract.ts';
-import type { DiskErrorStatus } from '../../admin/early-warnings.ts';
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
 import { type Clock, deadline } from '../../base/clock.ts';
-import type { Metrics } from '../../observe/metrics/metrics.ts';
-import type { Storage } from '../../storage/storage.ts';
-import { defineBackups } from './backup-metrics.ts';
+import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import type { AdminService, BucketStatus, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
+import type { DiskErrorStatus } from '../../clients/admin/early-warnings.ts';
+import { defineBackups } from '../../features/backup/metrics.ts';
+import { defineEdges } from '../../features/edge/metrics.ts';
+import { defineWebhooks } from '../../features/events/metrics.ts';
+import { defineConflicts } from '../../features/sites/metrics/conflict-metrics.ts';
+import { defineLinks, defineRoles, defineVerifications } from '../../features/sites/metrics/link-metrics.ts';
+import { defineUndo } from '../../features/sites/metrics/undo-metrics.ts';
+import { defineTargets } from '../../features/targets/metrics.ts';
+import type { Storage } from '../../store/storage/storage.ts';
 import { defineClocks } from './clock-metrics.ts';
-import { defineConflicts } from './conflict-metrics.ts';
-import { defineEdges } from './edge-metrics.ts';
 import { defineEncryption } from './encryption-metrics.ts';
 import { defineLifecycle } from './lifecycle-metrics.ts';
-import { defineLinks, defineRoles, defineVerifications } from './link-metrics.ts';
 import { defineObjectLock } from './object-lock-metrics.ts';
 import { defineRecovery } from './recovery-metrics.ts';
-import type { StatusGauge } from './status-gauge.ts';
-import { defineTargets } from './target-metrics.ts';
-import { defineUndo } from './undo-metrics.ts';
-import { defineWebhooks } from './webhook-metrics.ts';
 
 const statusTimeoutMs = 5_000;
 

@@ -1,7 +1,8 @@
 /** Keeps the S3 traffic of the last hour in memory, for the charts of the console. */
-import type { Traffic, TrafficPoint } from '../../admin/console-service.ts';
+
+import type { RequestRecord } from '../../api/s3/http/request-record.ts';
 import type { Clock } from '../../base/clock.ts';
-import type { RequestRecord } from '../../s3/http/request-record.ts';
+import type { Traffic, TrafficPoint } from '../../clients/admin/console-service.ts';
 
 const stepMs = 10_000;
 const maxPoints = 360;

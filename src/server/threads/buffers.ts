@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { Piece } from '../../object/store.ts';
+import type { Piece } from '../../store/object/store.ts';
 import {
   bytesOf,
   costOf,

@@ -15,8 +15,8 @@
 import { afterTurn } from '../../base/clock.ts';
 import { CopysetError, type ErrorCode, type ErrorDetails, toCopysetError } from '../../base/errors.ts';
 import type { FileSpan } from '../../base/libc.ts';
-import type { Announcement } from '../../object/announcement.ts';
-import type { Body, ObjectInfo, ObjectReader, ObjectStore } from '../../object/store.ts';
+import type { Announcement } from '../../store/object/announcement.ts';
+import type { Body, ObjectInfo, ObjectReader, ObjectStore } from '../../store/object/store.ts';
 
 export type Verb = keyof ObjectStore;
 

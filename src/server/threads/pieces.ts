@@ -6,7 +6,7 @@ import { assert } from '../../base/assert.ts';
 import { copyInto } from '../../base/bytes.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { freeMemory } from '../../base/read-buffer-pool.ts';
-import type { FileRange, Piece, PooledBuffer } from '../../object/store.ts';
+import type { FileRange, Piece, PooledBuffer } from '../../store/object/store.ts';
 import { bytesOf, type Sender, type SerializedPiece, type StreamMessage } from './messages.ts';
 
 /** Pieces up to this size are copied into the message, even if they are in shared memory. */

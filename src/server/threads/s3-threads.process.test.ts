@@ -11,13 +11,13 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { RawConnection } from '../../../test/support/raw-http.ts';
 import { testAccountId, testKey } from '../../../test/support/s3-api.ts';
 import { emptySha256, type HeaderList, sign } from '../../../test/support/s3-signer.ts';
+import { listenOn } from '../../api/s3/http/http-server.ts';
+import { defaultS3Limits } from '../../api/s3/limits.ts';
 import { systemClock } from '../../base/clock.ts';
+import { createLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import { MiB } from '../../base/units.ts';
-import { createLog } from '../../observe/log.ts';
-import { listenOn } from '../../s3/http/http-server.ts';
-import { defaultS3Limits } from '../../s3/limits.ts';
-import { amzDate } from '../../sigv4/canonical.ts';
+import { amzDate } from '../../clients/s3/sigv4/canonical.ts';
 import { divideLimits, type S3Thread, S3Threads, type S3ThreadsOptions, startS3Threads } from './s3-threads.ts';
 
 const content = seededRandom(1).bytes(8 * MiB);

@@ -3,20 +3,20 @@
  * distributes the connections. A thread that ends unexpectedly is replaced.
  */
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
-import type { Account } from '../../access/credentials.ts';
-import type { Clock } from '../../base/clock.ts';
-import { CopysetError } from '../../base/errors.ts';
-import type { ObjectStore } from '../../object/store.ts';
-import type { Log } from '../../observe/log.ts';
 import {
   type Address,
   type Certificate,
   type HttpServer,
   type HttpServerStatus,
   reserveAddress,
-} from '../../s3/http/http-server.ts';
-import type { S3Log } from '../../s3/http/request-record.ts';
-import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../s3/limits.ts';
+} from '../../api/s3/http/http-server.ts';
+import type { S3Log } from '../../api/s3/http/request-record.ts';
+import { defaultS3Limits, minHeldBytes, type S3Limits } from '../../api/s3/limits.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { Account } from '../../store/access/credentials.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
 import {
   deserializeRecord,
   type S3Settings,

@@ -6,8 +6,8 @@
 import { throwIfAborted } from '../../base/async/abort.ts';
 import { InFlight } from '../../base/async/promises.ts';
 import { CopysetError } from '../../base/errors.ts';
-import type { Announced } from '../../object/announcement.ts';
-import type { ForwardedReply } from '../../object/forwarded-request.ts';
+import type { Announced } from '../../store/object/announcement.ts';
+import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type {
   Body,
   BodySeal,
@@ -16,7 +16,7 @@ import type {
   Piece,
   PooledBuffer,
   ReadCondition,
-} from '../../object/store.ts';
+} from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
 import {
   type AnyVerb,

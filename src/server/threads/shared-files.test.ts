@@ -9,7 +9,7 @@ import { type MemoryStorage, startMemoryStorage } from '../../../test/support/me
 import { CopysetError } from '../../base/errors.ts';
 import { libc } from '../../base/libc.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { FileRange, Piece } from '../../object/store.ts';
+import type { FileRange, Piece } from '../../store/object/store.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';
 

@@ -3,7 +3,7 @@
  * by the main thread.
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import type { S3Server } from '../../s3/server.ts';
+import type { S3Server } from '../../api/s3/server.ts';
 import {
   type StoreS3Server,
   serializeRecord,

@@ -4,7 +4,7 @@ import { bodyOf, readAll } from '../../../test/support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
 import { CopysetError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
-import type { Body, ObjectStore, PooledBuffer } from '../../object/store.ts';
+import type { Body, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
 import { windowBytes } from './messages.ts';
 import { type StoreServer, serveStore } from './serve-store.ts';
 import { connectStore, type ThreadStore } from './thread-store.ts';

@@ -4,8 +4,8 @@
  */
 import { abortedError, type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
 import type { CopysetError } from '../../base/errors.ts';
-import type { Announced } from '../../object/announcement.ts';
-import type { ForwardedReply } from '../../object/forwarded-request.ts';
+import type { Announced } from '../../store/object/announcement.ts';
+import type { ForwardedReply } from '../../store/object/forwarded-request.ts';
 import type {
   Body,
   CopySource,
@@ -14,7 +14,7 @@ import type {
   Piece,
   PooledBuffer,
   ReadCondition,
-} from '../../object/store.ts';
+} from '../../store/object/store.ts';
 import { BufferReceiver, BufferSender } from './buffers.ts';
 import {
   type AnyVerb,

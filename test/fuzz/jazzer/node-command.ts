@@ -1,6 +1,6 @@
 /** The addon of Jazzer.js needs glibc 2.38, which Debian 12 does not have. Node then runs with one from conda-forge. */
 import { join } from 'node:path';
-import { programsOf } from '../../deploy/conda.ts';
+import { programsOf } from '../../project/deploy/conda.ts';
 
 /** Returns a command that starts a Node in which Jazzer.js works. */
 export async function nodeCommand(): Promise<readonly string[]> {

@@ -1,7 +1,7 @@
 /** The Hub API, and the documents that it reads from a bucket, which a tenant can also write over S3. */
-import { model } from '../../hub/read-requests.ts';
-import { storeRepository } from '../../hub/stored-repository.ts';
-import { lines, pointerOf } from '../../hub/uploader.ts';
+import { model } from '../../features/hub/read-requests.ts';
+import { storeRepository } from '../../features/hub/stored-repository.ts';
+import { lines, pointerOf } from '../../features/hub/uploader.ts';
 import { script } from '../script.ts';
 import { scriptWith, serverTarget } from '../server-target.ts';
 

@@ -1,8 +1,8 @@
 /** The headers of safetensors files. An input is the JSON text, which gets its length field here. */
 import assert from 'node:assert/strict';
-import { sectionsOf } from '../../../src/object/tensors/boundaries.ts';
-import { HeaderWatcher } from '../../../src/object/tensors/header-watcher.ts';
-import { parseHeader } from '../../../src/object/tensors/safetensors.ts';
+import { sectionsOf } from '../../../src/store/object/tensors/boundaries.ts';
+import { HeaderWatcher } from '../../../src/store/object/tensors/header-watcher.ts';
+import { parseHeader } from '../../../src/store/object/tensors/safetensors.ts';
 import { headerFor } from '../../support/safetensors.ts';
 import type { FuzzTarget } from '../target.ts';
 

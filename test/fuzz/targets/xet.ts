@@ -1,8 +1,8 @@
 /** Uploads with Xet: a xorb, and a shard that makes a file of its chunks. */
 import { hash } from 'node:crypto';
-import { model, tokenOf } from '../../hub/read-requests.ts';
-import { storeRepository } from '../../hub/stored-repository.ts';
-import { chunkOf, shardOf } from '../../hub/xet/messages.ts';
+import { model, tokenOf } from '../../features/hub/read-requests.ts';
+import { storeRepository } from '../../features/hub/stored-repository.ts';
+import { chunkOf, shardOf } from '../../features/hub/xet/messages.ts';
 import { testKey } from '../../support/s3-api.ts';
 import { script } from '../script.ts';
 import { scriptWith, serverTarget } from '../server-target.ts';

@@ -5,8 +5,8 @@
 
 import { partitionOf } from '../../../src/base/block-name.ts';
 import type { VolumeId } from '../../../src/base/ids.ts';
-import { repairKey } from '../../../src/catalog/records/repair-entry.ts';
-import { copysetOf } from '../../../src/layout/layout.ts';
+import { repairKey } from '../../../src/store/catalog/records/repair-entry.ts';
+import { copysetOf } from '../../../src/store/layout/layout.ts';
 import type { Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';
 import type { World } from '../world.ts';

@@ -3,14 +3,14 @@
  * blocks from the records and asks each volume what it stores.
  */
 import type { VolumeId } from '../../../src/base/ids.ts';
-import { allCursors, cursorCodec } from '../../../src/catalog/records/cursor.ts';
-import { allParts, partCodec } from '../../../src/catalog/records/part.ts';
-import { allRepairs, repairCodec } from '../../../src/catalog/records/repair-entry.ts';
-import { allTrash, trashCodec } from '../../../src/catalog/records/trash.ts';
-import { collectRecords } from '../../../src/catalog/stored.ts';
-import { copysetOf } from '../../../src/layout/layout.ts';
-import { readWholeBlock } from '../../../src/volume/read-block.ts';
-import type { BlockStat } from '../../../src/volume/volume.ts';
+import { allCursors, cursorCodec } from '../../../src/store/catalog/records/cursor.ts';
+import { allParts, partCodec } from '../../../src/store/catalog/records/part.ts';
+import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repair-entry.ts';
+import { allTrash, trashCodec } from '../../../src/store/catalog/records/trash.ts';
+import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import { copysetOf } from '../../../src/store/layout/layout.ts';
+import { readWholeBlock } from '../../../src/store/volume/read-block.ts';
+import type { BlockStat } from '../../../src/store/volume/volume.ts';
 import { graceMs, type Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';
 import { buckets } from '../workload/contents.ts';

@@ -2,9 +2,9 @@
  * Asks the store whether all repairs are done, like an operator would: empty repair queue, no moving partitions, all
  * journals complete, all volumes available.
  */
-import { allRepairs, repairCodec } from '../../../src/catalog/records/repair-entry.ts';
-import { collectRecords } from '../../../src/catalog/stored.ts';
-import { hasWork } from '../../../src/maintenance/repair.ts';
+import { allRepairs, repairCodec } from '../../../src/store/catalog/records/repair-entry.ts';
+import { collectRecords } from '../../../src/store/catalog/stored.ts';
+import { hasWork } from '../../../src/store/maintenance/repair.ts';
 import type { Life } from '../life.ts';
 import { Violation } from '../model/violation.ts';
 import type { World } from '../world.ts';

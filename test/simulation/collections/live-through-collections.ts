@@ -10,11 +10,11 @@
 import { isCopysetError } from '../../../src/base/errors.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { withKvFaults } from '../../../src/kv/faults/faulty-kv.ts';
-import { MemoryKv } from '../../../src/kv/memory/memory-kv.ts';
-import { type CollectionReport, Collector } from '../../../src/object/collect/collector.ts';
-import { withVolumeFaults } from '../../../src/volume/faults/faulty-volume.ts';
-import { MemoryVolume } from '../../../src/volume/memory/memory-volume.ts';
+import { withKvFaults } from '../../../src/store/kv/faults/faulty-kv.ts';
+import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
+import { type CollectionReport, Collector } from '../../../src/store/object/collect/collector.ts';
+import { withVolumeFaults } from '../../../src/store/volume/faults/faulty-volume.ts';
+import { MemoryVolume } from '../../../src/store/volume/memory/memory-volume.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
 import { noHeaders } from '../../support/replicated-blocks.ts';

@@ -2,7 +2,7 @@
 import { present } from '../../../src/base/assert.ts';
 import { isCopysetError, throwIfBug } from '../../../src/base/errors.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { versionIdOf } from '../../../src/catalog/stamps.ts';
+import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { bucket } from '../sites/world.ts';
 import { Forwarding, type Work } from './forwarding.ts';

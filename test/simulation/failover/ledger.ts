@@ -10,12 +10,17 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { getOrCreate } from '../../../src/base/memoize.ts';
-import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/catalog/records/bucket.ts';
-import type { BucketSites } from '../../../src/catalog/records/bucket-sites.ts';
-import { bucketOfVersion, type VersionRecord, versionCodec, versionKey } from '../../../src/catalog/records/version.ts';
-import { mapKey } from '../../../src/kv/draft.ts';
-import type { Commit, Put } from '../../../src/kv/kv.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../src/store/catalog/records/bucket-sites.ts';
+import {
+  bucketOfVersion,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../../src/store/catalog/records/version.ts';
+import { mapKey } from '../../../src/store/kv/draft.ts';
+import type { Commit, Put } from '../../../src/store/kv/kv.ts';
 import { bucket as bucketName } from '../sites/world.ts';
 import { type History, historyOf, type Request, Risks } from './risks.ts';
 

@@ -1,10 +1,10 @@
 /**
- * The list of the group's sites, as each site knows it. This stands in for src/site/group, which needs real
+ * The list of the group's sites, as each site knows it. This stands in for src/features/sites/group, which needs real
  * connections. A change is made in a site that has the latest list, and spreads to the sites that can reach one that
  * knows it.
  */
 import { throwIfBug } from '../../../src/base/errors.ts';
-import type { GroupView, Peer } from '../../../src/site/peers.ts';
+import type { GroupView, Peer } from '../../../src/features/sites/peers.ts';
 import type { SimSite } from '../sites/site.ts';
 import type { World } from '../sites/world.ts';
 

@@ -1,9 +1,10 @@
 /** The operator of the simulated group. It runs commands, and does what the status says. */
-import type { TakeOver } from '../../../src/admin/replication-status.ts';
+
 import type { CallOptions } from '../../../src/base/async/abort.ts';
 import { isCopysetError, needsForce, throwIfBug, toCopysetError } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
-import type { Replication, RoleChange } from '../../../src/site/replication.ts';
+import type { TakeOver } from '../../../src/clients/admin/replication-status.ts';
+import type { Replication, RoleChange } from '../../../src/features/sites/replication.ts';
 import { bucket } from '../sites/world.ts';
 import { type Group, siteNames } from './group.ts';
 import type { Settings } from './settings.ts';

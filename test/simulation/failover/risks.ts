@@ -2,7 +2,7 @@
  * The reasons for which the effect of a request may be missing. Each reason is a sentence in the users' documents, and
  * excuses only the requests that this sentence covers.
  */
-import type { BucketSites } from '../../../src/catalog/records/bucket-sites.ts';
+import type { BucketSites } from '../../../src/store/catalog/records/bucket-sites.ts';
 
 /** The history that a site's copy belongs to. A higher `rank` is a later epoch. */
 export type History = { readonly lineage: string | undefined; readonly rank: number };

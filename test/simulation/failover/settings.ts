@@ -1,6 +1,6 @@
 /** The settings that a seed chooses. */
 import { pick, seededRandom } from '../../../src/base/random.ts';
-import type { ReplicationLimits } from '../../../src/site/replication.ts';
+import type { ReplicationLimits } from '../../../src/features/sites/replication.ts';
 
 export type Settings = {
   readonly isMultiPrimary: boolean;

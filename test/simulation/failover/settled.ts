@@ -1,6 +1,6 @@
 /** Checks of a group in which no client writes any more. */
 import { isDeepStrictEqual } from 'node:util';
-import { rolesCodec } from '../../../src/catalog/records/bucket-sites.ts';
+import { rolesCodec } from '../../../src/store/catalog/records/bucket-sites.ts';
 import { checkBlocks, countRecords, verifySites } from '../sites/checks.ts';
 import { type Group, siteNames } from './group.ts';
 

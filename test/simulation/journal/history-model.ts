@@ -4,7 +4,7 @@
  */
 import { fromUtf8, utf8 } from '../../../src/base/bytes.ts';
 import type { Random } from '../../../src/base/random.ts';
-import type { Commit, Entry, Kv, Revision } from '../../../src/kv/kv.ts';
+import type { Commit, Entry, Kv, Revision } from '../../../src/store/kv/kv.ts';
 
 type Operation = {
   readonly commit: Commit;

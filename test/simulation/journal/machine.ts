@@ -3,11 +3,11 @@ import { present } from '../../../src/base/assert.ts';
 import { utf8 } from '../../../src/base/bytes.ts';
 import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import type { JournalPlace } from '../../../src/kv/journal/files.ts';
-import { type JournaledKv, openJournaledKv } from '../../../src/kv/journal/journaled-kv.ts';
-import type { JournaledKvOptions, JournalLimits } from '../../../src/kv/journal/options.ts';
-import type { CommitResult, Kv } from '../../../src/kv/kv.ts';
-import { MemoryKv, MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
+import type { JournalPlace } from '../../../src/store/kv/journal/files.ts';
+import { type JournaledKv, openJournaledKv } from '../../../src/store/kv/journal/journaled-kv.ts';
+import type { JournaledKvOptions, JournalLimits } from '../../../src/store/kv/journal/options.ts';
+import type { CommitResult, Kv } from '../../../src/store/kv/kv.ts';
+import { MemoryKv, MemoryKvFile } from '../../../src/store/kv/memory/memory-kv.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { VirtualTime } from './virtual-clock.ts';
 

@@ -6,9 +6,9 @@ import type { Clock } from '../../../src/base/clock.ts';
 import { CopysetError, isCopysetError } from '../../../src/base/errors.ts';
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { type Random, shuffled } from '../../../src/base/random.ts';
-import type { Disk, DiskFile } from '../../../src/disk/disk.ts';
-import { withDiskFaults } from '../../../src/disk/faults/faulty-disk.ts';
-import { MemoryDisk } from '../../../src/disk/memory/memory-disk.ts';
+import type { Disk, DiskFile } from '../../../src/store/disk/disk.ts';
+import { withDiskFaults } from '../../../src/store/disk/faults/faulty-disk.ts';
+import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 
 export type DiskDefects = { readonly ignoreFileSync?: boolean; readonly ignoreDirectorySync?: boolean };
 

@@ -2,9 +2,9 @@
 import type { Clock } from '../../../src/base/clock.ts';
 import { newId, type StoreId, type VolumeId } from '../../../src/base/ids.ts';
 import { pick, type Random, shuffled } from '../../../src/base/random.ts';
-import { writeQuorum } from '../../../src/kv/journal/core/recovery.ts';
-import { isTemporary, type JournalPlace } from '../../../src/kv/journal/files.ts';
-import { readJournal } from '../../../src/kv/journal/journal-view.ts';
+import { writeQuorum } from '../../../src/store/kv/journal/core/recovery.ts';
+import { isTemporary, type JournalPlace } from '../../../src/store/kv/journal/files.ts';
+import { readJournal } from '../../../src/store/kv/journal/journal-view.ts';
 import { ensure } from './history-model.ts';
 import { type DiskDefects, SimulatedDisk } from './simulated-disk.ts';
 

@@ -5,7 +5,7 @@
 import { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import { newId, type StoreId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { MemoryKvFile } from '../../../src/kv/memory/memory-kv.ts';
+import { MemoryKvFile } from '../../../src/store/kv/memory/memory-kv.ts';
 import { SimTime } from '../../support/sim-clock.ts';
 import { catalogRates, databaseRates } from './rates.ts';
 import type { SimDisk } from './sim-disk.ts';

@@ -6,9 +6,9 @@
 import { CopysetError } from '../../../src/base/errors.ts';
 import type { FaultSchedule } from '../../../src/base/fault-schedule.ts';
 import type { Random } from '../../../src/base/random.ts';
-import type { Disk, DiskFile } from '../../../src/disk/disk.ts';
-import { withDiskFaults } from '../../../src/disk/faults/faulty-disk.ts';
-import { MemoryDisk } from '../../../src/disk/memory/memory-disk.ts';
+import type { Disk, DiskFile } from '../../../src/store/disk/disk.ts';
+import { withDiskFaults } from '../../../src/store/disk/faults/faulty-disk.ts';
+import { MemoryDisk } from '../../../src/store/disk/memory/memory-disk.ts';
 import type { SimClock } from '../../support/sim-clock.ts';
 
 export type DiskTroubles = { readonly passing: FaultSchedule; readonly damaging: FaultSchedule };

@@ -7,8 +7,8 @@
  */
 import type { VolumeId } from '../../../src/base/ids.ts';
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { replicaClasses, setVolumeState } from '../../../src/replica/change-volumes.ts';
-import { movePartitions } from '../../../src/replica/move-partitions.ts';
+import { replicaClasses, setVolumeState } from '../../../src/store/replica/change-volumes.ts';
+import { movePartitions } from '../../../src/store/replica/move-partitions.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { type MemoryStorage, startMemoryStorage } from '../../support/memory-storage.ts';
 import { noHeaders } from '../../support/replicated-blocks.ts';

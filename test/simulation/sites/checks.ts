@@ -1,17 +1,17 @@
 /** Checks of what the sites claim and store. history.ts has the checks that run with every commit. */
 
-import type { LinkStatus } from '../../../src/admin/replication-status.ts';
-import type { Verification } from '../../../src/admin/verification.ts';
 import { present } from '../../../src/base/assert.ts';
 import type { CallOptions } from '../../../src/base/async/abort.ts';
-import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
-import { versionIdOf } from '../../../src/catalog/stamps.ts';
-import { boundsOf } from '../../../src/kv/draft.ts';
-import { ascend } from '../../../src/kv/ordered-map.ts';
-import { walkContent } from '../../../src/object/content/manifest.ts';
-import { idOf } from '../../../src/site/core/merge.ts';
-import type { Replication, VerifyRequest } from '../../../src/site/replication.ts';
-import { loadVerification } from '../../../src/site/verify/start.ts';
+import type { LinkStatus } from '../../../src/clients/admin/replication-status.ts';
+import type { Verification } from '../../../src/clients/admin/verification.ts';
+import { idOf } from '../../../src/features/sites/core/merge.ts';
+import type { Replication, VerifyRequest } from '../../../src/features/sites/replication.ts';
+import { loadVerification } from '../../../src/features/sites/verify/start.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
+import { boundsOf } from '../../../src/store/kv/draft.ts';
+import { ascend } from '../../../src/store/kv/ordered-map.ts';
+import { walkContent } from '../../../src/store/object/content/manifest.ts';
 import type { SimSite } from './site.ts';
 import { bucket, type World } from './world.ts';
 

@@ -1,15 +1,15 @@
 import type { Clock } from '../../../src/base/clock.ts';
 import { memoize } from '../../../src/base/memoize.ts';
-import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
-import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/catalog/records/bucket.ts';
-import { linkCodec, linkKey } from '../../../src/catalog/records/link.ts';
-import { type VersionRecord, versionCodec, versionsIn } from '../../../src/catalog/records/version.ts';
-import { isReplica } from '../../../src/catalog/replicated.ts';
-import { boundsOf, mapKey } from '../../../src/kv/draft.ts';
-import type { Commit } from '../../../src/kv/kv.ts';
-import type { MemoryState } from '../../../src/kv/memory/memory-kv.ts';
-import { ascend, find } from '../../../src/kv/ordered-map.ts';
-import { idOf } from '../../../src/site/core/merge.ts';
+import { idOf } from '../../../src/features/sites/core/merge.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../src/store/catalog/records/bucket.ts';
+import { linkCodec, linkKey } from '../../../src/store/catalog/records/link.ts';
+import { type VersionRecord, versionCodec, versionsIn } from '../../../src/store/catalog/records/version.ts';
+import { isReplica } from '../../../src/store/catalog/replicated.ts';
+import { boundsOf, mapKey } from '../../../src/store/kv/draft.ts';
+import type { Commit } from '../../../src/store/kv/kv.ts';
+import type { MemoryState } from '../../../src/store/kv/memory/memory-kv.ts';
+import { ascend, find } from '../../../src/store/kv/ordered-map.ts';
 import type { SimSite } from './site.ts';
 
 export type BucketState = {

@@ -1,6 +1,6 @@
 /** Each test repeats a fault that the users of another store have reported. */
 import { expect, test } from 'vitest';
-import { versionIdOf } from '../../../src/catalog/stamps.ts';
+import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import { checkBlocks, countBlocks, countRecords } from './checks.ts';
 import { contentOf, type Story, tell } from './story.ts';
 import { bucket } from './world.ts';

@@ -3,7 +3,7 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import { Stamps } from '../../../src/catalog/stamps.ts';
+import { Stamps } from '../../../src/store/catalog/stamps.ts';
 import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';

@@ -6,7 +6,7 @@ import { raceAbort, throwIfAborted } from '../../../src/base/async/abort.ts';
 import { type Clock, deadline } from '../../../src/base/clock.ts';
 import { CopysetError, fromWire, throwIfBug, toWire } from '../../../src/base/errors.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
-import type { Peer, PeerCallOptions, PeerMethod, Peers } from '../../../src/site/peers.ts';
+import type { Peer, PeerCallOptions, PeerMethod, Peers } from '../../../src/features/sites/peers.ts';
 import type { Running, SimSite } from './site.ts';
 
 type Call = { readonly from: Peer; readonly site: string; readonly method: string; readonly request: Uint8Array };

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import { findBucket } from '../../../src/catalog/buckets.ts';
-import { readLink } from '../../../src/catalog/replicated.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { readLink } from '../../../src/store/catalog/replicated.ts';
 import { tellRoles } from './roles-story.ts';
 import { bucket } from './world.ts';
 

@@ -1,9 +1,9 @@
 /** Lets a test tell a story in which any site may write or become the home. Its clients pass through the guard. */
 import { present } from '../../../src/base/assert.ts';
 import { CopysetError } from '../../../src/base/errors.ts';
-import { MemoryKv } from '../../../src/kv/memory/memory-kv.ts';
-import type { ObjectStore, WriteCondition } from '../../../src/object/store.ts';
-import type { RoleChange } from '../../../src/site/replication.ts';
+import type { RoleChange } from '../../../src/features/sites/replication.ts';
+import { MemoryKv } from '../../../src/store/kv/memory/memory-kv.ts';
+import type { ObjectStore, WriteCondition } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { Story } from './story.ts';
 import { bucket, type WorldOptions } from './world.ts';

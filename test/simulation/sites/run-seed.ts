@@ -5,8 +5,8 @@
 import { present } from '../../../src/base/assert.ts';
 import { throwIfBug } from '../../../src/base/errors.ts';
 import { pick } from '../../../src/base/random.ts';
-import { quotaUsage, setQuota } from '../../../src/catalog/quotas.ts';
-import { versionIdOf } from '../../../src/catalog/stamps.ts';
+import { quotaUsage, setQuota } from '../../../src/store/catalog/quotas.ts';
+import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
 import type { Simulation } from '../seed-workers.ts';
 import { Tally } from '../tally.ts';
 import { areInSync, checkBlocks, checkClaims, countBlocks, countRecords, linksOf } from './checks.ts';

@@ -1,7 +1,7 @@
 /** No command without `--force` weakens a guarantee, and no copy that was left behind accepts writes. */
 import { describe, expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
-import type { RoleChange } from '../../../src/site/replication.ts';
+import type { RoleChange } from '../../../src/features/sites/replication.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';
 import { emptyDisks } from './site.ts';
 import { bucket } from './world.ts';

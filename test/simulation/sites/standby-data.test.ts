@@ -2,10 +2,10 @@
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
 import { KiB } from '../../../src/base/units.ts';
-import { keyPrefixes } from '../../../src/catalog/codec/keys.ts';
-import { stagedBlockCodec } from '../../../src/catalog/records/link.ts';
-import type { CompletedPart, PooledBuffer, UploadPath } from '../../../src/object/store.ts';
-import type { PeerMethod } from '../../../src/site/peers.ts';
+import type { PeerMethod } from '../../../src/features/sites/peers.ts';
+import { keyPrefixes } from '../../../src/store/catalog/codec/keys.ts';
+import { stagedBlockCodec } from '../../../src/store/catalog/records/link.ts';
+import type { CompletedPart, PooledBuffer, UploadPath } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { safetensorsOf } from '../../support/safetensors.ts';
 import { countBlocks, countRecords } from './checks.ts';

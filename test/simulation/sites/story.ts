@@ -1,9 +1,9 @@
 /** Lets a test tell a story about simulated sites. Every commit in it is checked as in the random simulation. */
 import { present } from '../../../src/base/assert.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { findBucket } from '../../../src/catalog/buckets.ts';
-import type { ObjectStore } from '../../../src/object/store.ts';
-import type { Replication } from '../../../src/site/replication.ts';
+import type { Replication } from '../../../src/features/sites/replication.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { readAll } from '../../support/bodies.ts';
 import { areInSync, linksOf } from './checks.ts';
 import { replicateTo } from './faults.ts';

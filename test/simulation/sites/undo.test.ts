@@ -1,16 +1,16 @@
 /** Replicas keep deleted versions, report mass deletions, and undo deletes through the home. */
 
 import { expect, test } from 'vitest';
-import type { UndoProgress, UndoRequest } from '../../../src/admin/undo-service.ts';
-import { describeGivenUp } from '../../../src/admin-service/deletion-problems.ts';
 import { present } from '../../../src/base/assert.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import { allKept } from '../../../src/catalog/records/kept.ts';
-import { versionCodec } from '../../../src/catalog/records/version.ts';
-import { stampsPerMs } from '../../../src/catalog/stamps.ts';
-import { firstRecord } from '../../../src/catalog/stored.ts';
-import { readWholeBlock } from '../../../src/volume/read-block.ts';
-import { sealNamed } from '../../../src/volume/stored-form.ts';
+import type { UndoProgress, UndoRequest } from '../../../src/clients/admin/undo-service.ts';
+import { describeGivenUp } from '../../../src/features/sites/admin/deletion-problems.ts';
+import { allKept } from '../../../src/store/catalog/records/kept.ts';
+import { versionCodec } from '../../../src/store/catalog/records/version.ts';
+import { stampsPerMs } from '../../../src/store/catalog/stamps.ts';
+import { firstRecord } from '../../../src/store/catalog/stored.ts';
+import { readWholeBlock } from '../../../src/store/volume/read-block.ts';
+import { sealNamed } from '../../../src/store/volume/stored-form.ts';
 import { remedyByHand } from '../../support/advice.ts';
 import { readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';

@@ -1,12 +1,12 @@
 /** The writes that a rejoin has set aside are listed, restored and discarded. */
 import { expect, test } from 'vitest';
-import type { UnreplicatedRequest } from '../../../src/admin/unreplicated-service.ts';
 import { present } from '../../../src/base/assert.ts';
-import { changeBucket, findBucket } from '../../../src/catalog/buckets.ts';
-import { versionCodec, versionsOf } from '../../../src/catalog/records/version.ts';
-import { firstRecord } from '../../../src/catalog/stored.ts';
-import { setAsideBucketName } from '../../../src/site/unreplicated/holding-buckets.ts';
-import { inOrder } from '../../../src/site/unreplicated/in-order.ts';
+import type { UnreplicatedRequest } from '../../../src/clients/admin/unreplicated-service.ts';
+import { setAsideBucketName } from '../../../src/features/sites/unreplicated/holding-buckets.ts';
+import { inOrder } from '../../../src/features/sites/unreplicated/in-order.ts';
+import { changeBucket, findBucket } from '../../../src/store/catalog/buckets.ts';
+import { versionCodec, versionsOf } from '../../../src/store/catalog/records/version.ts';
+import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';

@@ -1,16 +1,21 @@
 /** Verification between sites. The tests plant differences directly in the catalogs and volumes. */
 import { expect, test } from 'vitest';
 import { present } from '../../../src/base/assert.ts';
+import { silentLog } from '../../../src/base/observe/log.ts';
 import { dayMs } from '../../../src/base/units.ts';
-import type { CacheServers } from '../../../src/cache/cache-servers.ts';
-import { CacheTier } from '../../../src/cache/cache-tier.ts';
-import { findBucket } from '../../../src/catalog/buckets.ts';
-import { tombstoneKey, tombstonePut } from '../../../src/catalog/records/tombstone.ts';
-import { type VersionRecord, versionCodec, versionKey, versionsOf } from '../../../src/catalog/records/version.ts';
-import { firstRecord } from '../../../src/catalog/stored.ts';
-import { silentLog } from '../../../src/observe/log.ts';
-import type { PeerMethod } from '../../../src/site/peers.ts';
-import type { VerifyRequest } from '../../../src/site/replication.ts';
+import type { PeerMethod } from '../../../src/features/sites/peers.ts';
+import type { VerifyRequest } from '../../../src/features/sites/replication.ts';
+import type { CacheServers } from '../../../src/store/cache/cache-servers.ts';
+import { CacheTier } from '../../../src/store/cache/cache-tier.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { tombstoneKey, tombstonePut } from '../../../src/store/catalog/records/tombstone.ts';
+import {
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+  versionsOf,
+} from '../../../src/store/catalog/records/version.ts';
+import { firstRecord } from '../../../src/store/catalog/stored.ts';
 import { deleteBlock } from '../../support/delete-block.ts';
 import { verifySites } from './checks.ts';
 import { type RolesStory, tellRoles } from './roles-story.ts';

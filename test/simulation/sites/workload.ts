@@ -1,7 +1,7 @@
 /** The random requests of the clients in the home. Few keys and few contents make them meet each other often. */
 import { pick, type Random, seededRandom } from '../../../src/base/random.ts';
-import { versionIdOf } from '../../../src/catalog/stamps.ts';
-import type { ObjectStore } from '../../../src/object/store.ts';
+import { versionIdOf } from '../../../src/store/catalog/stamps.ts';
+import type { ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf } from '../../support/bodies.ts';
 import { bucket, type World } from './world.ts';
 

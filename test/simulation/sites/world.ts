@@ -2,8 +2,8 @@
 import { present } from '../../../src/base/assert.ts';
 import { raceAbort } from '../../../src/base/async/abort.ts';
 import { type Random, seededRandom } from '../../../src/base/random.ts';
-import type { GroupView } from '../../../src/site/peers.ts';
-import type { ReplicationLimits } from '../../../src/site/replication.ts';
+import type { GroupView } from '../../../src/features/sites/peers.ts';
+import type { ReplicationLimits } from '../../../src/features/sites/replication.ts';
 import { type SimClock, SimTime } from '../../support/sim-clock.ts';
 import { History } from './history.ts';
 import { Network } from './network.ts';

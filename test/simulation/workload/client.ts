@@ -5,8 +5,8 @@
 import { equalBytes } from '../../../src/base/bytes.ts';
 import { isCopysetError } from '../../../src/base/errors.ts';
 import { pick, type Random } from '../../../src/base/random.ts';
-import { allTrash, blockOfTrashKey, type TrashedBlock } from '../../../src/catalog/records/trash.ts';
-import type { ObjectHeaders, ObjectReader, ObjectStore } from '../../../src/object/store.ts';
+import { allTrash, blockOfTrashKey, type TrashedBlock } from '../../../src/store/catalog/records/trash.ts';
+import type { ObjectHeaders, ObjectReader, ObjectStore } from '../../../src/store/object/store.ts';
 import { bodyOf, readAll } from '../../support/bodies.ts';
 import type { Life } from '../life.ts';
 import type { Content, Look, ObjectModel, Write } from '../model/object-model.ts';

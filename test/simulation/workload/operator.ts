@@ -1,6 +1,6 @@
 /** What an operator does with volumes. */
 import { pick } from '../../../src/base/random.ts';
-import type { RegisteredVolume } from '../../../src/replica/volume-registry.ts';
+import type { RegisteredVolume } from '../../../src/store/replica/volume-registry.ts';
 import type { Life } from '../life.ts';
 import type { World } from '../world.ts';
 

@@ -3,7 +3,7 @@ import { useQuery } from '@tanstack/react-query';
 import { EyeOff } from 'lucide-react';
 import { type ReactNode, useState } from 'react';
 import { counted } from '../../../../src/base/counted.ts';
-import { printBytes, printCount, printLine } from '../../../../src/command/print.ts';
+import { printBytes, printCount, printLine } from '../../../../src/clients/terminal/print.ts';
 import { type ObjectHead, type ObjectRef, readRange } from '../../../api/objects.ts';
 import { Empty } from '../../../ui/empty.tsx';
 import { Loaded } from '../../../ui/loaded.tsx';

@@ -1,13 +1,13 @@
 /** The commands for backups. With a URL, `ls` and `verify` read the backups themselves and need no store. */
 import { open } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import type { SnapshotStatus } from '../../../admin/backup-service.ts';
 import { hex } from '../../../base/bytes.ts';
 import { systemClock } from '../../../base/clock.ts';
 import { CopysetError } from '../../../base/errors.ts';
 import { systemRandom } from '../../../base/random.ts';
-import { type Command, defineCommand, exitCodes } from '../../../command/command.ts';
-import { type Column, printBytes, printCount, printTable } from '../../../command/print.ts';
+import type { SnapshotStatus } from '../../../clients/admin/backup-service.ts';
+import { type Command, defineCommand, exitCodes } from '../../../clients/terminal/command.ts';
+import { type Column, printBytes, printCount, printTable } from '../../../clients/terminal/print.ts';
 import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';
 import { backupRestore } from './restore.ts';

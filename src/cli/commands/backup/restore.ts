@@ -3,13 +3,13 @@
  * this command runs one until the restore has ended.
  */
 
-import type { RestoreRequest } from '../../../admin/backup-service.ts';
-import type { AdminService } from '../../../admin/contract.ts';
 import { systemClock } from '../../../base/clock.ts';
+import { flagOf } from '../../../base/config/options.ts';
 import { CopysetError, isCopysetError } from '../../../base/errors.ts';
 import { shellWord } from '../../../base/shell-word.ts';
-import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../command/command.ts';
-import { flagOf } from '../../../config/options.ts';
+import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
+import type { AdminService } from '../../../clients/admin/contract.ts';
+import { type Call, type CommandContext, defineCommand, type ExitCode } from '../../../clients/terminal/command.ts';
 import { parseBucket, parseS3Location } from '../../s3-location.ts';
 import { choiceOf, complete, keyOptions, locationOf } from './arguments.ts';
 import { followBackupJob } from './follow.ts';

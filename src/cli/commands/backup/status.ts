@@ -1,6 +1,6 @@
 /** The line of `status` about backups. */
-import { type BackupStatus, describeKeys, type RunStatus } from '../../../admin/backup-service.ts';
-import { printDuration } from '../../../command/print.ts';
+import { type BackupStatus, describeKeys, type RunStatus } from '../../../clients/admin/backup-service.ts';
+import { printDuration } from '../../../clients/terminal/print.ts';
 
 /** Returns an empty string if the store has no backups. */
 export function printBackups(backups: BackupStatus | undefined, wallMs: number): string {

@@ -3,8 +3,8 @@
  * current object.
  */
 import { getOrCreate } from '../../../../src/base/memoize.ts';
-import type { ObjectPath } from '../../../../src/object/store.ts';
-import { findViolation, type Operation } from '../../../linearizability/checker.ts';
+import type { ObjectPath } from '../../../../src/store/object/store.ts';
+import { findViolation, type Operation } from '../../../store/linearizability/checker.ts';
 import { Violation } from '../../model/violation.ts';
 
 /** The number of operations that an error message shows on each side of the wrong one. */

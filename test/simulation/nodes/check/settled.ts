@@ -1,11 +1,11 @@
 /** What must become true after the faults have ended. Only the nodes' own background jobs work towards it. */
-import { readSiteState } from '../../../../src/catalog/nodes.ts';
-import { allParts } from '../../../../src/catalog/records/part.ts';
-import { allRepairs } from '../../../../src/catalog/records/repair-entry.ts';
-import { allTrash } from '../../../../src/catalog/records/trash.ts';
-import { allVolumes, volumeCodec } from '../../../../src/catalog/records/volume-entry.ts';
-import { collectRecords } from '../../../../src/catalog/stored.ts';
-import { readWholeBlock } from '../../../../src/volume/read-block.ts';
+import { readSiteState } from '../../../../src/store/catalog/nodes.ts';
+import { allParts } from '../../../../src/store/catalog/records/part.ts';
+import { allRepairs } from '../../../../src/store/catalog/records/repair-entry.ts';
+import { allTrash } from '../../../../src/store/catalog/records/trash.ts';
+import { allVolumes, volumeCodec } from '../../../../src/store/catalog/records/volume-entry.ts';
+import { collectRecords } from '../../../../src/store/catalog/stored.ts';
+import { readWholeBlock } from '../../../../src/store/volume/read-block.ts';
 import type { SimulatedSite } from '../site/site.ts';
 import { nameOf } from './copy-ledger.ts';
 

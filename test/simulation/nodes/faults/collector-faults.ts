@@ -5,8 +5,8 @@
  */
 import { nameBlock } from '../../../../src/base/block-name.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { allTrash } from '../../../../src/catalog/records/trash.ts';
-import { readTrash } from '../../../../src/catalog/trash.ts';
+import { allTrash } from '../../../../src/store/catalog/records/trash.ts';
+import { readTrash } from '../../../../src/store/catalog/trash.ts';
 import { bodyOf } from '../../../support/bodies.ts';
 import type { Message } from '../network.ts';
 import type { Request } from '../site/machine.ts';

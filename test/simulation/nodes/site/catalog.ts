@@ -1,9 +1,9 @@
 /** The database that the nodes of a site share: a store in memory, behind the network. */
 import type { CallOptions } from '../../../../src/base/async/abort.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
-import { keyPrefixes } from '../../../../src/catalog/codec/keys.ts';
-import type { Commit, Kv } from '../../../../src/kv/kv.ts';
-import { MemoryKv } from '../../../../src/kv/memory/memory-kv.ts';
+import { keyPrefixes } from '../../../../src/store/catalog/codec/keys.ts';
+import type { Commit, Kv } from '../../../../src/store/kv/kv.ts';
+import { MemoryKv } from '../../../../src/store/kv/memory/memory-kv.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
 

@@ -4,7 +4,7 @@
  */
 import type { CallOptions } from '../../../../src/base/async/abort.ts';
 import { CopysetError } from '../../../../src/base/errors.ts';
-import type { HdfsBody, HdfsEntry, HdfsWriteOptions, WebHdfs } from '../../../../src/webhdfs/webhdfs.ts';
+import type { HdfsBody, HdfsEntry, HdfsWriteOptions, WebHdfs } from '../../../../src/clients/webhdfs/webhdfs.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
 

@@ -5,12 +5,16 @@ import { type Clock, steadyClock } from '../../../../src/base/clock.ts';
 import { CopysetError, throwIfBug } from '../../../../src/base/errors.ts';
 import { FaultSchedule } from '../../../../src/base/fault-schedule.ts';
 import type { StoreId } from '../../../../src/base/ids.ts';
-import { withDiskFaults } from '../../../../src/disk/faults/faulty-disk.ts';
-import { MemoryDisk } from '../../../../src/disk/memory/memory-disk.ts';
-import { writeStoreFile } from '../../../../src/storage/directory/store-file.ts';
-import { hdfsDriver, type VolumeDriver } from '../../../../src/storage/volumes/volume-drivers.ts';
-import { createFileVolume, openFileVolume, readVolumeIdentity } from '../../../../src/volume/file/open-file-volume.ts';
-import { PackedVolume } from '../../../../src/volume/packs/packed-volume.ts';
+import { withDiskFaults } from '../../../../src/store/disk/faults/faulty-disk.ts';
+import { MemoryDisk } from '../../../../src/store/disk/memory/memory-disk.ts';
+import { writeStoreFile } from '../../../../src/store/storage/directory/store-file.ts';
+import { hdfsDriver, type VolumeDriver } from '../../../../src/store/storage/volumes/volume-drivers.ts';
+import {
+  createFileVolume,
+  openFileVolume,
+  readVolumeIdentity,
+} from '../../../../src/store/volume/file/open-file-volume.ts';
+import { PackedVolume } from '../../../../src/store/volume/packs/packed-volume.ts';
 import { Killed } from '../../model/violation.ts';
 import type { IndexedVolume } from '../check/copy-ledger.ts';
 import { Process } from '../process.ts';

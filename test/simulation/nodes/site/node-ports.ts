@@ -1,12 +1,14 @@
-/** Calls between the nodes of a site, over the simulated network. It implements the contract of src/rpc/rpc.ts. */
+/**
+ * Calls between the nodes of a site, over the simulated network. It implements the contract of src/store/rpc/rpc.ts.
+ */
 import { abortedError, throwIfAborted } from '../../../../src/base/async/abort.ts';
 import { InFlight } from '../../../../src/base/async/promises.ts';
 import { concatBytes } from '../../../../src/base/bytes.ts';
 import { settlesWithin } from '../../../../src/base/clock.ts';
 import { CopysetError, fromWire, toCopysetError, toWire } from '../../../../src/base/errors.ts';
-import type { ConnectOptions } from '../../../../src/rpc/connect.ts';
-import type { RpcListener, RpcService } from '../../../../src/rpc/listen.ts';
-import { handlerOf, type RpcConnection, type RpcContext } from '../../../../src/rpc/rpc.ts';
+import type { ConnectOptions } from '../../../../src/store/rpc/connect.ts';
+import type { RpcListener, RpcService } from '../../../../src/store/rpc/listen.ts';
+import { handlerOf, type RpcConnection, type RpcContext } from '../../../../src/store/rpc/rpc.ts';
 import type { Process } from '../process.ts';
 import type { World } from '../world.ts';
 

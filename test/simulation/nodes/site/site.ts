@@ -2,7 +2,7 @@
 import { CopysetError } from '../../../../src/base/errors.ts';
 import { newId, type StoreId } from '../../../../src/base/ids.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { writeStoreEntry } from '../../../../src/storage/prepare-store.ts';
+import { writeStoreEntry } from '../../../../src/store/storage/prepare-store.ts';
 import { CopyLedger } from '../check/copy-ledger.ts';
 import type { World } from '../world.ts';
 import { Catalog } from './catalog.ts';

@@ -5,7 +5,7 @@
 import { concatBytes } from '../../../../src/base/bytes.ts';
 import { startHash } from '../../../../src/base/hash.ts';
 import { type Random, seededRandom } from '../../../../src/base/random.ts';
-import type { ObjectPath } from '../../../../src/object/store.ts';
+import type { ObjectPath } from '../../../../src/store/object/store.ts';
 import { blockBytes } from '../site/node.ts';
 
 /** A block of the bucket `pairs` has no spare copy, so any wrong delete leaves it without a quorum. */

@@ -2,9 +2,9 @@
 import { concatBytes, equalBytes } from '../../../../src/base/bytes.ts';
 import { isCopysetError } from '../../../../src/base/errors.ts';
 import { pick } from '../../../../src/base/random.ts';
-import { multipartEtag } from '../../../../src/object/content/etags.ts';
-import type { Body, Deletion, ObjectPath, WriteCondition } from '../../../../src/object/store.ts';
-import type { Operation } from '../../../linearizability/checker.ts';
+import { multipartEtag } from '../../../../src/store/object/content/etags.ts';
+import type { Body, Deletion, ObjectPath, WriteCondition } from '../../../../src/store/object/store.ts';
+import type { Operation } from '../../../store/linearizability/checker.ts';
 import { bodyOf, readAll } from '../../../support/bodies.ts';
 import { expectExcuse, Killed, Violation } from '../../model/violation.ts';
 import { Histories } from '../check/histories.ts';

@@ -1,5 +1,5 @@
 /** Checks that acknowledged versions stay, and deletes old ones so that their blocks become garbage. */
-import type { ObjectPath } from '../../../../src/object/store.ts';
+import type { ObjectPath } from '../../../../src/store/object/store.ts';
 import { Violation } from '../../model/violation.ts';
 import type { SimulatedSite } from '../site/site.ts';
 import { buckets } from './contents.ts';

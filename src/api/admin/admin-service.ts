@@ -1,0 +1,272 @@
+/** Implements the admin API (src/clients/admin/contract.ts). */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { JobControl, JobRequest } from '../../base/jobs/jobs.ts';
+import { databaseIssues } from '../../clients/admin/catalog-database.ts';
+import type { AdminService, OpenUploads, StoreStatus, VolumeStatus } from '../../clients/admin/contract.ts';
+import { type Issue, withIssues } from '../../clients/admin/issues.ts';
+import type { SiteStatus } from '../../clients/admin/site-status.ts';
+import { ConflictCounter, conflictService, withConflicts } from '../../features/sites/admin/conflicts.ts';
+import { groupHealth } from '../../features/sites/admin/group-health.ts';
+import { replicationService } from '../../features/sites/admin/replication-service.ts';
+import { countLocks } from '../../store/catalog/app-locks.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { allParts, partCodec } from '../../store/catalog/records/part.ts';
+import { scanRecords } from '../../store/catalog/stored.ts';
+import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import { currentRelabeling } from '../../store/cluster/topology.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import type { DatabaseMembers } from '../../store/kv/members.ts';
+import { countLost, findLostObjects, LossSearch } from '../../store/maintenance/loss-search.ts';
+import { countUnderReplicated, isShort, repairAll } from '../../store/maintenance/repair.ts';
+import { scrub } from '../../store/maintenance/scrubber.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+import { areOnOneDisk } from '../../store/storage/volumes/volumes.ts';
+import { accessKeyService } from './access-key-service.ts';
+import { bucketService } from './bucket-service.ts';
+import { cachedObject } from './cached-object.ts';
+import { locateMembers } from './catalog-machines.ts';
+import { withCatalog } from './catalog-survival.ts';
+import { dateService, withClocks } from './clocks.ts';
+import { objectCopies } from './copies.ts';
+import { earlyWarnings } from './early-warnings.ts';
+import { encryptionService, keyReport } from './encryption.ts';
+import { lifecycleService } from './lifecycle-service.ts';
+import { localityService } from './locality-service.ts';
+import { gatherReports, ownReport, siteJobs, withOwnReport } from './node-reports.ts';
+import { nodeService } from './node-service.ts';
+import { oldCatalogService, withOldCatalog } from './old-catalog.ts';
+import { describeLoss, possibleCopies, storeProblems } from './problems.ts';
+import { rootKeyProblems } from './replace-root-key.ts';
+import { roleService } from './role-service.ts';
+import { judgeSafety } from './safety.ts';
+import { serviceHealth } from './service-health.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { sharingService } from './sharing-service.ts';
+import { clonedNodes, nodeStatuses } from './site-status.ts';
+import { siteSurvival } from './survival.ts';
+import { explainUnopened, findUnopened } from './unopened-volumes.ts';
+import { findRegistered, volumeService } from './volume-service.ts';
+import { blocksHeld, estimateOfflineBlocks, volumeStatus } from './volume-status.ts';
+import { unbalancedVolumes } from './volume-weights.ts';
+import { followRepair } from './wait-for-repair.ts';
+
+/** A scrub that an operator requests runs without pauses, because the operator is waiting for the result. */
+const fullSpeed = { restWhenBusy: 0, restWhenIdle: 0, maxRestMs: 0 };
+
+export function createAdminService(parts: ServiceParts): AdminService {
+  const { storage, jobs } = parts;
+  const follow = (request: JobRequest, work: (job: JobControl) => Promise<void>, options: CallOptions = {}) =>
+    jobs.follow(jobs.start(request, work), options);
+  const losses = new LossSearch(storage, jobs);
+  const conflicts = new ConflictCounter(storage.context.kv, systemClock);
+  parts.site?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
+  return {
+    status: (_, options = {}) =>
+      withOldCatalog(parts, () => storeStatus(parts, losses, options), options)
+        .then((status) => withClocks(status, parts))
+        .then((status) => withConflicts(status, conflicts, options))
+        .then((status) => parts.targets.addTo(status, options)),
+    ...volumeService(parts),
+    ...nodeService(parts),
+    ...oldCatalogService(parts),
+    ...dateService(parts),
+    ...encryptionService(parts),
+    healVolume: ({ volume }, options) =>
+      follow(
+        { kind: 'scrub', unit: 'bytes', ...(volume === undefined ? {} : { volume }) },
+        (job) => scrubAndRepair(parts, volume, job),
+        options,
+      ),
+    scrub: (_, options) =>
+      follow({ kind: 'scrub', unit: 'bytes' }, (job) => scrubAndRepair(parts, undefined, job), options),
+    followJob: ({ job }, options) => (job === 'repair' ? followRepair(parts, options) : jobs.follow(job, options)),
+    cachedObject: (input, options) => cachedObject(parts, input, options),
+    lostObjects: async function* (_, options) {
+      await gatherReports(parts, options);
+      for await (const { object } of findLostObjects(storage, options)) yield object;
+    },
+    objectLocations: (path, options) => objectCopies(storage, path, { ...options, read: false }),
+    verifyObject: (path, options) => objectCopies(storage, path, { ...options, read: true }),
+    ...bucketService(parts),
+    ...conflictService(parts),
+    ...lifecycleService(storage.context),
+    ...localityService(parts),
+    ...sharingService(parts),
+    ...replicationService(parts),
+    ...accessKeyService(parts),
+    ...roleService(parts),
+    ...parts.console,
+    ...parts.backups.service,
+    ...parts.targets.service,
+    ...parts.sites.group.service,
+    ...parts.sites.edges.service,
+    verifyCatalog: (input, options) => parts.catalog.verifyCatalog(input, options),
+    rebuildCatalog: (input, options) => parts.catalog.rebuildCatalog(input, options),
+  };
+}
+
+async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
+  const { storage, volumeMonitor, catalog } = parts;
+  await parts.site?.refresh(options);
+  const [byNode, members, volumes] = await Promise.all([
+    gatherReports(parts, options),
+    parts.site?.surveyDatabase(),
+    Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
+  ]);
+  const reports = [ownReport(parts), ...byNode.values()];
+  const underReplicatedBlocks = await countShortBlocks(storage, { volumes, reports }, options);
+  const catalogStatus = await catalog.status();
+  const buckets = await listBuckets(storage.context.kv, options);
+  const lost = await losses.current(options);
+  const site = await siteStatus(parts, { volumes, members, reports: byNode }, options);
+  const { backups, issues: backupIssues } = await parts.backups.report(options);
+  const storeIssues = storeProblems({
+    storage,
+    lost,
+    volumes,
+    buckets,
+    restored: reports.flatMap(({ restored }) => restored),
+    catalog: catalogStatus,
+    readOnly: catalog.readOnlyIssue(),
+    garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
+    nodes: site?.nodes,
+    backupUrl: backups?.url,
+    topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
+  });
+  const sites = await groupHealth(parts, buckets, options);
+  const observed = { volumes, own: parts, reports: byNode };
+  const { issues: earlyIssues, ...early } = await earlyWarnings(storage, observed, options);
+  const services = await serviceHealth(parts, { buckets, reports: byNode }, options);
+  const state = catalog.readOnlyIssue() === undefined ? parts.serving() : 'read-only';
+  const facts = { lost, underReplicatedBlocks, volumes, catalog: catalogStatus, state, ...site };
+  const isOneDisk = await sharesOneDisk(storage, volumes, site);
+  const unbalanced = isOneDisk ? [] : await unbalancedVolumes(storage, volumes, options);
+  const copies = possibleCopies(storage, buckets);
+  const status = {
+    hasSingleCopy: copies.includes(1) || catalogStatus.journals.length === 1,
+    ...judgeSafety({
+      ...facts,
+      linkDegradation: sites.degradation,
+      copies,
+      sharesOneDisk: isOneDisk,
+    }),
+    ...parts.identity,
+    accountId: parts.account().accountId,
+    ...sites.fields,
+    ...facts,
+    ...early,
+    ...services.fields,
+    backups,
+    endpoint: parts.endpoint(),
+    front: parts.front(),
+    hubBuckets: parts.hubBuckets,
+    ...(await uploadsAndLocks(storage, buckets, options)),
+    jobs: siteJobs(parts, reports),
+  };
+  const ofServices = [...backupIssues, ...services.issues, ...(await rootKeyProblems(parts, options))];
+  const ofSite = siteIssues(parts, status, byNode);
+  const issues = [...storeIssues, ...unbalanced, ...ofSite, ...earlyIssues, ...sites.issues, ...ofServices];
+  return explainUnopened(withIssues(status, issues), await findUnopened(parts, reports, options));
+}
+
+async function uploadsAndLocks(storage: Storage, buckets: readonly BucketRecord[], options: CallOptions) {
+  return {
+    openUploads: await openUploads(storage.repair.kv, options),
+    heldLocks: await countLocks(storage.context.kv, options),
+    objectLockBuckets: buckets.filter(({ objectLock }) => objectLock !== undefined).map(({ name }) => name),
+  };
+}
+
+async function countShortBlocks(
+  storage: Storage,
+  { volumes, reports }: { readonly volumes: readonly VolumeStatus[]; readonly reports: readonly NodeReport[] },
+  options: CallOptions,
+): Promise<number> {
+  const signal = options.signal ?? new AbortController().signal;
+  const known = (await countUnderReplicated(storage, signal)) + (await missedBlocks(storage, volumes, options));
+  return reports.reduce((sum, { missing }) => sum + missing, known);
+}
+
+async function sharesOneDisk(storage: Storage, volumes: readonly VolumeStatus[], site: SiteStatus | undefined) {
+  const inUse = volumes.filter((volume) => volume.state === 'active').map(({ path }) => path);
+  const hosts = new Set(site?.nodes.map(({ address }) => address.replace(/:\d+$/, '')));
+  return hosts.size <= 1 && (await areOnOneDisk(inUse, storage.repair.clock));
+}
+
+type SiteFacts = {
+  readonly volumes: readonly VolumeStatus[];
+  readonly members: DatabaseMembers | undefined;
+  readonly reports: Map<string, NodeReport>;
+};
+
+async function siteStatus(
+  parts: ServiceParts,
+  { volumes, members, reports }: SiteFacts,
+  options: CallOptions,
+): Promise<SiteStatus | undefined> {
+  const { site, storage } = parts;
+  if (site === undefined) return undefined;
+  const nodes = nodeStatuses(site, reports, volumes);
+  const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
+  const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
+  const database =
+    members &&
+    (await locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) }));
+  const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
+  return { node: site.name, nodes, database, survives, isRebalancing };
+}
+
+function siteIssues(
+  parts: ServiceParts,
+  { database, volumes }: Pick<StoreStatus, 'database' | 'volumes'>,
+  reports: ReadonlyMap<string, NodeReport>,
+): Issue[] {
+  if (parts.site === undefined) return [];
+  const all = withOwnReport(parts, reports);
+  return [...(database === undefined ? [] : databaseIssues(database)), ...clonedNodes(all, volumes)];
+}
+
+/**
+ * Estimates the blocks that lack a copy because a volume is offline. Such a volume is not replaced until it is marked
+ * lost, so its blocks are not in the repair queue.
+ */
+async function missedBlocks(storage: Storage, volumes: readonly VolumeStatus[], options: CallOptions): Promise<number> {
+  const away = volumes
+    .filter(({ state }) => state === 'gone' || state === 'suspect')
+    .map(({ id }) => findRegistered(storage, id));
+  if (away.length === 0) return 0;
+  const layout = await storage.layouts.current(storage.context.bucketDefaults.copies, options);
+  return isShort(layout) ? 0 : estimateOfflineBlocks(layout, blocksHeld(away, storage.registry.all()));
+}
+
+async function scrubAndRepair(parts: ServiceParts, volume: string | undefined, job: JobControl): Promise<void> {
+  const only = volume === undefined ? undefined : findRegistered(parts.storage, volume).entry.id;
+  const uncounted = { ...job, expect: () => undefined, advance: () => undefined };
+  const journals = only === undefined ? parts.scrubJournals(uncounted) : undefined;
+  await Promise.all([journals, scrub(parts.storage, fullSpeed, { ...job, only })]);
+  await repairAll(parts.storage, uncounted);
+  const lost = await countLost(parts.storage, uncounted);
+  if (lost.objects === 0) return;
+  const advice =
+    '`copyset object lost` lists them. Reconnect missing volumes, ' +
+    'or upload the objects again with `copyset sync --force`.';
+  throw new CopysetError('block.unavailable', `${describeLoss(lost)}. ${advice}`);
+}
+
+/** The maximum number of upload parts that `status` counts. Counting more would take too long. */
+const maxParts = 100_000;
+
+/** Counts the parts and bytes of unfinished uploads, which do not appear in object listings. */
+async function openUploads(kv: Kv, options: CallOptions): Promise<OpenUploads> {
+  let [parts, bytes] = [0, 0];
+  for await (const { record } of scanRecords(kv, partCodec, allParts, options)) {
+    if (parts === maxParts) return { parts, bytes, isAll: false };
+    parts += 1;
+    bytes += record.bytes;
+  }
+  return { parts, bytes, isAll: true };
+}

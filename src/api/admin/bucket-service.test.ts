@@ -1,0 +1,81 @@
+import { expect, test } from 'vitest';
+import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { noHeaders } from '../../../test/support/replicated-blocks.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
+import { systemClock } from '../../base/clock.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
+import type { MemoryVolume } from '../../store/volume/memory/memory-volume.ts';
+import { bucketService } from './bucket-service.ts';
+
+test('the size of a bucket is counted, or says how it is known', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  const service = bucketService({ storage, jobs: new Jobs(systemClock) }, { maxCountedVersions: 2 });
+  const size = async (input = {}) => {
+    const [{ objects, usedBytes, sizeIs } = {} as never] = await service.listBuckets(input);
+    return [sizeIs, objects, usedBytes];
+  };
+  const put = (key: string) => memory.store.put('models', key, { body: bodyOf(Buffer.alloc(10)), headers: noHeaders });
+  await memory.store.createBucket('models');
+  await memory.collector.collect();
+  expect(await size({ withoutCounting: true })).toEqual(['exact', 0, 0]);
+  await put('a');
+  expect(await size({ withoutCounting: true })).toEqual(['earlier', undefined, undefined]);
+  expect(await size()).toEqual(['exact', 1, 10]);
+  for (const key of ['b', 'c']) await put(key);
+  expect(await size()).toEqual(['at least', 2, 20]);
+  await memory.collector.collect();
+  await put('d');
+  expect(await size({ withoutCounting: true })).toEqual(['earlier', 3, 30]);
+});
+
+test('a large bucket is counted in the background, and again only when that count is old', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const work = async () => {
+    const memory = await startMemoryStorage({ volumes: 3, clock });
+    const service = bucketService({ storage: { ...memory, layouts: memory.repair.layouts }, jobs: new Jobs(clock) });
+    const sizeAfter = async (ms: number) => {
+      await clock.sleep(ms);
+      const [bucket] = await service.listBuckets({ countAtMost: 2 });
+      return [bucket?.sizeIs, bucket?.objects];
+    };
+    const put = (key: string) => memory.store.put('models', key, { body: bodyOf(Buffer.alloc(1)), headers: noHeaders });
+    await memory.store.createBucket('models');
+    for (const key of 'abcd') await put(key);
+    expect(await sizeAfter(0)).toEqual(['at least', 2]);
+    expect(await sizeAfter(1_000)).toEqual(['earlier', 4]);
+    await put('e');
+    for (const ms of [1_000, 1_000, 30_000]) expect(await sizeAfter(ms)).toEqual(['earlier', 4]);
+    expect(await sizeAfter(1_000)).toEqual(['earlier', 5]);
+    for (const key of 'abcd') await memory.store.delete('models', key);
+    expect(await sizeAfter(0)).toEqual(['exact', 1]);
+  };
+  await time.run(work(), 10 * 60_000, 'counting a bucket');
+});
+
+test('a move to full volumes ends after a while and names them; the same command continues it', async () => {
+  const time = new SimTime();
+  const clock = time.clock();
+  const work = async () => {
+    const memory = await startMemoryStorage({ volumes: 3, clock });
+    const storage = { ...memory, layouts: memory.repair.layouts };
+    const service = bucketService({ storage, jobs: new Jobs(clock) });
+    const volumes = storage.registry.all().map(({ volume }) => volume as MemoryVolume);
+    const place = async () =>
+      (await Array.fromAsync(service.placeBucket({ bucket: 'models', placement: 'any', copies: 2 }))).at(-1);
+    await storage.store.createBucket('models');
+    await storage.store.put('models', 'a', { body: bodyOf(Buffer.from('weights')), headers: noHeaders });
+
+    for (const volume of volumes) volume.setCapacity(0);
+    const failed = await place();
+    expect(failed).toMatchObject({ state: 'failed', done: 0 });
+    expect(failed?.error).toMatch(/^No space on volumes \w+ at memory:\d, \w+ at memory:\d\. .* up to 0\.1 GiB/);
+    expect((await readAll(await storage.store.get('models', 'a'))).toString()).toBe('weights');
+
+    for (const volume of volumes) volume.setCapacity(2 ** 30);
+    expect(await place()).toMatchObject({ state: 'done', done: 7 });
+  };
+  await time.run(work(), 10 * 60_000, 'a move without space');
+});

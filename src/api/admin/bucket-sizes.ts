@@ -1,0 +1,98 @@
+/**
+ * The sizes of buckets. Only a bucket with a quota has a counter, because a counter makes all its writes contend. A
+ * small bucket is counted when somebody asks. A large one is counted in the background, and callers get the last
+ * result. Nothing is counted while nobody asks.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BucketId } from '../../base/ids.ts';
+import type { BucketStatus } from '../../clients/admin/contract.ts';
+import { isEmpty } from '../../store/catalog/buckets.ts';
+import { quotaUsage } from '../../store/catalog/quotas.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { listedVersionDecoder, versionsIn } from '../../store/catalog/records/version.ts';
+import { scanRecords } from '../../store/catalog/stored.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+
+type Size = Pick<BucketStatus, 'usedBytes' | 'objects' | 'sizeIs' | 'countedAtMs'>;
+type Count = { readonly versions: number; readonly objects: number; readonly usedBytes: number };
+type BackgroundCount = Count & { readonly countedAtMs: number; readonly dueAtMs: number };
+
+/** A large bucket is counted again after this time, or after `pauseFactor` times the duration of its last count. */
+const minPauseMs = 30_000;
+const pauseFactor = 20;
+/** A count that has been due for longer is dropped, because the last garbage collection probably knows better. */
+const maxOverdueMs = 3_600_000;
+/** A background count rests after this many versions, so that requests are not delayed. */
+const versionsPerRest = 1_000;
+const restMs = 5;
+/** A bucket that is known to be large is still counted this far, which shows at once that it was emptied. */
+const probedVersions = 1_000;
+
+export class BucketSizes {
+  readonly #storage: Storage;
+  readonly #counts = new Map<BucketId, BackgroundCount>();
+  /** The buckets that wait for a background count. The first one is being counted. */
+  readonly #queue = new Set<BucketId>();
+
+  constructor(storage: Storage) {
+    this.#storage = storage;
+  }
+
+  /** Reads at most `maxCounted` versions. With 0, it returns only what is known, and starts no background count. */
+  async of(bucket: BucketRecord, maxCounted: number, options: CallOptions = {}): Promise<Size> {
+    const { context, collector } = this.#storage;
+    const tracked = await quotaUsage(context.kv, bucket, options);
+    if (tracked !== undefined) return { usedBytes: tracked.bytes, objects: tracked.objects, sizeIs: 'exact' };
+    const collected = collector.usageOf(bucket.id);
+    const earlier = { usedBytes: collected?.bytes, objects: collected?.objects, sizeIs: 'earlier' } as const;
+    if (maxCounted === 0)
+      return (await isEmpty(context.kv, bucket, options)) ? { usedBytes: 0, objects: 0, sizeIs: 'exact' } : earlier;
+
+    const nowMs = context.clock.monotonicMs();
+    for (const [id, { dueAtMs }] of this.#counts) if (nowMs > dueAtMs + maxOverdueMs) this.#counts.delete(id);
+    const known = this.#counts.get(bucket.id);
+    const limit = (known?.versions ?? 0) > maxCounted ? Math.min(maxCounted, probedVersions) : maxCounted;
+    const { versions, ...size } = await this.#count(bucket.id, { ...options, limit });
+    if (versions <= limit) {
+      this.#counts.delete(bucket.id);
+      return { ...size, sizeIs: 'exact' };
+    }
+    if (known === undefined || nowMs >= known.dueAtMs) this.#enqueue(bucket.id);
+    if (known !== undefined && known.versions > limit)
+      return { usedBytes: known.usedBytes, objects: known.objects, sizeIs: 'earlier', countedAtMs: known.countedAtMs };
+    return (collected?.objects ?? 0) > size.objects ? earlier : { ...size, sizeIs: 'at least' };
+  }
+
+  /** If the bucket has more than `limit` versions, `versions` is `limit` + 1. Without a limit, the count rests. */
+  async #count(id: BucketId, { limit, ...options }: CallOptions & { readonly limit?: number }): Promise<Count> {
+    const { kv, clock } = this.#storage.context;
+    let [versions, objects, usedBytes] = [0, 0, 0];
+    for await (const { record } of scanRecords(kv, listedVersionDecoder, versionsIn(id), options)) {
+      if (versions++ === limit) break;
+      objects += record.isDeleteMarker ? 0 : 1;
+      usedBytes += record.bytes;
+      if (limit === undefined && versions % versionsPerRest === 0) await clock.sleep(restMs);
+    }
+    return { versions, objects, usedBytes };
+  }
+
+  #enqueue(id: BucketId): void {
+    const isIdle = this.#queue.size === 0;
+    this.#queue.add(id);
+    // A count fails if the catalog is closed or unavailable. The next caller gets that error, or starts a new count.
+    if (isIdle) this.#countQueued().catch(() => this.#queue.clear());
+  }
+
+  async #countQueued(): Promise<void> {
+    const { clock } = this.#storage.context;
+    for (const id of this.#queue) {
+      const [countedAtMs, startMs] = [clock.wallMs(), clock.monotonicMs()];
+      const count = await this.#count(id, {});
+      const endMs = clock.monotonicMs();
+      const dueAtMs = endMs + Math.max(minPauseMs, pauseFactor * (endMs - startMs));
+      this.#counts.set(id, { ...count, countedAtMs, dueAtMs });
+      this.#queue.delete(id);
+    }
+  }
+}

@@ -1,0 +1,94 @@
+import { expect, test } from 'vitest';
+import { remedyByHand } from '../../../test/support/advice.ts';
+import { bodyOf } from '../../../test/support/bodies.ts';
+import { type TimedSite, withTimedSite } from '../../../test/support/timed-site.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { dayMs } from '../../base/units.ts';
+import type { Observations } from '../../clients/admin/early-warnings.ts';
+import { withIssues } from '../../clients/admin/issues.ts';
+import { allDuties } from '../../store/maintenance/duties.ts';
+import { GrowthRecorder } from '../../store/maintenance/growth.ts';
+import { SlowWatch } from '../../store/maintenance/slow-watch.ts';
+import { earlyWarnings, type WarningSources } from './early-warnings.ts';
+
+const nothing: Observations = { slow: [], diskErrors: [] };
+
+/** The warnings of node1, if each volume has this much free space. */
+async function warningsOf({ storage, disks }: TimedSite, volume: object, others: Record<string, Observations> = {}) {
+  const volumes = disks.map(({ id }, at) => ({ id, name: `v${at}`, state: 'active', freeBytes: 1e12, ...volume }));
+  const reports = new Map(Object.entries(others).map(([node, observed]) => [node, { observed }]));
+  const own = { site: { name: 'node1' }, observations: () => nothing };
+  const early = await earlyWarnings(storage, { volumes: volumes as WarningSources['volumes'], own, reports });
+  return withIssues({ ...early, volumes }, early.issues);
+}
+
+/** Each day, writes an object of 100 kB under the key that `keyOn` returns, and collects garbage. */
+async function live(site: TimedSite, days: number, keyOn: (day: number) => string): Promise<void> {
+  const { storage, store, clock } = site;
+  // Every call is a new process, which has only the history in the catalog.
+  const recorder = new GrowthRecorder(storage, allDuties);
+  for (let day = 0; day <= days; day++) {
+    if (day > 0) {
+      await clock.sleep(dayMs);
+      await store.put('data', keyOn(day), { body: bodyOf(storage.context.random.bytes(100_000)), headers: noHeaders });
+    }
+    await storage.collector.collect();
+    await recorder.round(new AbortController().signal);
+  }
+}
+
+const noHeaders = { metadata: {} };
+
+test('the forecast follows the growth of the last week, without garbage', () =>
+  withTimedSite({ disks: [6] }, async (site) => {
+    const daysLeft = async (volume: object) =>
+      ((await warningsOf(site, volume)).forecast?.firstFull?.inMs ?? 0) / dayMs;
+    await site.store.createBucket('data');
+    expect((await warningsOf(site, {})).forecast).toBeUndefined();
+
+    await live(site, 3, (day) => `key-${day}`);
+    // Each of the six volumes gets half of the blocks.
+    expect(await daysLeft({ freeBytes: 1_000_000 })).toBeCloseTo(20, 0);
+    expect(await daysLeft({ freeBytes: 1_000_000, device: 'shared' })).toBeCloseTo(20 / 6, 1);
+    const roomy = await warningsOf(site, { freeBytes: 1_000_000 });
+    expect([roomy.warnings, Math.round((roomy.forecast?.bytesPerDay ?? 0) / 10_000)]).toEqual([[], 30]);
+    expect((await warningsOf(site, { freeBytes: 480_000 })).warnings).toEqual([
+      expect.stringMatching(/volume v\d is full within 10 days/),
+    ]);
+
+    const filling = () => warningsOf(site, { freeBytes: 480_000 });
+    await remedyByHand('volume.filling', filling, () => live(site, 7, () => 'key-1'));
+    expect(await warningsOf(site, { freeBytes: 480_000 })).toMatchObject({
+      warnings: [],
+      forecast: { bytesPerDay: 0, firstFull: undefined },
+    });
+  }));
+
+test('what several nodes have observed is one warning, and a slow node stands for its disks', () =>
+  withTimedSite({ disks: [1, 1, 1, 1] }, async (site) => {
+    const timing = { operation: 'read', bytes: 65_536, ms: 412, peersMs: 2.04, forMs: 900_000 } as const;
+    const node = { ...timing, node: 'node4' };
+    const disks = [1, 3].map((at) => ({ ...timing, volume: site.disks[at]?.id, node: `node${at + 1}` }));
+    const others = { node2: { ...nothing, slow: [node] }, node3: { ...nothing, slow: [node, ...disks] } };
+    expect((await warningsOf(site, {}, others)).warnings).toEqual([
+      'Node node4 has been slow for 15 minutes: a read of 64 KiB takes 410 ms, and 2 ms on other nodes (measured by ' +
+        'node2, node3). Check its network, its CPU load and its disks.',
+      expect.stringMatching(/^Volume v1 has been slow .* `copyset volume drain v1`/),
+    ]);
+  }));
+
+test('a slow node is reported until it has been repaired', () =>
+  withTimedSite({ disks: [3, 3, 3] }, async (site) => {
+    const watch = new SlowWatch({ storage: site.storage, log: silentLog, warnAfterMs: 120_000 });
+    const writeWhileThirdNodeTakes = async (ms: number) => {
+      for (const disk of site.disks.slice(6)) disk.durationMs = () => ms;
+      for (let minute = 0; minute < 5; minute++) {
+        await Promise.all([site.clock.sleep(60_000), ...Array.from({ length: 15 }, () => site.write())]);
+        watch.round();
+      }
+    };
+    await writeWhileThirdNodeTakes(200);
+    const status = () => warningsOf(site, {}, { node2: { ...nothing, slow: watch.slow } });
+    const { about } = await remedyByHand('node.slow', status, () => writeWhileThirdNodeTakes(1));
+    expect(about).toEqual({ node: 'node3' });
+  }));

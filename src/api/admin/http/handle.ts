@@ -1,0 +1,161 @@
+/**
+ * Handles HTTP requests to the admin API. A call is authenticated before its body is read. Its input is then validated
+ * and authorized, in this order, because the input names the resource.
+ */
+import { hash } from 'node:crypto';
+import { once } from 'node:events';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { getRequestListener, type HttpBindings } from '@hono/node-server';
+import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response';
+import { Hono } from 'hono';
+import { CopysetError, isCopysetError, toWire } from '../../../base/errors.ts';
+import type { AuditLog } from '../../../base/observe/audit.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { Gate } from '../../../clients/admin/caller.ts';
+import type { AdminService } from '../../../clients/admin/contract.ts';
+import { parseInput } from '../../../clients/admin/input.ts';
+import { type OperationName, operationNames, operations } from '../../../clients/admin/operations.ts';
+import { type Line, maxInputBytes, openApiPath, pathPrefix, statusOf } from '../../../clients/admin/wire.ts';
+import { CallAudit } from './audit.ts';
+import type { Handler } from './listener.ts';
+
+/** Half of the connections of a listener, so that the calls of one key cannot lock out the others. */
+const maxCallsPerCaller = 128;
+
+const commonHeaders = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
+
+export type HandlerOptions = {
+  readonly service: AdminService;
+  readonly log: Log;
+  readonly audit: AuditLog;
+  /** Counts a call when it has ended. */
+  readonly count?: (name: OperationName, result: 'ok' | 'denied' | 'failed') => void;
+};
+
+export function handlerOf(server: Server): Handler {
+  const app = new Hono<{ Bindings: HttpBindings }>();
+  for (const name of operationNames) {
+    app.post(pathPrefix + name, ({ env }) => serve(server, name, env));
+    app.all(pathPrefix + name, () => refusal(new CopysetError('request.invalid', `${name} needs the method POST`)));
+  }
+  app.get(openApiPath, async () => json(200, (await import('./openapi.ts')).openApiDocument()));
+  app.notFound(({ req }) =>
+    refusal(new CopysetError('not_found', `this server has no operation ${req.path}; see ${openApiPath}`)),
+  );
+  app.onError(refusal);
+  // A program that embeds a store must keep its own Request and Response classes.
+  return getRequestListener(app.fetch, { overrideGlobalObjects: false });
+}
+
+export type Server = HandlerOptions & {
+  readonly gate: Gate;
+  /** The number of running calls of each caller. */
+  readonly running: Map<string, number>;
+};
+
+/** Runs an operation and sends its reply. The operation's signal aborts when the caller disconnects. */
+async function serve(server: Server, name: OperationName, { incoming, outgoing }: HttpBindings): Promise<Response> {
+  const { service, log } = server;
+  const caller = server.gate(incoming);
+  const audit = new CallAudit(server.audit, name, caller);
+  const hungUp = new AbortController();
+  outgoing.once('close', () => hungUp.abort());
+  const { signal } = hungUp;
+  try {
+    const { owner, authorize, show } = await caller.authenticate({ signal });
+    using _ = takeSlot(server.running, owner);
+    const body = await readBody(incoming);
+    audit.input = parseInput(name, body);
+    const input = await authorize({ name, input: audit.input, bodySha256: hash('sha256', body) }, { signal });
+    audit.input = input;
+    const visible = async (item: unknown) => (show === undefined ? item : show(name, item, { signal }));
+    if (operations[name].reply === 'stream') {
+      const isWhole = await stream(service[name as 'scrub'](input, { signal }), outgoing, { signal, audit, visible });
+      server.count?.(name, isWhole ? 'ok' : 'failed');
+      return RESPONSE_ALREADY_SENT;
+    }
+    const reply = await service[name as 'status'](input, { signal });
+    audit.succeeded(reply);
+    server.count?.(name, 'ok');
+    return json(200, await visible(reply));
+  } catch (error) {
+    audit.failed(error);
+    const isDenied = isCopysetError(error, 'access.denied');
+    server.count?.(name, isDenied ? 'denied' : 'failed');
+    if (!isDenied) log.warn('Admin request failed.', { operation: name, error });
+    return refusal(error);
+  }
+}
+
+/** Throws `busy` if the caller has too many running calls. */
+export function takeSlot(running: Map<string, number>, who: string, limit = maxCallsPerCaller): Disposable {
+  const add = (calls: number) => {
+    const sum = (running.get(who) ?? 0) + calls;
+    if (sum === 0) running.delete(who);
+    else running.set(who, sum);
+  };
+  if (running.get(who) === limit) throw new CopysetError('busy', `${who} has ${limit} running calls already`);
+  add(1);
+  return { [Symbol.dispose]: () => add(-1) };
+}
+
+/** The signature covers the exact bytes, so the body is not left to a parser. */
+export async function readBody(request: IncomingMessage, maxBytes = maxInputBytes): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of request as AsyncIterable<Buffer>) {
+    bytes += chunk.byteLength;
+    if (bytes > maxBytes) throw new CopysetError('request.too_large', `the input exceeds ${maxBytes} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+type Streaming = {
+  readonly signal: AbortSignal;
+  readonly audit: CallAudit;
+  readonly visible: (item: unknown) => Promise<unknown>;
+};
+
+/**
+ * Returns false if the stream has ended with an error. A caller that stops listening is no error. An error before the
+ * first value is thrown, so that it gets its own status.
+ */
+async function stream(
+  values: AsyncIterable<unknown>,
+  response: ServerResponse,
+  { signal, audit, visible }: Streaming,
+): Promise<boolean> {
+  // The last header keeps nginx from holding back the progress of a job.
+  const headers = { ...commonHeaders, 'content-type': 'application/x-ndjson', 'x-accel-buffering': 'no' };
+  const write = (line: Line) => {
+    if (!response.headersSent) response.writeHead(200, headers);
+    return response.write(`${JSON.stringify(line)}\n`);
+  };
+  try {
+    for await (const item of values) {
+      audit.progressed(item);
+      const value = await visible(item);
+      if (value !== undefined && !write({ value })) await once(response, 'drain', { signal });
+    }
+    write({ end: true });
+    response.end();
+    return true;
+  } catch (error) {
+    if (signal.aborted) return true;
+    if (!response.headersSent) throw error;
+    audit.failed(error);
+    write({ error: toWire(error) });
+    response.end();
+    return false;
+  }
+}
+
+function refusal(error: unknown): Response {
+  return json(statusOf(error), { error: toWire(error) });
+}
+
+function json(status: number, body: unknown): Response {
+  const headers = { ...commonHeaders, 'content-type': 'application/json' };
+  return new Response(`${JSON.stringify(body)}\n`, { status, headers });
+}

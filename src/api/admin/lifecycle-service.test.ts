@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest';
+import { remedyByHand } from '../../../test/support/advice.ts';
+import { bodyOf } from '../../../test/support/bodies.ts';
+import { lifecycleOf, passesOf } from '../../../test/support/lifecycle.ts';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { dayMs } from '../../base/units.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { withCommit } from '../../store/kv/kv.ts';
+import { lifecycleHealth } from './lifecycle-service.ts';
+
+test('rules are behind while the catalog refuses their deletes', async () => {
+  let nowMs = systemClock.wallMs();
+  const { store, context, kv } = await startMemoryStorage({
+    volumes: 3,
+    clock: { ...systemClock, wallMs: () => nowMs },
+  });
+  await store.createBucket('logs');
+  await store.changeBucket('logs', { lifecycle: lifecycleOf({ expireAfterDays: 1 }) });
+  await store.put('logs', 'old', { headers: { metadata: {} }, body: bodyOf(new Uint8Array(1)) });
+  nowMs += 3 * dayMs;
+  const refusing = withCommit(kv, async (commit) => {
+    if (commit.delete?.length) throw new CopysetError('disk.full', 'the catalog is full');
+    return kv.commit(commit);
+  });
+  await passesOf({ ...context, kv: refusing }).round();
+  const status = async () => lifecycleHealth(context, await listBuckets(kv), {});
+  const { message } = await remedyByHand('data.lifecycle_behind', status, () => passesOf(context).round());
+  expect(message).toContain('the catalog is full');
+});

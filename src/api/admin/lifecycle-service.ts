@@ -1,0 +1,102 @@
+/** Explains lifecycle rules, and reports the state of their passes. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { dayMs } from '../../base/units.ts';
+import { issue } from '../../clients/admin/issues.ts';
+import type { LifecycleEffect, LifecycleService, LifecycleStatus } from '../../clients/admin/lifecycle-service.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
+import { keepsVersions } from '../../store/catalog/find-version.ts';
+import { isPermanent } from '../../store/catalog/lifecycle/expire.ts';
+import { type DueVersion, findDueUploads, scanVersions } from '../../store/catalog/lifecycle/find-due.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { allLifecyclePasses, type Lifecycle, lifecyclePassCodec } from '../../store/catalog/records/lifecycle.ts';
+import { versionIdOf } from '../../store/catalog/stamps.ts';
+import { collectRecords } from '../../store/catalog/stored.ts';
+import { listParts, totalPartBytes } from '../../store/catalog/uploads.ts';
+import { hasActiveRules } from '../../store/maintenance/lifecycle.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { parseLifecycleRules } from '../s3/lifecycle.ts';
+
+const versionsPerProgress = 10_000;
+
+export function lifecycleService({ kv, stamps }: ObjectContext): LifecycleService {
+  return {
+    async *explainLifecycle({ bucket: name, configuration, withinMs = 0 }, { signal } = {}) {
+      const { record: bucket } = await findBucket(kv, name, { signal });
+      const query = {
+        lifecycle: lifecycleOf(bucket, configuration),
+        nowMs: stamps.next().modifiedAtMs + withinMs,
+        signal,
+      };
+      let scannedVersions = 0;
+      for await (const { due } of scanVersions(kv, bucket, query)) {
+        if (due !== undefined) yield effectOf(bucket, due);
+        if (++scannedVersions % versionsPerProgress === 0) yield { kind: 'progress', scannedVersions };
+      }
+      for await (const { upload, ruleId, atMs } of findDueUploads(kv, bucket, query)) {
+        const bytes = totalPartBytes(await listParts(kv, upload.record.id, { signal }));
+        yield { kind: 'upload', action: 'abort', key: upload.record.key, bytes, ruleId, dueAtMs: atMs };
+      }
+      yield { kind: 'progress', scannedVersions };
+    },
+  };
+}
+
+function lifecycleOf({ name, lifecycle }: BucketRecord, configuration: string | undefined): Lifecycle {
+  if (configuration === undefined) {
+    if (lifecycle !== undefined) return lifecycle;
+    const details = { hint: 'name a file with the rules that you want to try' };
+    throw new CopysetError('request.invalid', `Bucket ${name} has no lifecycle rules`, { details });
+  }
+  try {
+    return { rules: parseLifecycleRules([utf8(configuration)]) };
+  } catch (cause) {
+    throw new CopysetError('request.invalid', `The rules would be refused: ${toCopysetError(cause).message}`, {
+      cause,
+    });
+  }
+}
+
+function effectOf(bucket: BucketRecord, due: DueVersion): LifecycleEffect {
+  const { kind, version, ruleId, atMs: dueAtMs } = due;
+  const versionId = keepsVersions(bucket) ? versionIdOf(version) : undefined;
+  const removal = isPermanent(bucket, due) ? 'delete' : 'hide';
+  const action = due.isProtected ? 'keep' : removal;
+  return { kind, action, key: version.key, versionId, bytes: version.bytes, ruleId, dueAtMs };
+}
+
+/** A pass begins after every midnight, so at least one has been missed after this time. */
+const overdueMs = 2 * dayMs;
+
+/** Returns the state of each bucket with enabled rules, and a warning for each of them that has a problem. */
+export async function lifecycleHealth(
+  { kv, clock }: ObjectContext,
+  buckets: readonly BucketRecord[],
+  options: CallOptions,
+) {
+  const ruled = buckets.filter(hasActiveRules);
+  const saved = ruled.length === 0 ? [] : await collectRecords(kv, lifecyclePassCodec, allLifecyclePasses, options);
+  const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
+  const statuses = ruled.map(({ id, name: bucket }): LifecycleStatus => {
+    const pass = passes.get(id);
+    const { scannedVersions = 0, expiredVersions = 0, deletedBytes = 0, abortedUploads = 0 } = pass ?? {};
+    const counts = { scannedVersions, expiredVersions, deletedBytes, abortedUploads };
+    if (pass === undefined) return { bucket, state: 'waiting', ...counts, protectedVersions: 0 };
+    const { upToDateAtMs, endedAtMs, protectedVersions } = pass;
+    const overdue = clock.wallMs() - upToDateAtMs > overdueMs ? 'no pass has ended for two days' : undefined;
+    const state = endedAtMs === undefined ? 'running' : 'done';
+    return { bucket, state, upToDateAtMs, ...counts, protectedVersions, problem: pass.problem ?? overdue };
+  });
+  const issues = statuses.flatMap(({ bucket, problem }) =>
+    problem === undefined
+      ? []
+      : issue(
+          'data.lifecycle_behind',
+          { buckets: [bucket] },
+          `The lifecycle rules of bucket ${bucket} are behind: ${problem}.`,
+        ),
+  );
+  return { statuses, issues };
+}

@@ -1,0 +1,231 @@
+/** Decides whether an operator may drain, replace or forget a node. Every refusal says what to do instead. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { CatalogDatabase, CatalogMember } from '../../clients/admin/catalog-database.ts';
+import type { NodeState } from '../../store/catalog/nodes.ts';
+import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
+import { disksByNode } from '../../store/cluster/lost-nodes.ts';
+import type { Site } from '../../store/cluster/site.ts';
+import type { ClassLayout } from '../../store/layout/layout.ts';
+import { findLostObjects } from '../../store/maintenance/loss-search.ts';
+import {
+  classesInUse,
+  haveLastCopies,
+  planRemoval,
+  type RemovalPlan,
+  volumeFacts,
+} from '../../store/maintenance/removal-plan.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+import { locateMembers } from './catalog-machines.ts';
+import { whyCatalogStops } from './catalog-survival.ts';
+import { gatherReports, withOwnReport } from './node-reports.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+export type NodeChange = {
+  /** `drain`, `replace` or `forget`. */
+  readonly change: string;
+  readonly node: string;
+  readonly by?: string;
+  readonly undo?: boolean;
+  /** Whether to go ahead although the catalog would stop without the node's machine, or a disk seems unmounted. */
+  readonly force?: boolean | undefined;
+};
+
+export type FoundNode = {
+  readonly name: string;
+  /** Undefined if the node has not started since the catalog was migrated. */
+  readonly record: NodeState | undefined;
+  readonly disks: readonly RegisteredVolume[];
+};
+
+/** `disks` has only those that the change affects. */
+export type CheckedChange = FoundNode &
+  Pick<RemovalPlan, 'incoming'> & {
+    /** The placement classes in use, and the most copies that one of them has. */
+    readonly classes: ReadonlySet<number>;
+    readonly copies: number;
+  };
+
+const refusal = (message: string) => new CopysetError('precondition_failed', message);
+
+export function siteOf({ site }: ServiceParts): Site {
+  if (site !== undefined) return site;
+  throw refusal('This store runs on one machine and has no nodes. `copyset volume` manages its disks.');
+}
+
+export function findNode(parts: ServiceParts, name: string): FoundNode {
+  const { nodes } = siteOf(parts);
+  const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(parts.storage.registry).get(name)];
+  if (record !== undefined || disks !== undefined) return { name, record, disks: disks ?? [] };
+  const known = nodes.map((node) => node.name).join(', ');
+  throw new CopysetError('not_found', `There is no node ${name}. The nodes of this site are ${known}.`);
+}
+
+export function hasDisksUp(parts: ServiceParts, node: string): boolean {
+  const { registry } = parts.storage;
+  return findNode(parts, node).disks.some(({ entry }) => entry.state === 'active' && registry.isAvailable(entry.id));
+}
+
+export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
+  const site = siteOf(parts);
+  const [members, reports] = await Promise.all([site.surveyDatabase(), gatherReports(parts, call)]);
+  return (
+    members && locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) })
+  );
+}
+
+/** Returns a refusal if the node's machine must keep running. `without` has all nodes that are about to be stopped. */
+export function whyCatalogNeeds(
+  node: string,
+  database: CatalogDatabase | undefined,
+  without: readonly string[],
+): string | undefined {
+  const mayBeThere = ({ nodes, isMachineUnknown }: CatalogMember) => isMachineUnknown || nodes.includes(node);
+  const hasMember = database?.members.some((member) => member.state === 'up' && mayBeThere(member)) === true;
+  const reason = hasMember ? whyCatalogStops(database, without) : undefined;
+  if (reason === undefined) return undefined;
+  return (
+    `The machine of node ${node} must keep running. ${reason} Bring back or add other servers of the database, and ` +
+    'name them in the option catalog of every node. If you stop only Copyset there, or know that the database ' +
+    'continues, add --force.'
+  );
+}
+
+/** A node is drained or replaced so that its machine can be switched off. */
+async function refuseIfCatalogNeeds(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
+  if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return;
+  const inMaintenance = siteOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+  const reason = whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
+  if (reason !== undefined) throw refusal(reason);
+}
+
+export async function checkNodeChange(
+  parts: ServiceParts,
+  change: NodeChange,
+  call: CallOptions,
+): Promise<CheckedChange> {
+  const { storage, volumeMonitor } = parts;
+  await siteOf(parts).refresh(call);
+  await volumeMonitor.round(call.signal ?? new AbortController().signal);
+  const found = findNode(parts, change.node);
+  const disks = affectedDisks(parts, change, found);
+  await refuseIfCatalogNeeds(parts, change, call);
+  const ids = disks.map(({ entry }) => entry.id);
+  const classes = await classesInUse(storage, call);
+  const volumes = storage.registry.all().map(({ entry }) => entry);
+  refuseLastCopies(
+    storage,
+    { node: found.name, ids, classes },
+    { volumes, layouts: await storage.layouts.loadAll(call) },
+  );
+  if (disks.some(({ entry }) => !storage.registry.isAvailable(entry.id))) await refuseWhileDataIsMissing(parts, call);
+  const plan = await planRemoval(storage, ids, { ...call, returns: change.undo });
+  if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active')) {
+    // A placement rule can leave a bucket with fewer nodes than the site has, so each layout is checked by itself.
+    for (const { copies, copysets } of plan.layouts) {
+      const usable = copysets.flat().filter((id) => storage.registry.isAvailable(id));
+      refuseTooFew(storage, change, { copies, ids: usable });
+    }
+    // The data of a node with new disks goes to those disks, which the plan does not know yet.
+    if (plan.overfull.length > 0 && (change.by !== change.node || hasDisksUp(parts, change.node)))
+      throw refusal(
+        `${counted(plan.overfull.length, 'volume lacks', 'volumes lack')} the space for the data of node ` +
+          `${found.name}. Add a node or delete data first.`,
+      );
+  }
+  const copies = Math.max(...plan.layouts.map((layout) => layout.copies));
+  return { ...found, disks, classes, copies, incoming: plan.incoming };
+}
+
+function affectedDisks(
+  parts: ServiceParts,
+  { change, by, undo }: NodeChange,
+  node: FoundNode,
+): readonly RegisteredVolume[] {
+  const { name, record, disks } = node;
+  const isUp = record?.isLive === true;
+  const isAvailable = ({ entry }: RegisteredVolume) => parts.storage.registry.isAvailable(entry.id);
+  if (change === 'drain') {
+    if (!isUp) throw refusal(`Node ${name} is down. Start it, or give it up with \`copyset node forget ${name}\`.`);
+    const silent = disks.find((disk) => ['active', 'draining'].includes(disk.entry.state) && !isAvailable(disk));
+    if (silent !== undefined)
+      throw refusal(
+        `${silent.entry.path} on node ${name} is offline. Bring it back, or run \`copyset volume retire\`.`,
+      );
+    const inUse = disks.filter(
+      ({ entry }) => entry.state === 'draining' || (entry.state === 'active' && undo !== true),
+    );
+    if (inUse.length > 0) return inUse;
+    const missing = undo === true ? 'no drained disks' : 'no disks in use';
+    throw refusal(`Node ${name} has ${missing}. \`copyset volume add PATH\` on that node adds a disk, with its data.`);
+  }
+  if (change === 'forget') {
+    if (!isUp) return disks;
+    const first = disks.some(({ entry }) => entry.state === 'active')
+      ? `Run \`copyset node drain ${name}\`, and stop`
+      : 'Stop';
+    throw refusal(`Node ${name} is running. ${first} it. Then run this command again.`);
+  }
+  if (change !== 'replace' || by === undefined) throw new CopysetError('request.invalid', `unknown change ${change}`);
+  if (by !== name) {
+    if (hasDisksUp(parts, by)) return disks;
+    throw refusal(`Node ${by} has no disks that are up. Start the new node first; it joins the site by itself.`);
+  }
+  if (!isUp) throw refusal(`Node ${name} is down. Start it with its new disks, and run this command again.`);
+  const former = disks.filter((disk) => !isAvailable(disk));
+  if (former.length > 0) return former;
+  throw refusal(
+    `All disks of node ${name} are up. Name the node that replaces it: \`copyset node replace ${name} NEW\`.`,
+  );
+}
+
+/** The layouts do not show that a block was written while one of its other nodes was down, but this search does. */
+async function refuseWhileDataIsMissing(parts: ServiceParts, call: CallOptions): Promise<void> {
+  await gatherReports(parts, call);
+  for await (const { object } of findLostObjects(parts.storage, call))
+    throw refusal(
+      `Some objects of bucket ${object.bucket} have no copy on the available disks, so the disks that ` +
+        'are offline may have the last one. Start the nodes that are down. If they are really gone, delete the ' +
+        'objects that `copyset object lost` lists, and run this command again.',
+    );
+}
+
+type Leaving = { readonly node: string; readonly ids: readonly VolumeId[]; readonly classes: ReadonlySet<number> };
+type Placed = { readonly volumes: readonly VolumeEntry[]; readonly layouts: readonly ClassLayout[] };
+
+/** Only disks that are offline can endanger data. The others serve their copies until those have moved. */
+export function refuseLastCopies(
+  storage: Storage,
+  { node, ids, classes }: Leaving,
+  { volumes, layouts }: Placed,
+): void {
+  const offline = volumes.flatMap(({ id, state }) =>
+    ids.includes(id) && state !== 'lost' && state !== 'retired' && !storage.registry.isAvailable(id) ? id : [],
+  );
+  const facts = volumeFacts(storage, volumes, offline);
+  const endangered = layouts.find((layout) => classes.has(layout.classId) && haveLastCopies(offline, [layout], facts));
+  if (endangered === undefined) return;
+  const why = endangered.copies === 1 ? 'some buckets have only one copy' : 'other nodes or disks are offline too';
+  throw refusal(
+    `Node ${node} may have the last copy of some data, because ${why}. Bring back what is offline. If the data is ` +
+      'really gone, give up each disk with `copyset volume retire`, and run this command again.',
+  );
+}
+
+/** `ids` has the volumes that stay. A node that only replaces its own disks stays too. */
+export function refuseTooFew(
+  { registry }: Storage,
+  { node, by }: NodeChange,
+  { copies, ids }: { readonly copies: number; readonly ids: readonly VolumeId[] },
+): void {
+  const left = new Set(ids.map((id) => registry.nodeOf?.(id))).size;
+  if (left >= copies || by === node) return;
+  throw refusal(
+    `Without node ${node}, ${counted(left, 'node')} would be left for ${copies} copies. ` +
+      `Start another node, and run \`copyset node replace ${node} NEW\`.`,
+  );
+}

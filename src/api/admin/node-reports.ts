@@ -1,0 +1,75 @@
+/** Each node reports what only its own process knows, such as its jobs. This module combines the reports. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import type { JobProgress } from '../../clients/admin/contract.ts';
+import { machineAddresses } from '../../store/cluster/node-address.ts';
+import type { NodeReport } from '../../store/cluster/node-calls.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+/** Limits the size of a report. After a disaster, further blocks count as lost only if no volume lists them. */
+const maxReportedBlocks = 5_000;
+
+export function ownReport(parts: ServiceParts): NodeReport {
+  const { jobs, positions, garbageObstacle, observations, storage, site, directory } = parts;
+  const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
+  return {
+    jobs: jobs.running(),
+    missing: positions.missing,
+    restored: positions.restored,
+    observed: observations(),
+    opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
+    unlisted: unlisted.map(({ id, path }) => ({ id, path, node: site?.name })),
+    garbageObstacle: site?.coordinator === site?.name ? garbageObstacle() : undefined,
+    absences: site?.coordinator === site?.name ? site?.absences : undefined,
+    ...(site && { addresses: machineAddresses(), copiedVolumes: site.copiedVolumes }),
+    catalogAddresses: site?.catalogAddresses,
+    repairedBlocks: storage.repaired.blocks,
+    unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
+  };
+}
+
+/** The reports of the other nodes that answer, by name. It also records which blocks they cannot read. */
+export async function gatherReports(
+  { site, storage }: ServiceParts,
+  options?: CallOptions,
+): Promise<Map<string, NodeReport>> {
+  const reports = new Map(await site?.reports(options));
+  storage.unreadable.elsewhere = new Set([...reports.values()].flatMap(({ unreadable = [] }) => unreadable));
+  for (const [node, report] of reports)
+    reports.set(node, { ...report, jobs: report.jobs.map((job) => ({ ...job, node })) });
+  return reports;
+}
+
+/** Adds the report of this node to those of the others. */
+export function withOwnReport(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
+  return new Map(parts.site && [...others, [parts.site.name, ownReport(parts)]]);
+}
+
+/** The jobs of all nodes. In a site, their repairs appear as one job with the id `repair`. */
+export function siteJobs({ site }: Pick<ServiceParts, 'site'>, reports: readonly NodeReport[]): JobProgress[] {
+  const jobs = reports.flatMap((report) => report.jobs);
+  const repair = site && combineRepairs(jobs);
+  return repair === undefined ? jobs : [repair, ...jobs.filter(({ kind }) => kind !== 'repair')];
+}
+
+/** The nodes work in parallel, so the slowest one determines the remaining time. Undefined if no node is repairing. */
+export function combineRepairs(jobs: readonly JobProgress[]): JobProgress | undefined {
+  const repairs = jobs.filter(({ kind }) => kind === 'repair');
+  if (repairs.length === 0) return undefined;
+  const sum = (of: (job: JobProgress) => number) => repairs.reduce((total, job) => total + of(job), 0);
+  const left = ({ done, total = done }: JobProgress) => total - done;
+  // A node that has not measured its rate yet is assumed to be as fast as the others.
+  const msPerBlock = sum(({ etaMs = 0 }) => etaMs) / sum((job) => (job.etaMs === undefined ? 0 : left(job)));
+  const etaMs = Math.round(Math.max(...repairs.map((job) => job.etaMs ?? msPerBlock * left(job))));
+  return {
+    id: 'repair',
+    kind: 'repair',
+    state: 'running',
+    unit: 'blocks',
+    done: sum(({ done }) => done),
+    total: sum(({ done, total }) => total ?? done),
+    startedAtMs: Math.min(...repairs.map(({ startedAtMs }) => startedAtMs)),
+    ...(Number.isFinite(etaMs) && { etaMs }),
+  };
+}

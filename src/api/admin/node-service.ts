@@ -1,0 +1,198 @@
+/**
+ * The admin operations that drain, replace and forget nodes. Each one changes the node's disks in the catalog and then
+ * only waits for the repair, so the data keeps moving if the node that was asked fails.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
+import type { JobKind } from '../../clients/admin/contract.ts';
+import type { MoveEstimate, NodeService } from '../../clients/admin/node-service.ts';
+import type { Survival } from '../../clients/admin/site-status.ts';
+import {
+  raiseFormatLevel,
+  readAvailableLevel,
+  readFormatLevel,
+  supportedFormatLevel,
+} from '../../store/catalog/format-level.ts';
+import { removeNode, setMaintenance } from '../../store/catalog/nodes.ts';
+import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
+import { asLost } from '../../store/maintenance/volume-monitor.ts';
+import { changeManyVolumes } from '../../store/replica/change-volumes.ts';
+import { withCatalog } from './catalog-survival.ts';
+import { giveUpOwnDisks } from './gone-disks.ts';
+import { useNewDisks } from './new-disks.ts';
+import {
+  checkNodeChange,
+  findDatabase,
+  findNode,
+  hasDisksUp,
+  type NodeChange,
+  refuseLastCopies,
+  refuseTooFew,
+  siteOf,
+  whyCatalogNeeds,
+} from './node-checks.ts';
+import { refuseOnlyCopies } from './only-copies.ts';
+import { despiteOutages } from './outages.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { listBackends, nodePlaces } from './site-status.ts';
+import { siteSurvival } from './survival.ts';
+import { operatorReason } from './volume-service.ts';
+import { checkFreeSpace } from './volume-status.ts';
+import { waitForAllMoves, waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
+
+/** A hard disk can receive about this much while it also serves clients. */
+const assumedPerSecond = { bytes: 50e6, blocks: 500 };
+
+export function nodeService(parts: ServiceParts): NodeService {
+  const { jobs } = parts;
+  parts.site?.answerDiskWork({
+    useNew: (request, call) => useNewDisks(parts, request, call),
+    giveUpGone: (ids, call) => giveUpOwnDisks(parts, ids, call),
+  });
+  const follow = (kind: JobKind, change: NodeChange, options?: CallOptions) =>
+    jobs.follow(
+      jobs.start({ kind, ofNode: change.node, unit: 'blocks' }, (job) =>
+        despiteOutages(parts, job, () => changeNode(parts, change, job)),
+      ),
+      options,
+    );
+  return {
+    drainNode: ({ node, undo = false, force }, options) =>
+      follow(undo ? 'rebalance' : 'drain', { change: 'drain', node, undo, force }, options),
+    replaceNode: ({ node, by, force }, options) => follow('replace', { change: 'replace', node, by, force }, options),
+    forgetNode: ({ node }, options) => follow('forget', { change: 'forget', node }, options),
+    estimateNodeChange: (change, options = {}) => estimate(parts, change, options),
+    setMaintenance: (input, options = {}) => changeMaintenance(parts, input, options),
+    listBackends: async () => listBackends(parts),
+    formatLevel: async ({ enable = false }, options = {}) => {
+      const { kv } = parts.storage.repair;
+      if (enable) await raiseFormatLevel(kv, supportedFormatLevel, options);
+      return { enabled: await readFormatLevel(kv, options), available: await readAvailableLevel(kv, options) };
+    },
+  };
+}
+
+async function changeNode(parts: ServiceParts, change: NodeChange, job: JobControl): Promise<void> {
+  const { storage } = parts;
+  const { disks, classes, copies, record } = await checkNodeChange(parts, change, job);
+  const ids = disks.map(({ entry }) => entry.id);
+  if (change.by === change.node) await createVolumes(parts, change, ids, job);
+  const update = (entry: VolumeEntry): VolumeEntry => {
+    const { id, state } = entry;
+    if (change.undo === true) return state === 'draining' ? { ...entry, state: 'active', reason: undefined } : entry;
+    if (state === 'lost' || state === 'retired') return entry;
+    // An offline disk is taken back if it returns before it has been removed, because it may have the only copies.
+    if (!storage.registry.isAvailable(id)) return asLost(entry);
+    return state === 'active' ? { ...entry, state: 'draining', reason: operatorReason } : entry;
+  };
+  await changeManyVolumes(
+    storage.repair.kv,
+    (volumes, layouts) => {
+      refuseLastCopies(storage, { node: change.node, ids, classes }, { volumes, layouts });
+      const changing = volumes.filter((entry) => ids.includes(entry.id) && update(entry) !== entry);
+      // Another node may have been drained since the first check.
+      const staying = volumes.flatMap(({ id, state }) => (state === 'active' && !ids.includes(id) ? id : []));
+      if (changing.some(({ state }) => state === 'active')) refuseTooFew(storage, change, { copies, ids: staying });
+      return changing.map(update);
+    },
+    job,
+  );
+  const isRestoring = change.change === 'replace' && ids.some((id) => !storage.registry.isAvailable(id));
+  await (change.undo === true
+    ? waitForAllMoves(parts, job)
+    : (isRestoring ? waitUntilRestored : waitUntilEmpty)(parts, ids, job));
+  if (change.undo !== true && disks.some(({ entry }) => entry.state === 'active'))
+    throw new CopysetError(
+      'conflict',
+      `Node ${change.node} is in use again, because it returned or a drain was undone.`,
+    );
+  if (change.change === 'drain') return;
+  const remedy = 'start the node again with its disks';
+  if (ids.length > 0) await refuseOnlyCopies(storage, { volumes: disks, subject: `node ${change.node}`, remedy }, job);
+  for (const disk of disks) await parts.remove(disk, job);
+  if (record?.isLive === false) await removeNode(storage.repair.kv, record, job);
+  await parts.site?.refresh(job);
+}
+
+/** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
+async function createVolumes(
+  parts: ServiceParts,
+  { node, force = false }: NodeChange,
+  former: readonly VolumeId[],
+  job: JobControl,
+) {
+  const site = siteOf(parts);
+  const findings = await site.disksOf(node).useNew({ former, force }, job);
+  for (const finding of findings) job.find(finding);
+  await site.refresh(job);
+  await parts.volumeMonitor.round(job.signal);
+  if (hasDisksUp(parts, node)) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Node ${node} has no new disks at the paths of its former ones. Mount them there, or add them on that node with ` +
+      '`copyset volume add PATH`. Then run this command again.',
+  );
+}
+
+async function estimate(parts: ServiceParts, change: NodeChange, options: CallOptions): Promise<MoveEstimate> {
+  const { disks, incoming } = await checkNodeChange(parts, change, options);
+  const bytesPerSecond = parts.repairRate ?? assumedPerSecond.bytes;
+  const sizes = [...incoming.values()];
+  const seconds = sizes.map(({ bytes, blocks }) => Math.max(bytes / bytesPerSecond, blocks / assumedPerSecond.blocks));
+  return {
+    volumes: disks.length,
+    bytes: Math.round(sizes.reduce((sum, { bytes }) => sum + bytes, 0)),
+    blocks: Math.round(sizes.reduce((sum, { blocks }) => sum + blocks, 0)),
+    receivers: sizes.length,
+    durationMs: Math.round(1000 * Math.max(0, ...seconds)),
+    bytesPerSecond,
+  };
+}
+
+async function changeMaintenance(
+  parts: ServiceParts,
+  { node, isOn = false, force = false }: Parameters<NodeService['setMaintenance']>[0],
+  options: CallOptions,
+) {
+  const { storage } = parts;
+  const site = siteOf(parts);
+  await site.refresh(options);
+  const names = node === undefined ? site.nodes.map(({ name }) => name) : [findNode(parts, node).name];
+  const before = node === undefined ? undefined : findNode(parts, node).record;
+  const mark = async (isMarked: boolean) => {
+    for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, options);
+    await site.refresh(options);
+  };
+  await checkFreeSpace(storage, options);
+  const database = await findDatabase(parts, options);
+  // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
+  await mark(isOn);
+  const without = site.nodes.flatMap(({ name, isInMaintenance }) =>
+    isInMaintenance && node !== undefined ? name : [],
+  );
+  const serving = site.nodes.filter(({ name, isLive }) => isLive && !site.clocks.isWrong(name));
+  const nodesUp = serving.filter(({ name }) => !without.includes(name)).length;
+  const survival = await siteSurvival(storage, { nodesUp, without }, options);
+  const refusal =
+    isOn && node !== undefined
+      ? ((before?.isLive === true ? whyDataNeeds(node, survival) : undefined) ??
+        (force ? undefined : whyCatalogNeeds(node, database, without)))
+      : undefined;
+  if (refusal !== undefined) {
+    await mark(before?.isInMaintenance ?? false);
+    throw new CopysetError('precondition_failed', refusal);
+  }
+  return withCatalog(survival, { database, nodes: nodePlaces(storage), without });
+}
+
+function whyDataNeeds(node: string, { nodesForReads, nodesForWrites }: Survival): string | undefined {
+  if (Math.min(nodesForReads, nodesForWrites) >= 0) return undefined;
+  return (
+    `Without node ${node}, ${nodesForReads < 0 ? 'some data could not be read' : 'writes would fail'}. ` +
+    'Wait until the other nodes are up and out of maintenance, no volume is full, and `copyset status` says that ' +
+    'the data is safe. To stop it anyway, run `copyset node maintenance on` for the whole site.'
+  );
+}

@@ -1,0 +1,94 @@
+/** Keeps the admin API from showing a caller more names of objects than the S3 API would. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import type { AdminCall } from '../../clients/admin/caller.ts';
+import type { ObjectPath, StoreStatus } from '../../clients/admin/contract.ts';
+import type { LostObject } from '../../clients/admin/object-data.ts';
+import type { OperationName } from '../../clients/admin/operations.ts';
+import type { UncopiedObject } from '../../clients/admin/target-service.ts';
+import {
+  type Action,
+  type ConditionValues,
+  type RequestContext,
+  type Resource,
+  withValues,
+} from '../../store/access/action.ts';
+import type { Identity } from '../../store/access/credentials.ts';
+import { decide } from '../../store/access/decide.ts';
+import type { AccessOf } from '../s3/bucket-policies.ts';
+import { hidden, withoutNamesInTexts } from './names-in-texts.ts';
+
+export type Viewer = { readonly identity: Identity; readonly context: RequestContext; readonly accessOf: AccessOf };
+
+const listings: readonly OperationName[] = [
+  'locateObjects',
+  'measureSharing',
+  'cutTensors',
+  'explainLifecycle',
+  'undoDeletes',
+  'forgetDeleted',
+];
+const lookups: readonly OperationName[] = ['objectLocations', 'verifyObject', 'cachedObject'];
+
+/** Returns the S3 permission that the call also needs, if the viewer lacks it. */
+export async function missingPermission(
+  { name, input }: Pick<AdminCall, 'name' | 'input'>,
+  viewer: Viewer,
+  options: CallOptions,
+): Promise<string | undefined> {
+  const { bucket, key, prefix = '' } = input as Readonly<Record<string, string | undefined>>;
+  if (bucket === undefined) return undefined;
+  if (listings.includes(name) && !(await mayList(viewer, { bucket, key: prefix }, options)))
+    return `s3:ListBucket for ${prefix === '' ? 'the whole bucket' : 'the prefix'}`;
+  if (lookups.includes(name) && key !== undefined && !(await mayKnow(viewer, { bucket, key }, options)))
+    return 's3:GetObject or s3:ListBucket for the object';
+  return undefined;
+}
+
+/**
+ * Returns a reply, or an item of a streamed one, as the viewer may see it. Undefined leaves an item out. A lost object
+ * is reported without its name, so that nobody is told that nothing is lost.
+ */
+export async function visibleReply(name: OperationName, reply: unknown, viewer: Viewer, options: CallOptions) {
+  // The bucket may be gone, or its policy may take too long. Neither must fail the whole reply.
+  const ask = (path: ObjectPath) =>
+    mayList(viewer, path, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'not_found', 'access.denied')) throw error;
+      return error.code === 'not_found' ? undefined : false;
+    });
+  const isVisible = async (path: ObjectPath) => (await ask(path)) === true;
+  const hide = async (lost: LostObject) =>
+    (await isVisible(lost)) ? lost : { ...lost, key: hidden, versionId: undefined };
+  if (listings.includes(name) || lookups.includes(name)) return reply;
+  if (name === 'listConflicts') return (await isVisible(reply as ObjectPath)) ? reply : undefined;
+  if (name === 'lostObjects') return hide(reply as LostObject);
+  if (name === 'listUncopied') {
+    const object = reply as UncopiedObject;
+    return (await isVisible(object)) ? object : { bucket: object.bucket, key: hidden, problem: hidden };
+  }
+  const shown = await withoutNamesInTexts(reply, (bucket) => ask({ bucket, key: '' }));
+  const { lost } = name === 'status' ? (reply as StoreStatus) : {};
+  if (lost === undefined) return shown;
+  return { ...(shown as StoreStatus), lost: { ...lost, examples: await Promise.all(lost.examples.map(hide)) } };
+}
+
+async function mayKnow(viewer: Viewer, path: ObjectPath, options: CallOptions): Promise<boolean> {
+  return (await mayList(viewer, path, options)) || may(viewer, { action: 's3:GetObject', resource: path }, options);
+}
+
+function mayList(viewer: Viewer, { bucket, key }: ObjectPath, options: CallOptions): Promise<boolean> {
+  return may(viewer, { action: 's3:ListBucket', resource: { bucket }, prefix: key }, options);
+}
+
+type Question = {
+  readonly action: Action;
+  readonly resource: Resource & { readonly bucket: string };
+  readonly prefix?: ConditionValues['s3:prefix'];
+};
+
+async function may(viewer: Viewer, { action, resource, prefix }: Question, options: CallOptions): Promise<boolean> {
+  const { policy, isRootOnly } = await viewer.accessOf(resource.bucket, options);
+  const context = withValues(viewer.context, (key) => (key === 's3:prefix' ? prefix : viewer.context(key)));
+  return !isRootOnly && decide(viewer.identity, action, { resource, policy, context }) === 'allow';
+}

@@ -1,0 +1,82 @@
+/** Reports and accepts a catalog that was restored from an old copy. See maintenance/catalog-history.ts. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { addIssues, issue, withIssues } from '../../clients/admin/issues.ts';
+import type { OldCatalogService } from '../../clients/admin/old-catalog.ts';
+import { readNewestMark } from '../../store/catalog/history.ts';
+import { raiseTokens } from '../../store/catalog/lock-tokens.ts';
+import { enqueueLost } from '../../store/maintenance/scrubber.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { refuseWithheld, takeVolumes } from './withheld-volumes.ts';
+
+export function oldCatalogService(parts: ServiceParts): OldCatalogService {
+  const { storage, history, wakeRepair } = parts;
+  return {
+    takeVolumes: (input, options = {}) => takeVolumes(parts, input, options),
+    acceptOldCatalog: async (_, options = {}) => {
+      await refuseWithheld(storage, options);
+      if ((await history.check(options)).length === 0) return { wasOld: false };
+      // The repair queue keeps the lost objects in `status` once the catalog no longer counts as old.
+      await enqueueLost(storage, options);
+      await raiseTokens(storage.context.kv, { jump: 'oldCatalog', wallMs: systemClock.wallMs() }, options);
+      await history.accept(options);
+      wakeRepair();
+      if (history.isOld) throw new CopysetError('conflict', 'A volume with later changes has appeared. Try again.');
+      return { wasOld: true };
+    },
+  };
+}
+
+/** Returns the status that `readStatus` reads, with the copies of the catalog, and an old catalog as a problem. */
+export async function withOldCatalog(
+  parts: ServiceParts,
+  readStatus: () => Promise<StoreStatus>,
+  options: CallOptions,
+): Promise<StoreStatus> {
+  const { storage, history } = parts;
+  // The check comes first, because the search for lost objects depends on it. It fails if the catalog is read-only.
+  await history.check(options).catch(throwIfBug);
+  const { missing } = history;
+  const status = await withCatalogCopies(parts, await readStatus(), options);
+  if (missing.length === 0) return status;
+  const reachesMs = (await readNewestMark(storage.repair.kv, options))?.atMs;
+  const missingMs = Math.max(...missing.map(({ atMs }) => atMs));
+  // Accepting the catalog is no remedy yet, and would be the wrong advice for a copy whose original still exists.
+  if (status.issues?.some(({ code }) => code === 'volume.withheld'))
+    return { ...status, oldCatalog: { reachesMs, missingMs } };
+  const time = (ms: number) => new Date(ms).toISOString().replace(/\.\d+/, '');
+  const since = reachesMs === undefined ? '' : ` from about ${time(reachesMs)}`;
+  const problem = issue(
+    'catalog.old',
+    {},
+    (offer) =>
+      `The catalog is an old copy${since}, but the store was in use until ${time(missingMs)}. No blocks are deleted ` +
+      'until you decide. Either start the store on the current catalog, which lacks what clients write now, or ' +
+      `give up the later changes with ${offer('copyset catalog accept-old --yes')}. Without --yes, that command only ` +
+      'shows what is lost.',
+  );
+  return {
+    ...withIssues(status, [problem, ...(status.issues ?? [])]),
+    oldCatalog: { reachesMs, missingMs },
+    safety: status.safety === 'safe' ? 'degraded' : status.safety,
+    summary: 'The catalog is older than the volumes: recent changes are missing, and no blocks are deleted.',
+  };
+}
+
+/** Adds the copies of the catalog in storage engines to the status. */
+async function withCatalogCopies(parts: ServiceParts, status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
+  const catalogCopies = await parts.catalogCopies.status(options);
+  const problems = catalogCopies
+    .filter(({ isOverdue }) => isOverdue)
+    .map(({ volume, failure }) =>
+      issue(
+        'catalog.copy_failed',
+        { volume },
+        `The copy of the catalog in volume ${volume} cannot be updated: ${failure}`,
+      ),
+    );
+  return addIssues({ ...status, catalogCopies }, problems);
+}

@@ -1,0 +1,103 @@
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
+import { allParts, partCodec } from '../../store/catalog/records/part.ts';
+import { allVersions, type Content, versionCodec } from '../../store/catalog/records/version.ts';
+import { scanRecords } from '../../store/catalog/stored.ts';
+import { copysetOf } from '../../store/layout/layout.ts';
+import { blocksIn } from '../../store/maintenance/missing-copies.ts';
+import { type RegisteredVolume, withVolumeTimeout } from '../../store/replica/volume-registry.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+
+/** The maximum number of objects that a job reports. A longer list would not help the operator. */
+const maxFindings = 100;
+
+export type Removal = {
+  readonly volumes: readonly RegisteredVolume[];
+  /** The subject names what is being removed, such as `node gpu7`. */
+  readonly subject: string;
+  /** The end of a sentence that says how to bring the volumes back. */
+  readonly remedy: string;
+};
+
+/** Rejects with `precondition_failed` if objects have blocks only on these volumes. They become the job's findings. */
+export async function refuseOnlyCopies(storage: Storage, removal: Removal, job: JobControl): Promise<void> {
+  let found = 0;
+  const onFound = (key: string) => {
+    found += 1;
+    if (found <= maxFindings) job.find({ where: key, problem: `may have its only copy on ${removal.subject}` });
+  };
+  await findOnlyCopies(storage, removal.volumes, onFound, job);
+  if (found === 0) return;
+  const problem = `${counted(found, 'object has', 'objects have')} blocks that no other volume has`;
+  throw new CopysetError('precondition_failed', `${problem}. Delete those objects, or ${removal.remedy}.`);
+}
+
+const bounds = { atOnce: 16, maxBytes: Number.MAX_SAFE_INTEGER, bytesOf: () => 0 };
+
+/**
+ * Finds the objects with blocks that exist only on volumes that are about to be removed. This reads the whole catalog.
+ * It looks up each block, which is cheap because volumes keep their index in memory.
+ */
+async function findOnlyCopies(
+  storage: Storage,
+  leaving: readonly RegisteredVolume[],
+  onFound: (key: string) => void,
+  options: CallOptions,
+): Promise<void> {
+  const { kv } = storage.repair;
+  const check = async ({ record }: { readonly record: Content & { readonly key: string } }) => {
+    if (await needsVolume(storage, leaving, record, options)) onFound(record.key);
+  };
+  await eachBounded(scanRecords(kv, partCodec, allParts, options), bounds, check, options);
+  await eachBounded(scanRecords(kv, versionCodec, allVersions, options), bounds, check, options);
+}
+
+async function needsVolume(
+  storage: Storage,
+  leaving: readonly RegisteredVolume[],
+  content: Content,
+  options: CallOptions,
+): Promise<boolean> {
+  for await (const address of blocksIn(storage, content, options))
+    if (await isOnlyOn(storage, leaving, address, options)) return true;
+  return false;
+}
+
+/** Whether `leaving` has the only copies of the block. A volume there that does not answer is assumed to have one. */
+async function isOnlyOn(
+  storage: Storage,
+  leaving: readonly RegisteredVolume[],
+  address: BlockAddress,
+  options: CallOptions,
+): Promise<boolean> {
+  const copyset = copysetOf(await storage.layouts.current(address.classId, options), address.name);
+  const holding = storage.registry.holding().map(({ entry }) => entry.id);
+  for (const id of new Set([...copyset, ...holding])) {
+    if (leaving.some(({ entry }) => entry.id === id)) continue;
+    if ((await lookUp(storage, storage.registry.get(id), address, options)) === 'present') return false;
+  }
+  for (const each of leaving) if ((await lookUp(storage, each, address, options)) !== 'absent') return true;
+  return false;
+}
+
+/** Asks a volume for a block. The result is `unknown` if the volume is closed, is offline or does not answer. */
+async function lookUp(
+  { repair: { clock } }: Storage,
+  registered: RegisteredVolume | undefined,
+  address: BlockAddress,
+  options: CallOptions,
+): Promise<'present' | 'absent' | 'unknown'> {
+  const volume = registered?.volume;
+  if (volume === undefined || registered?.isOffline === true) return 'unknown';
+  try {
+    const stat = await withVolumeTimeout(clock, options, (call) => volume.stat(address, call));
+    return stat === undefined ? 'absent' : 'present';
+  } catch {
+    throwIfAborted(options.signal);
+    return 'unknown';
+  }
+}

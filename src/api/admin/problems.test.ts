@@ -1,0 +1,86 @@
+import { expect, test } from 'vitest';
+import { remedyByHand } from '../../../test/support/advice.ts';
+import { startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { systemClock } from '../../base/clock.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
+import type { JournalStatus } from '../../clients/admin/contract.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { LossSearch } from '../../store/maintenance/loss-search.ts';
+import { setVolumeState } from '../../store/replica/change-volumes.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import { storeProblems } from './problems.ts';
+
+test('missing and damaged journals are reported', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  const journal = (volume: string, change: Partial<JournalStatus>): JournalStatus => {
+    return { volume, path: `/${volume}`, state: 'ok', revision: 1, bytes: 1, ...change };
+  };
+  const found = 'log-000000000000001: unreadable bytes before 300; it cannot be repaired yet: no space left';
+  const journals = [
+    journal('a', {}),
+    journal('b', { state: 'missing' }),
+    journal('d', { state: 'failed', reason: 'no space left' }),
+    journal('c', { damage: found }),
+  ];
+  const catalog = { revision: 1, incarnation: 'x', journals };
+  expect(
+    storeProblems({
+      storage,
+      lost: { blocks: 0, objects: 0, examples: [] },
+      volumes: [],
+      buckets: [],
+      restored: [],
+      catalog,
+      readOnly: undefined,
+      garbageObstacle: 'Reason.',
+    }).map(({ message }) => message),
+  ).toEqual([
+    'Deleted data still occupies space. Reason.',
+    'The journal on volume b is missing.',
+    'The journal on volume d is failed: no space left',
+    `The journal on volume c is damaged: ${found}`,
+  ]);
+});
+
+test('a bucket with more copies than there are failure domains is reported', async () => {
+  const memory = await startMemoryStorage({ volumes: 4 });
+  const { layouts } = memory.repair;
+  await memory.store.createBucket('wide', { set: { copies: 4 } });
+  const [lost] = memory.registry.all() as [RegisteredVolume];
+  await setVolumeState(memory.kv, lost.entry.id, { state: 'lost', reason: 'test' });
+  for (const classId of [3, 4]) await layouts.refresh(classId);
+  const problems = storeProblems({
+    storage: { ...memory, layouts },
+    lost: { blocks: 0, objects: 0, examples: [] },
+    volumes: [],
+    buckets: await listBuckets(memory.kv),
+    restored: [],
+    catalog: { revision: 1, incarnation: 'x', journals: [] },
+    readOnly: undefined,
+    garbageObstacle: undefined,
+  });
+  expect(problems).toMatchObject([
+    {
+      code: 'volume.too_few',
+      about: { buckets: ['wide'] },
+      message: expect.stringContaining('Bucket wide: 4 copies need 4 failure domains, but there are 3'),
+    },
+  ]);
+});
+
+test('the search for lost data is a problem until it has ended', async () => {
+  const memory = await startMemoryStorage({ volumes: 3 });
+  const storage = { ...memory, layouts: memory.repair.layouts };
+  await memory.store.createBucket('models', { set: { copies: 1, writeQuorum: 1 } });
+  await storage.layouts.refresh(1);
+  (memory.registry.all()[0] as RegisteredVolume).isOffline = true;
+  // An earlier search is still running, as it would be in a large catalog.
+  const [jobs, earlier] = [new Jobs(systemClock), Promise.withResolvers<void>()];
+  jobs.start({ kind: 'loss-search', unit: 'records' }, () => earlier.promise);
+  const search = new LossSearch(storage, jobs);
+  const catalog = { revision: 1, incarnation: 'x', journals: [] };
+  const others = { volumes: [], buckets: [], restored: [], catalog, readOnly: undefined, garbageObstacle: undefined };
+  const status = async () => ({ issues: storeProblems({ storage, lost: await search.current(), ...others }) });
+  await remedyByHand('data.searching', status, earlier.resolve);
+});

@@ -1,0 +1,211 @@
+/** Describes everything that is wrong with the store, one issue per problem. */
+
+import { isUrl } from '../../base/config/volume-location.ts';
+import { counted } from '../../base/counted.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { CatalogStatus, VolumeStatus } from '../../clients/admin/contract.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { LostData } from '../../clients/admin/object-data.ts';
+import { bucketsOf } from '../../clients/admin/replication-status.ts';
+import type { NodeStatus } from '../../clients/admin/site-status.ts';
+import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
+import { kindOf } from '../../store/catalog/records/volume-entry.ts';
+import { printRule } from '../../store/layout/layout.ts';
+import { spaceProblem } from '../../store/storage/catalog/shared-catalog.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+import { nodeProblems, offlineWithNode } from './site-status.ts';
+
+export type ProblemSources = {
+  readonly storage: Storage;
+  /** The lost data, or undefined while the search for it is running. */
+  readonly lost: LostData | undefined;
+  readonly volumes: readonly VolumeStatus[];
+  readonly buckets: readonly BucketRecord[];
+  /** Volumes that were restored from an old copy and whose missing blocks are not known yet. */
+  readonly restored: readonly string[];
+  readonly catalog: CatalogStatus;
+  readonly readOnly: Issue | undefined;
+  readonly garbageObstacle: string | undefined;
+  /** Undefined for a store on one machine. */
+  readonly nodes?: readonly NodeStatus[] | undefined;
+  /** Why the configured zones or racks are not in force. */
+  readonly topology?: string | undefined;
+  /** Where the store's backups are. */
+  readonly backupUrl?: string | undefined;
+};
+
+export function storeProblems({
+  storage,
+  lost,
+  volumes,
+  buckets,
+  restored,
+  catalog,
+  readOnly,
+  garbageObstacle,
+  nodes = [],
+  topology,
+  backupUrl,
+}: ProblemSources): Issue[] {
+  const explained = offlineWithNode(volumes, nodes);
+  const lostNodes = nodes.flatMap(({ name, state, disks }) => (disks === 'lost' && state === 'down' ? name : []));
+  return [
+    ...(readOnly === undefined ? [] : [readOnly]),
+    ...lostData(lost, backupUrl),
+    ...nodeProblems(nodes, volumes),
+    ...(topology === undefined ? [] : [issue('node.labels', {}, topology)]),
+    ...shortClasses(storage, buckets),
+    ...buckets.flatMap((bucket) => unmetRule(storage, bucket)),
+    ...volumes
+      .filter((volume) => !explained.includes(volume))
+      .filter(({ state }) => state !== 'active' && state !== 'draining' && state !== 'drained' && state !== 'retired')
+      .map(unusableVolume),
+    ...volumes.filter(({ isLost, node = '' }) => isLost && !lostNodes.includes(node)).map(lostVolume),
+    ...(garbageObstacle === undefined
+      ? []
+      : [issue('data.not_collected', {}, `Deleted data still occupies space. ${garbageObstacle}`)]),
+    ...restored.map((id) =>
+      issue(
+        'data.searching',
+        { volume: id },
+        `Volume ${id} was restored from an old copy. Searching for its missing blocks.`,
+      ),
+    ),
+    ...[spaceProblem(catalog.space)].filter((problem) => problem !== undefined),
+    ...singleJournal(volumes, catalog),
+    ...failedJournals(catalog),
+  ];
+}
+
+/** Returns a sentence without a final period, such as `1 block has no intact copy, which affects 2 objects`. */
+export function describeLoss({ objects, blocks }: LostData): string {
+  return `${counted(blocks, 'block has', 'blocks have')} no intact copy, which affects ${counted(objects, 'object')}`;
+}
+
+function lostData(lost: LostData | undefined, backupUrl = 'URL'): Issue[] {
+  const searching = 'Some data may have no copy on the available volumes. The search for it is running.';
+  if (lost === undefined) return [issue('data.searching', {}, searching)];
+  if (lost.objects === 0) return [];
+  const buckets = bucketsOf(lost.examples);
+  const [bucket = 'BUCKET'] = buckets;
+  return [
+    issue(
+      'data.lost',
+      { buckets },
+      (offer, show) =>
+        `${describeLoss(lost)}. ${show('copyset object lost')} lists them. Bring back a volume or node that has a ` +
+        `copy, or run ${offer(`copyset backup restore ${shellWord(backupUrl)} s3://${bucket}`)}, or upload these ` +
+        `objects again with ${offer(`copyset sync --force DIRECTORY s3://${bucket}/PREFIX`)}, or delete them. ` +
+        'A cache may still have some: `copyset export` saves what can be read.',
+    ),
+  ];
+}
+
+function unusableVolume({ id, node, path, state, reason = '', isAwaited }: VolumeStatus): Issue {
+  const code = state === 'full' ? 'volume.full' : 'volume.offline';
+  const mayBeNew = state === 'gone' && node !== undefined && !isUrl(path);
+  return issue(code, { volume: id, node }, (offer) => {
+    const ifNew = mayBeNew ? ` If node ${node} has new disks, run ${offer(`copyset node replace ${node}`)}.` : '';
+    const giveUp = isAwaited ? ` To give the volume up, run ${offer(`copyset volume retire ${id}`)}.` : '';
+    return `Volume ${id} at ${path} is ${state}: ${reason}${ifNew}${giveUp}`;
+  });
+}
+
+function lostVolume({ id, node, path, reason }: VolumeStatus): Issue {
+  return issue('volume.lost', { volume: id, node }, (offer) => {
+    const there = node === undefined ? '' : ` on ${node}`;
+    const remedy = isUrl(path)
+      ? 'It is used again when its storage engine works.'
+      : `Put in a new disk and run ${offer(`copyset volume replace ${id}`, { node })}${there}.`;
+    const otherwise = `To do without it, run ${offer(`copyset volume forget ${id}`)}.`;
+    return `Volume ${id} at ${path} is lost: ${reason}. ${remedy} ${otherwise}`;
+  });
+}
+
+function failedJournals({ journals }: CatalogStatus): Issue[] {
+  const failed = (volume: string, text: string) =>
+    issue('catalog.journal_failed', { volume }, `The journal on volume ${volume} is ${text}`);
+  return [
+    ...journals
+      .filter(({ state }) => state !== 'ok')
+      .map(({ volume, state, reason }) => failed(volume, `${state}${reason ? `: ${reason}` : '.'}`)),
+    ...journals.flatMap(({ volume, damage }) => (damage === undefined ? [] : failed(volume, `damaged: ${damage}`))),
+  ];
+}
+
+/**
+ * Warns if the catalog has only one journal while data is in storage engines. The copies in those engines make the
+ * store look safer than it is.
+ */
+function singleJournal(volumes: readonly VolumeStatus[], { journals }: CatalogStatus): Issue[] {
+  if (journals.length !== 1 || !volumes.some(({ path }) => isUrl(path))) return [];
+  return [
+    issue(
+      'catalog.one_journal',
+      {},
+      (offer) =>
+        'The catalog has only one journal, because storage engines cannot hold one. Without the catalog, the data in ' +
+        `them cannot be read. Add two disks with ${offer('copyset volume add PATH')}, ` +
+        `or run \`copyset catalog migrate\`.`,
+    ),
+  ];
+}
+
+/**
+ * Warns if there are fewer failure domains than copies, for the store's default and for buckets with other settings.
+ * Then some copies are either missing or in the same domain.
+ */
+function shortClasses(storage: Storage, buckets: readonly BucketRecord[]): Issue[] {
+  const { copies: usual } = storage.context.bucketDefaults;
+  const byClass = Map.groupBy(buckets, classOf);
+  return [...new Set([usual, ...byClass.keys()])].flatMap((classId) => {
+    const layout = storage.layouts.known(classId);
+    if (layout === undefined) return [];
+    const { copies } = layout;
+    const domains = new Set(layout.copysets[0]?.map((id) => storage.registry.domainOf(id))).size;
+    if (domains >= copies) return [];
+    const [first, ...others] = classId === usual ? [] : (byClass.get(classId) ?? []);
+    const more = others.length === 0 ? '' : ` and ${counted(others.length, 'other')}`;
+    const about = { buckets: (byClass.get(classId) ?? []).map(({ name }) => name) };
+    return issue(
+      'volume.too_few',
+      about,
+      (offer) =>
+        `${first === undefined ? '' : `Bucket ${first.name}${more}: `}${copies} copies need ${copies} failure ` +
+        `domains, ` +
+        `but there are ${domains}. Add ${copies - domains} more with ${offer('copyset volume add PATH')}.`,
+    );
+  });
+}
+
+/**
+ * Warns if there are too few volumes for a bucket's placement rule. Other volumes store those copies in the meantime.
+ */
+function unmetRule({ layouts, registry }: Storage, bucket: BucketRecord): Issue[] {
+  const { rule = [] } = layouts.known(classOf(bucket)) ?? {};
+  const kinds = registry.all().flatMap(({ entry }) => (entry.state === 'active' ? kindOf(entry) : []));
+  const unmet = rule.find(({ kind, copies }) => kinds.filter((each) => each === kind).length < copies);
+  if (unmet === undefined) return [];
+  return [
+    issue(
+      'volume.kind_missing',
+      { buckets: [bucket.name] },
+      (offer) =>
+        `Bucket ${bucket.name} wants ${printRule([unmet])}, but there are too few such volumes. Other volumes store ` +
+        `these copies until you add one with ${offer(`copyset volume add PATH --kind ${unmet.kind}`)}, or change ` +
+        '`copyset bucket placement`.',
+    ),
+  ];
+}
+
+/**
+ * The number of copies that a block of each bucket gets, or of a new bucket if there is none. It is below the bucket's
+ * setting while there are too few volumes.
+ */
+export function possibleCopies({ layouts, context }: Storage, buckets: readonly BucketRecord[]): number[] {
+  const { copies: usual } = context.bucketDefaults;
+  const wanted = buckets.map((bucket) => ({ classId: classOf(bucket), copies: bucket.copies }));
+  return (wanted.length > 0 ? wanted : [{ classId: usual, copies: usual }]).map(
+    ({ classId, copies }) => layouts.known(classId)?.copysets[0]?.length ?? copies,
+  );
+}

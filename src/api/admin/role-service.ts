@@ -1,0 +1,125 @@
+/** The admin operations on roles, which are stored as access keys (see catalog/records/access-key.ts). */
+import * as v from 'valibot';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { RoleService, RoleStatus, RoleTrust } from '../../clients/admin/role-service.ts';
+import { isLoopback } from '../../clients/admin/wire.ts';
+import { roleArn, SecretBox } from '../../store/access/credentials.ts';
+import { parseKeyPolicy } from '../../store/access/policy.ts';
+import {
+  addAccessKey,
+  changeAccessKey,
+  findAccessKey,
+  isRefused,
+  listAccessKeys,
+  removeAccessKey,
+} from '../../store/catalog/access-keys.ts';
+import { type AccessKeyRecord, isRoleId, roleId, roleName } from '../../store/catalog/records/access-key.ts';
+import { newAccessKey } from '../../store/storage/directory/root-key.ts';
+import { checkName, setKey } from './access-key-service.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+type Parts = Pick<ServiceParts, 'storage' | 'account' | 'dataKey' | 'sites' | 'signOn'>;
+
+/** By default, a session can last for a working day. */
+const nobody: RoleTrust = { accessKeys: [], groups: [], subjects: [], audiences: [], maxSessionSeconds: 8 * 3600 };
+
+/** A role must fit into one commit together with its policy. */
+const maxTrustLength = 32 * 1024;
+
+/** Read-only administrators can list roles, so a key must have neither a private nor a shared part (RFC 7518). */
+const publicKey = v.looseObject({ kty: v.string(), d: v.optional(v.never()), k: v.optional(v.never()) });
+const publicKeySet = v.pipe(v.string(), v.parseJson(), v.object({ keys: v.pipe(v.array(publicKey), v.nonEmpty()) }));
+
+export function roleService(parts: Parts): RoleService {
+  const { storage, account, dataKey, sites } = parts;
+  const { random, stamps } = storage.context;
+  const kv = sites.group.keyCatalog;
+  const newSecret = (id: string) => {
+    const box = new SecretBox({ dataKey, rootSecret: account().key.secretAccessKey });
+    return box.encrypt(id, newAccessKey(random).secretAccessKey, random);
+  };
+  const statusOf = (record: AccessKeyRecord): RoleStatus => {
+    const { unknownFields: _, ...trust } = { unknownFields: [], ...nobody, ...record.trust };
+    const { createdAtMs, policy, isDisabled, isDisabledHere } = record;
+    const name = roleName(record.accessKeyId);
+    const state = isRefused(record) ? 'disabled' : 'active';
+    const isDisabledOnlyHere = (isDisabledHere === true && isDisabled !== true) || undefined;
+    return { name, arn: roleArn(account().accountId, name), state, isDisabledOnlyHere, createdAtMs, policy, ...trust };
+  };
+  return {
+    createRole: async ({ name, policy, ...given }, options = {}) => {
+      checkName(name);
+      parseKeyPolicy(policy);
+      await checkKeys(parts, given, options);
+      const [id, trust] = [roleId(name), changedTrust(parts, nobody, given)];
+      const { modifiedAtMs: createdAtMs } = stamps.next();
+      const record = { accessKeyId: id, name: id, createdAtMs, encryptedSecret: newSecret(id), policy, trust };
+      await addAccessKey(kv, record, options);
+      return statusOf(record);
+    },
+    listRoles: async (_, options) =>
+      (await listAccessKeys(kv, options)).filter(({ accessKeyId }) => isRoleId(accessKeyId)).map(statusOf),
+    setRole: async ({ name, policy, enabled, endSessions, ...given }, options = {}) => {
+      const accessKeyId = roleId(name);
+      if (policy === undefined && endSessions !== true && Object.keys(given).length === 0)
+        return statusOf(await setKey(parts, { accessKeyId, ...(enabled !== undefined && { enabled }) }, options));
+      if (policy !== undefined) parseKeyPolicy(policy);
+      await checkKeys(parts, given, options);
+      const change = ({ trust = nobody }: AccessKeyRecord) => ({
+        trust: changedTrust(parts, trust, given),
+        ...(policy !== undefined && { policy }),
+        ...(enabled !== undefined && { isDisabled: !enabled, isDisabledHere: undefined }),
+        ...(endSessions && { encryptedSecret: newSecret(accessKeyId) }),
+      });
+      return statusOf(await changeAccessKey(kv, accessKeyId, change, options));
+    },
+    removeRole: async ({ name }, options = {}) => {
+      const { record } = await findAccessKey(kv, roleId(name), options);
+      await removeAccessKey(kv, record.accessKeyId, options);
+      return statusOf(record);
+    },
+  };
+}
+
+async function checkKeys({ storage }: Parts, { accessKeys = [] }: Partial<RoleTrust>, options: CallOptions) {
+  for (const id of accessKeys) {
+    if (isRoleId(id)) throw invalid('accessKeys', 'A role cannot assume another role');
+    await findAccessKey(storage.context.kv, id, options);
+  }
+}
+
+function changedTrust({ signOn }: Parts, old: RoleTrust, given: Partial<RoleTrust>): RoleTrust {
+  // The keys of a former issuer must not be able to sign for the new one.
+  const hasNewIssuer = given.issuer !== undefined && given.issuer !== old.issuer;
+  const merged = { ...old, ...(hasNewIssuer && { ca: undefined, jwks: undefined }), ...given };
+  const usesTokens = merged.groups.length + merged.subjects.length > 0;
+  const issuer = merged.issuer ?? (usesTokens ? signOn?.issuer : undefined);
+  const isForConsole = signOn !== undefined && issuer === signOn.issuer && merged.audiences.length === 0;
+  const audiences = isForConsole ? [signOn.clientId] : merged.audiences;
+  const [groupsClaim, ca, jwks] = [merged.groupsClaim, merged.ca, merged.jwks].map((text) => text || undefined);
+  const trust = { ...merged, issuer, audiences, groupsClaim, ca, jwks };
+  if (usesTokens && issuer === undefined)
+    throw invalid('issuer', 'Groups and subjects need the URL of their OpenID provider: give --issuer');
+  if (usesTokens && audiences.length === 0)
+    throw invalid('audiences', 'Give the audience that tokens must name with --audience, such as `copyset`');
+  if (issuer !== undefined && !isIssuerUrl(issuer))
+    throw invalid('issuer', 'The issuer must be an https URL without a password or a query, exactly as in its tokens');
+  if (ca !== undefined && (!ca.includes('-----BEGIN CERTIFICATE-----') || ca.includes('PRIVATE KEY')))
+    throw invalid('ca', 'The CA must be one or more certificates in PEM format, without a private key');
+  if (jwks !== undefined && !v.is(publicKeySet, jwks))
+    throw invalid('jwks', 'The key set must be JSON of the form {"keys": [...]}, with public keys only');
+  if (JSON.stringify(trust).length > maxTrustLength)
+    throw invalid('subjects', `The lists, the CA and the key set of a role may have ${maxTrustLength} bytes together`);
+  return trust;
+}
+
+function isIssuerUrl(text: string): boolean {
+  const url = URL.parse(text);
+  if (url === null || /[?#@\s]/.test(text)) return false;
+  return url.protocol === 'https:' || (url.protocol === 'http:' && isLoopback(url.hostname));
+}
+
+function invalid(field: string, message: string): CopysetError {
+  return new CopysetError('request.invalid', message, { details: { field } });
+}

@@ -1,0 +1,34 @@
+import { expect, test } from 'vitest';
+import { status, volume } from '../../../test/support/admin-data.ts';
+import { judgeSafety, type SafetyFacts } from './safety.ts';
+
+const journal = { volume: 'a', path: '/a', state: 'ok', revision: 1, bytes: 1 } as const;
+const healthy: SafetyFacts = {
+  lost: { blocks: 0, objects: 0, examples: [] },
+  underReplicatedBlocks: 0,
+  volumes: [volume('a'), volume('b')],
+  catalog: { ...status.catalog, journals: [journal, journal, journal] },
+  state: 'serving',
+  copies: [3],
+  sharesOneDisk: false,
+};
+const lost = { blocks: 1, objects: 2, examples: [] };
+const oneOffline = [volume('a'), { ...volume('b'), state: 'gone' } as const];
+
+test.each<[Partial<SafetyFacts>, string, string]>([
+  [{}, 'safe', 'Your data is safe: every block has 3 copies.'],
+  [{ copies: [3, 2], sharesOneDisk: true }, 'safe', 'at least 2 copies, but note that all volumes share one disk.'],
+  [{ state: 'read-only' }, 'safe', 'but writes are rejected.'],
+  [{ copies: [3, 1] }, 'safe', 'not safe from a disk failure: some buckets have only one copy.'],
+  [{ catalog: status.catalog }, 'safe', 'not safe from a disk failure: the metadata has only one copy.'],
+  [{ underReplicatedBlocks: 1200 }, 'degraded', 'not fully protected: 1,200 blocks wait for repair.'],
+  [{ volumes: oneOffline }, 'degraded', 'volume b is offline.'],
+  [{ catalog: { ...status.catalog, journals: [{ ...journal, state: 'failed' }] } }, 'degraded', 'the metadata'],
+  [{ lost: undefined }, 'unknown', 'may be lost'],
+  [{ lost }, 'lost', 'Data is lost: 1 block has no intact copy, which affects 2 objects.'],
+  [{ lost, volumes: oneOffline }, 'lost', 'Data is lost unless volume b comes back: 2 objects have no other copy.'],
+])('the summary of case %#', (change, safety, text) => {
+  const judged = judgeSafety({ ...healthy, ...change });
+  expect(judged).toEqual({ safety, summary: expect.stringContaining(text) as unknown });
+  expect(judged.summary.length).toBeLessThanOrEqual(100);
+});

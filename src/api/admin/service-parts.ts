@@ -1,0 +1,74 @@
+/** The parts of a running server that the admin service uses. */
+
+import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import type { CatalogService } from '../../clients/admin/catalog-service.ts';
+import type { ConsoleService } from '../../clients/admin/console-service.ts';
+import type { CatalogStatus, ServingState, StoreStatus } from '../../clients/admin/contract.ts';
+import type { Observations } from '../../clients/admin/early-warnings.ts';
+import type { Issue } from '../../clients/admin/issues.ts';
+import type { MirrorStatus } from '../../clients/admin/mirror-status.ts';
+import type { CatalogCopies } from '../../features/backup/catalog-copy/copies.ts';
+import type { Backups } from '../../features/backup/service/backups.ts';
+import type { Notifier } from '../../features/events/notifier.ts';
+import type { Sites } from '../../features/sites/start-sites.ts';
+import type { Targets } from '../../features/targets/targets.ts';
+import type { AccessKey, Account } from '../../store/access/credentials.ts';
+import type { CacheTier } from '../../store/cache/cache-tier.ts';
+import type { Site } from '../../store/cluster/site.ts';
+import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
+import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts';
+import type { StoreDate } from '../../store/maintenance/store-date.ts';
+import type { VolumeMonitor } from '../../store/maintenance/volume-monitor.ts';
+import type { VolumePositions } from '../../store/maintenance/volume-positions.ts';
+import type { Arbiter } from '../../store/storage/catalog/arbiter.ts';
+import type { StoreDirectory } from '../../store/storage/directory/store-directory.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+
+export type ServiceParts = {
+  readonly storage: Storage;
+  readonly directory: Pick<StoreDirectory, 'path' | 'opening' | 'knownAtStart' | 'identifyVolume'>;
+  /** Cache tiers on other servers. */
+  readonly tiers: readonly CacheTier[];
+  readonly account: () => Account;
+  readonly dataKey: Uint8Array | undefined;
+  readonly saveRootKey: ((key: AccessKey | undefined) => Promise<void>) | undefined;
+  /** The OpenID provider of the console, if it has single sign-on. */
+  readonly signOn?: { readonly issuer: string; readonly clientId: string } | undefined;
+  readonly jobs: Jobs;
+  readonly history: CatalogHistory;
+  readonly date: StoreDate;
+  readonly catalogCopies: Pick<CatalogCopies, 'status'>;
+  readonly volumeMonitor: VolumeMonitor;
+  readonly positions: Pick<VolumePositions, 'missing' | 'restored'>;
+  readonly catalog: CatalogService & { status(): Promise<CatalogStatus>; readOnlyIssue(): Issue | undefined };
+  /** Returns the reason why garbage collection cannot free needed space yet, if there is one. */
+  readonly garbageObstacle: () => string | undefined;
+  readonly observations: () => Observations;
+  /** Opens the volume in a directory. Creates the volume, unless the directory already has a volume of this store. */
+  readonly adopt: BackgroundJobs['adopt'];
+  /** Removes a volume that is no longer needed from the store. */
+  readonly remove: BackgroundJobs['remove'];
+  readonly compareVolumes: BackgroundJobs['compareVolumes'];
+  readonly wakeRepair: () => void;
+  /** The most bytes per second that a repair writes to one volume, if there is a limit. */
+  readonly repairRate?: number | undefined;
+  readonly scrubJournals: (job: JobControl) => Promise<void>;
+  readonly identity: Pick<
+    StoreStatus,
+    'storeId' | 'version' | 'startedAtMs' | 'copies' | 'writeQuorum' | 'nameHash' | 'metrics' | 'backend'
+  >;
+  readonly endpoint: () => string;
+  readonly front: () => StoreStatus['front'];
+  readonly serving: () => ServingState;
+  /** Undefined for a store on one machine. */
+  readonly site?: Site | undefined;
+  readonly console: ConsoleService;
+  readonly backups: Backups;
+  readonly notifier: Notifier;
+  readonly hubBuckets?: readonly string[] | undefined;
+  /** Undefined unless a bucket mirrors another hub. */
+  readonly mirror?: { status(): MirrorStatus } | undefined;
+  readonly targets: Targets;
+  readonly sites: Sites;
+  readonly arbiter?: Arbiter | undefined;
+};

@@ -1,0 +1,66 @@
+import { expect, test } from 'vitest';
+import { bodyOf } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { systemClock } from '../../base/clock.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
+import { enqueueRepairs } from '../../store/catalog/repair-queue.ts';
+import { repairRound } from '../../store/maintenance/repair.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import type { BlockStat } from '../../store/volume/volume.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { volumeService } from './volume-service.ts';
+
+function serviceOf(memory: MemoryStorage) {
+  const storage = { ...memory, layouts: memory.repair.layouts, objects: memory.context };
+  const remove = async ({ entry }: RegisteredVolume) => memory.registry.delete(entry.id);
+  const jobs = new Jobs(systemClock);
+  const wakeRepair = () => void repairRound(storage, jobs, new AbortController().signal);
+  const parts = {
+    storage,
+    jobs,
+    wakeRepair,
+    remove,
+    positions: {},
+    directory: { knownAtStart: [], opening: [] },
+    garbageObstacle: () => undefined,
+    observations: () => undefined,
+  };
+  return volumeService(parts as unknown as ServiceParts);
+}
+
+test('a drain ends although a block has no readable copy on any volume', async () => {
+  const memory = await startMemoryStorage({ volumes: 4, bucketDefaults: { copies: 3 } });
+  await memory.store.createBucket('models');
+  await memory.store.put('models', 'lost', { body: bodyOf(Buffer.alloc(100_000)), headers: { metadata: {} } });
+  const volumes = memory.registry.all().flatMap(({ volume }) => volume ?? []);
+  const listed = await Promise.all(volumes.map((volume) => volume.list({ limit: 1 })));
+  const [{ address }] = listed.flat() as [BlockStat];
+  for (const volume of volumes) await deleteBlock(volume, address);
+  await enqueueRepairs(memory.kv, [{ ...address, volumes: [] }], 0);
+
+  const progress = await Array.fromAsync(serviceOf(memory).drainVolume({ volume: volumes[0]?.id ?? '' }));
+  expect(progress.at(-1)).toMatchObject({ state: 'done' });
+});
+
+test('a volume is not drained if a bucket has too many copies for the other volumes', async () => {
+  const memory = await startMemoryStorage({ volumes: 4, bucketDefaults: { copies: 3 } });
+  await memory.store.createBucket('wide', { set: { copies: 4 } });
+  const [leaving] = memory.registry.all() as [RegisteredVolume];
+  const progress = await Array.fromAsync(serviceOf(memory).drainVolume({ volume: leaving.entry.id }));
+  expect(JSON.stringify(progress.at(-1))).toContain('3 failure domains for the 4 copies of bucket wide');
+  expect(leaving.entry.state).toBe('active');
+});
+
+test.each(['is offline', 'fails'])('a volume with the last copy is not forgotten while it %s', async (problem) => {
+  const memory = await startMemoryStorage({ volumes: 2, bucketDefaults: { copies: 1, writeQuorum: 1 } });
+  await memory.store.createBucket('models');
+  await memory.store.put('models', 'only', { body: bodyOf(Buffer.alloc(10_000)), headers: { metadata: {} } });
+  const leaving = memory.registry.all().find(({ volume }) => volume?.blocks === 1) as RegisteredVolume;
+  leaving.entry = { ...leaving.entry, state: 'retired' };
+  if (problem === 'fails') await leaving.volume?.close();
+  else leaving.isOffline = true;
+  const progress = await Array.fromAsync(serviceOf(memory).forgetVolume({ volume: leaving.entry.id }));
+  expect(JSON.stringify(progress.at(-1))).toContain('1 object has blocks that no other volume has');
+  expect(memory.registry.get(leaving.entry.id)).toBe(leaving);
+});

@@ -1,0 +1,228 @@
+/** The admin operations that add, drain, retire, replace and forget volumes while the store is serving. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { parseId, type VolumeId } from '../../base/ids.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
+import type { JobKind } from '../../clients/admin/contract.ts';
+import type {
+  AddedVolume,
+  NewVolume,
+  VolumeService,
+  VolumeSettings,
+  VolumeStatus,
+} from '../../clients/admin/volume-service.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import type { VolumeEntry, VolumeState } from '../../store/catalog/records/volume-entry.ts';
+import { stateOnReturn } from '../../store/maintenance/volume-monitor.ts';
+import { changeVolumes, type NewMember, registerVolume, setVolumeState } from '../../store/replica/change-volumes.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+import { sharesDiskWith } from '../../store/storage/volumes/volumes.ts';
+import { refuseOnlyCopies } from './only-copies.ts';
+import { despiteOutages } from './outages.ts';
+import type { ServiceParts } from './service-parts.ts';
+import { volumeStatus } from './volume-status.ts';
+import { reweight } from './volume-weights.ts';
+import { waitUntilEmpty, waitUntilRestored } from './wait-for-repair.ts';
+
+export const operatorReason = 'asked for by an operator';
+
+export function volumeService(parts: ServiceParts): VolumeService {
+  const { jobs } = parts;
+  const follow = (kind: JobKind, volume: string, work: (job: JobControl) => Promise<void>, options?: CallOptions) =>
+    jobs.follow(
+      jobs.start({ kind, volume, unit: 'blocks' }, (job) => despiteOutages(parts, job, () => work(job))),
+      options,
+    );
+  return {
+    addVolume: (input, options = {}) => addVolume(parts, input, options),
+    setVolume: (input, options = {}) => setVolume(parts, input, options),
+    reweightVolumes: ({ volume }, options = {}) => reweightVolumes(parts, volume, options),
+    drainVolume: ({ volume }, options) =>
+      follow('drain', volume, (job) => emptyVolume(parts, { volume, state: 'draining' }, job), options),
+    retireVolume: ({ volume }, options) =>
+      follow('retire', volume, (job) => emptyVolume(parts, { volume, state: 'retired' }, job), options),
+    replaceVolume: ({ volume, path }, options) =>
+      follow('replace', volume, (job) => replaceVolume(parts, { volume, path }, job), options),
+    forgetVolume: ({ volume }, options) =>
+      follow('forget', volume, (job) => forgetVolume(parts, findRegistered(parts.storage, volume), job), options),
+  };
+}
+
+export function findRegistered(storage: Storage, id: string): RegisteredVolume {
+  const known = parseId<VolumeId>(id);
+  const registered = known === undefined ? undefined : storage.registry.get(known);
+  if (registered === undefined)
+    throw new CopysetError('not_found', `there is no volume ${id}; \`copyset volume ls\` shows them`);
+  return registered;
+}
+
+async function addVolume(parts: ServiceParts, input: NewVolume, options: CallOptions): Promise<AddedVolume> {
+  const added = await parts.adopt(input, options);
+  const registered = await register(parts, added, options);
+  if (added.volume.blocks > 0) await parts.compareVolumes(options);
+  const { storage, volumeMonitor } = parts;
+  const neighbors = storage.registry.all().filter((other) => other !== registered && !other.isOnOtherNode);
+  const others = neighbors.flatMap(({ entry }) => (entry.state === 'active' ? entry.path : []));
+  const sharesDisk = await sharesDiskWith(registered.entry.path, { others, clock: storage.repair.clock });
+  return {
+    ...(await volumeStatus(storage, volumeMonitor, registered)),
+    ...(sharesDisk && { sharesDiskWith: sharesDisk }),
+  };
+}
+
+async function setVolume(
+  parts: ServiceParts,
+  { volume, kind, weight }: VolumeSettings,
+  options: CallOptions,
+): Promise<VolumeStatus> {
+  if (kind === undefined && weight === undefined)
+    throw new CopysetError('request.invalid', 'nothing to change: give a weight or a kind');
+  const registered = findRegistered(parts.storage, volume);
+  const { id } = registered.entry;
+  const to = { ...(kind && { kind }), ...(weight && { weight, isWeightChosen: true, capacityBytes: undefined }) };
+  await changeVolumes(
+    parts.storage.repair.kv,
+    (volumes) => volumes.filter((entry) => entry.id === id).map((entry) => ({ ...entry, ...to })),
+    options,
+  );
+  registered.entry = { ...registered.entry, ...to };
+  await refreshLayouts(parts, options);
+  return volumeStatus(parts.storage, parts.volumeMonitor, registered);
+}
+
+async function reweightVolumes(parts: ServiceParts, volume: string | undefined, options: CallOptions) {
+  const { storage, volumeMonitor } = parts;
+  await parts.site?.refresh(options);
+  await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
+  await refreshLayouts(parts, options);
+  const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
+  return Promise.all(active.map((registered) => volumeStatus(storage, volumeMonitor, registered)));
+}
+
+export async function register(parts: ServiceParts, added: NewMember, options: CallOptions): Promise<RegisteredVolume> {
+  const registered = await registerVolume(parts.storage.repair, added, options);
+  await refreshLayouts(parts, options);
+  return registered;
+}
+
+async function refreshLayouts({ storage, wakeRepair }: ServiceParts, options: CallOptions): Promise<void> {
+  for (const { classId } of storage.layouts.allCached()) await storage.layouts.refresh(classId, options);
+  wakeRepair();
+}
+
+type EmptyRequest = { readonly volume: string; readonly state: Extract<VolumeState, 'draining' | 'retired'> };
+
+/** Takes the volume out of all layouts and waits until its blocks are on other volumes. */
+async function emptyVolume(parts: ServiceParts, { volume, state }: EmptyRequest, job: JobControl): Promise<void> {
+  const { storage, volumeMonitor } = parts;
+  const registered = findRegistered(storage, volume);
+  if (registered.entry.state !== state && registered.entry.state !== 'lost') {
+    await refuseIfTooFew(storage, registered, job);
+    const to = { state: state === 'retired' ? retiredState(parts, registered) : state, reason: operatorReason };
+    await setVolumeState(storage.repair.kv, registered.entry.id, to, job);
+    registered.entry = { ...registered.entry, ...to };
+    await refreshLayouts(parts, job);
+  } else if (stateOnReturn(registered.entry) !== undefined) {
+    // Only volumes that were marked lost automatically are taken back, so recording the operator's reason prevents it.
+    const unwanted = { state: 'lost', reason: operatorReason } as const;
+    await setVolumeState(storage.repair.kv, registered.entry.id, unwanted, job);
+    registered.entry = { ...registered.entry, ...unwanted };
+    await refreshLayouts(parts, job);
+  }
+  if (state === 'retired') await volumeMonitor.releaseIfSilent(registered, job.signal);
+  await waitUntilEmpty(parts, [registered.entry.id], job);
+}
+
+function waitsForLastCopies({ volumeMonitor }: ServiceParts, { entry }: RegisteredVolume): boolean {
+  return volumeMonitor.outageOf(entry.id)?.hasLastCopies === true;
+}
+
+/**
+ * Chooses the state for a volume that an operator retires. A volume that may have last copies is marked lost instead of
+ * retired, because only a lost volume can be added again with its data.
+ */
+function retiredState(parts: ServiceParts, registered: RegisteredVolume): 'retired' | 'lost' {
+  return waitsForLastCopies(parts, registered) ? 'lost' : 'retired';
+}
+
+/**
+ * Throws if the remaining volumes would have fewer failure domains than the number of copies of any bucket, or than the
+ * store's default. That data would then stay short of copies.
+ */
+async function refuseIfTooFew(storage: Storage, leaving: RegisteredVolume, options: CallOptions): Promise<void> {
+  const left = activeEntries(storage).filter(({ id }) => id !== leaving.entry.id);
+  const domains = new Set(left.map(({ id }) => storage.registry.domainOf(id))).size;
+  const { copies } = storage.context.bucketDefaults;
+  const without = `Without volume ${leaving.entry.id} there are ${domains} failure domains`;
+  const next =
+    leaving.entry.state === 'active'
+      ? 'Replace it with `copyset volume replace`, or add another volume first.'
+      : 'Replace the other lost volumes, or add one. Then run this command again.';
+  if (domains < copies) throw new CopysetError('precondition_failed', `${without} for ${copies} copies. ${next}`);
+  const wide = (await listBuckets(storage.repair.kv, options)).find((bucket) => bucket.copies > domains);
+  if (wide === undefined) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `${without} for the ${wide.copies} copies of bucket ${wide.name}. ${next} ` +
+      `To keep fewer copies instead, run \`copyset bucket placement ${wide.name} any --copies ${domains}\`.`,
+  );
+}
+
+function activeEntries({ registry }: Storage): VolumeEntry[] {
+  return registry.all().flatMap(({ entry }) => (entry.state === 'active' ? entry : []));
+}
+
+type Replacement = { readonly volume: string; readonly path: string | undefined };
+
+/** Replaces a volume. If an earlier call was interrupted, this continues with the new volume that was already added. */
+async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement, job: JobControl): Promise<void> {
+  const { storage, volumeMonitor } = parts;
+  const old = findRegistered(storage, volume);
+  const target = path ?? old.entry.path;
+  if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== parts.site?.name)
+    throw new CopysetError('precondition_failed', `Volume ${volume} is on node ${old.node}. Run this command there.`);
+  const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
+  const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));
+  if (!isDone || old.entry.state === 'active') {
+    const { entry, volume: opened } = await parts.adopt({ path: target, replaces: old.entry.id }, job);
+    const replaced = { ...old.entry, ...(await stateAfter(parts, old, job)), reason: `replaced by ${entry.id}` };
+    await register(parts, { entry, volume: opened, replaced }, job);
+    old.entry = replaced;
+  }
+  if (old.entry.state !== 'draining') {
+    await volumeMonitor.releaseIfSilent(old, job.signal);
+    await volumeMonitor.round(job.signal);
+    await waitUntilRestored(parts, [old.entry.id], job);
+  }
+  await forgetVolume(parts, old, job);
+}
+
+/**
+ * Chooses the state of a replaced volume. A volume that still works is drained, so that it serves its copies until the
+ * new volume has them.
+ */
+async function stateAfter(parts: ServiceParts, old: RegisteredVolume, { signal }: JobControl) {
+  if (old.entry.state !== 'active') return { state: old.entry.state };
+  const { state } = await parts.volumeMonitor.look(old, signal);
+  return { state: state === 'ok' ? 'draining' : retiredState(parts, old) } as const;
+}
+
+async function forgetVolume(parts: ServiceParts, registered: RegisteredVolume, job: JobControl): Promise<void> {
+  const { storage } = parts;
+  const { id, state } = registered.entry;
+  if (state === 'active')
+    throw new CopysetError(
+      'precondition_failed',
+      `Volume ${id} is in use. Run \`copyset volume drain ${id}\` first, or \`copyset volume retire ${id}\` if the ` +
+        'disk is broken.',
+    );
+  await refuseIfTooFew(storage, registered, job);
+  await waitUntilEmpty(parts, [id], job);
+  const add = `copyset volume add ${registered.entry.path}`;
+  const remedy = `reconnect the disk. If the store does not pick it up automatically, run \`${add}\``;
+  await refuseOnlyCopies(storage, { volumes: [registered], subject: `volume ${id}`, remedy }, job);
+  await parts.remove(registered, job);
+}

@@ -1,0 +1,120 @@
+/**
+ * Lets a command wait for the background repair and show its progress. The command itself moves nothing, so the work
+ * continues if the command, or the node that it was sent to, is stopped.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
+import type { JobProgress } from '../../clients/admin/contract.ts';
+import { type ClassLayout, copysetOfPartition } from '../../store/layout/layout.ts';
+import type { RegisteredVolume } from '../../store/replica/volume-registry.ts';
+import { giveUpGoneDisks } from './gone-disks.ts';
+import { combineRepairs, gatherReports, ownReport } from './node-reports.ts';
+import { despiteOutages } from './outages.ts';
+import type { ServiceParts } from './service-parts.ts';
+
+const pollMs = 200;
+
+/** Waits until no partition moves away from these volumes any more. */
+export function waitUntilEmpty(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+  const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
+  return waitForMoves(parts, isAffected, job);
+}
+
+/**
+ * Like `waitUntilEmpty`, for volumes that were replaced because they failed. A move cannot finish while another disk of
+ * its copyset is gone, as when several disks were exchanged at once. So such disks are given up, if they are offline
+ * now.
+ */
+export function waitUntilRestored(parts: ServiceParts, ids: readonly VolumeId[], job: JobControl): Promise<void> {
+  const isAffected = (holders: readonly VolumeId[]) => holders.some((id) => ids.includes(id));
+  return waitForMoves(parts, isAffected, job, new Set(offlineVolumes(parts).map(({ entry }) => entry.id)));
+}
+
+export function waitForAllMoves(parts: ServiceParts, job: JobControl): Promise<void> {
+  return waitForMoves(parts, () => true, job);
+}
+
+/** Follows the repair of all nodes until no partition moves any more. */
+export function followRepair(parts: ServiceParts, options?: CallOptions): AsyncIterable<JobProgress> {
+  const work = (job: JobControl) => waitForAllMoves(parts, job);
+  return parts.jobs.follow(parts.jobs.start({ kind: 'rebalance', unit: 'blocks' }, work), options);
+}
+
+async function waitForMoves(
+  parts: ServiceParts,
+  isAffected: (previous: readonly VolumeId[]) => boolean,
+  job: JobControl,
+  mayGiveUp: ReadonlySet<VolumeId> = new Set(),
+): Promise<void> {
+  const { layouts, repair } = parts.storage;
+  const repairedBy = new Map<string, number>();
+  const reported = new Set<string>();
+  parts.wakeRepair();
+  for (;;) {
+    const all = await despiteOutages(parts, job, () => layouts.loadAll(job));
+    const moving = all.flatMap((layout) => holdersOfMoves(layout, isAffected));
+    const reports = new Map([...(await gatherReports(parts, job)), ['', ownReport(parts)]]);
+    for (const [node, { repairedBlocks = 0 }] of reports) {
+      job.advance(Math.max(0, repairedBlocks - (repairedBy.get(node) ?? repairedBlocks)));
+      repairedBy.set(node, repairedBlocks);
+    }
+    if (moving.length === 0) return job.expect(0);
+    const holders = new Set(moving.flat());
+    const offlineHolders = () => offlineVolumes(parts).filter(({ entry }) => holders.has(entry.id));
+    const kept = await giveUpGoneDisks(
+      parts,
+      offlineHolders().filter(({ entry }) => mayGiveUp.has(entry.id)),
+      job,
+    );
+    for (const where of new Set(offlineHolders().map(locationOf)).difference(reported)) {
+      reported.add(where);
+      job.find({
+        where,
+        problem: 'is offline. Some copies wait until it returns or is given up; see `copyset status`.',
+      });
+    }
+    const { done = 0, total } = combineRepairs([...reports.values()].flatMap(({ jobs }) => jobs)) ?? {};
+    if (total !== undefined) job.expect(total - done);
+    else refuseIfBlocked(parts, holders, kept);
+    await repair.clock.sleep(pollMs, job);
+  }
+}
+
+/** The old and new volumes of each affected move. */
+function holdersOfMoves(layout: ClassLayout, isAffected: (previous: readonly VolumeId[]) => boolean): VolumeId[][] {
+  return [...layout.moving]
+    .filter(([, previous]) => isAffected(previous))
+    .map(([partition, previous]) => [...previous, ...copysetOfPartition(layout, partition)]);
+}
+
+function offlineVolumes({ storage: { registry } }: ServiceParts): RegisteredVolume[] {
+  return registry.holding().filter(({ entry }) => !registry.isAvailable(entry.id));
+}
+
+function locationOf({ entry, node }: RegisteredVolume): string {
+  return node === undefined ? entry.path : `${entry.path} on ${node}`;
+}
+
+/**
+ * A volume that may have last copies is never given up by itself, so waiting for it could take forever. `kept` has such
+ * volumes of other nodes.
+ */
+function refuseIfBlocked(
+  { storage, volumeMonitor }: ServiceParts,
+  holders: ReadonlySet<VolumeId>,
+  kept: readonly VolumeId[],
+): void {
+  const awaited = storage.registry
+    .holding()
+    .filter(({ entry }) => holders.has(entry.id))
+    .filter(({ entry }) => kept.includes(entry.id) || volumeMonitor.outageOf(entry.id)?.hasLastCopies === true);
+  if (awaited.length === 0) return;
+  throw new CopysetError(
+    'precondition_failed',
+    `The repair cannot finish while the store waits for ${awaited.map(locationOf).join(', ')}. ` +
+      'Bring these volumes back, or retire or replace them. Then run this command again.',
+  );
+}

@@ -1,0 +1,17 @@
+/** The tokens of sign-in links. A token names an access key, but contains nothing that could sign a request. */
+import { hex } from '../../base/bytes.ts';
+import type { ConsoleParts } from './parts.ts';
+import { seal, unseal } from './seal.ts';
+
+export type Link = { readonly id: string; readonly accessKeyId: string; readonly expiresAtMs: number };
+
+export function linkToken(parts: Pick<ConsoleParts, 'secret' | 'random'>, link: Omit<Link, 'id'>): string {
+  return seal(parts, [hex(parts.random.bytes(8)), link.expiresAtMs, link.accessKeyId].join(' '), 'link');
+}
+
+/** Returns undefined if the token is forged or has expired. */
+export function readLink(parts: Pick<ConsoleParts, 'secret' | 'clock'>, token: string): Link | undefined {
+  const [id = '', expiry, accessKeyId = ''] = unseal(parts, token, 'link')?.split(' ') ?? [];
+  const expiresAtMs = Number(expiry);
+  return parts.clock.wallMs() < expiresAtMs ? { id, accessKeyId, expiresAtMs } : undefined;
+}

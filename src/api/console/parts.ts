@@ -1,0 +1,36 @@
+/** What the console needs from the server that it runs in. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Random } from '../../base/random.ts';
+import type { RoleStatus } from '../../clients/admin/role-service.ts';
+import type { EndedTokens } from '../../store/access/ended-tokens.ts';
+import type { HandlerOptions } from '../admin/http/handle.ts';
+import type { AdminForBrowsers } from '../admin/http/server.ts';
+import type { KeyGateOptions } from '../admin/key-gate.ts';
+import type { SignOnSettings } from '../openid/sign-on.ts';
+import type { S3Options } from '../s3/server.ts';
+
+export type SignOnParts = {
+  readonly settings: SignOnSettings;
+  readonly listRoles: (options: CallOptions) => Promise<readonly RoleStatus[]>;
+  readonly count: (result: 'ok' | 'refused' | 'failed') => void;
+};
+
+export type ConsoleParts = KeyGateOptions &
+  AdminForBrowsers &
+  Pick<HandlerOptions, 'log' | 'audit'> & {
+    readonly random: Random;
+    readonly endedTokens: EndedTokens;
+    readonly signOn?: SignOnParts | undefined;
+    /** The secret that seals cookies and sign-in links. All nodes of a site have the same one. */
+    readonly secret: () => string;
+    readonly s3: Pick<S3Options, 'store' | 'log'> & { readonly region: string; readonly waiting: () => number };
+    /** The address on which the S3 API listens. */
+    readonly endpoint: string;
+    /** The addresses that users know, if the operator has configured them. */
+    readonly s3Url: string | undefined;
+    readonly consoleUrl: string | undefined;
+    /** The directory with the built files. */
+    readonly files: string;
+    readonly version: string;
+  };

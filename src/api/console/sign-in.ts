@@ -1,0 +1,75 @@
+/** Checks the access key or the link with which a visitor signs in. */
+import { hash, timingSafeEqual } from 'node:crypto';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { dropOldest } from '../../base/recent-ids.ts';
+import type { SignIn } from '../../clients/admin/console-contract.ts';
+import { CredentialFinder } from '../../store/access/temporary-credentials.ts';
+import { hideInternals } from '../admin/key-gate.ts';
+import { readLink } from './links.ts';
+import type { ConsoleParts } from './parts.ts';
+import type { Visit } from './visit.ts';
+
+const attempts = { perAddress: 10, windowMs: 60_000, addresses: 10_000 };
+
+export class SignIns {
+  readonly #parts: ConsoleParts;
+  readonly #finder: CredentialFinder;
+  readonly #attempts = new Map<string, { readonly sinceMs: number; count: number }>();
+
+  constructor(parts: ConsoleParts) {
+    this.#parts = parts;
+    this.#finder = new CredentialFinder(parts);
+  }
+
+  /** Resolves with the id of the visitor's key. Rejects with `access.denied`, or with `busy` after many failures. */
+  async verify({ client: { address } }: Visit, given: SignIn, options: CallOptions): Promise<string> {
+    // An attempt counts before it is checked, so that parallel attempts cannot exceed the limit.
+    const window = this.#windowOf(address);
+    if (window.count >= attempts.perAddress) {
+      const details = { what: 'sign_in', hint: 'wait for a minute' };
+      throw new CopysetError('busy', 'Too many failed attempts to sign in. Try again in a minute', { details });
+    }
+    window.count += 1;
+    try {
+      const accessKeyId = await ('link' in given ? this.#useLink(given.link, options) : this.#checkKey(given, options));
+      window.count -= 1;
+      this.#parts.audit({ who: accessKeyId, action: 'console:signIn', result: 'ok', source: address });
+      return accessKeyId;
+    } catch (error) {
+      // The id is left out, because people paste their secret into the wrong field.
+      const reason = (error as Error).message;
+      this.#parts.audit({ who: 'anonymous', action: 'console:signIn', result: 'refused', reason, source: address });
+      throw error;
+    }
+  }
+
+  #windowOf(address: string) {
+    const nowMs = this.#parts.clock.monotonicMs();
+    const known = this.#attempts.get(address);
+    if (known !== undefined && nowMs < known.sinceMs + attempts.windowMs) return known;
+    const fresh = { sinceMs: nowMs, count: 0 };
+    this.#attempts.delete(address);
+    dropOldest(this.#attempts.set(address, fresh), attempts.addresses);
+    return fresh;
+  }
+
+  async #useLink(token: string, options: CallOptions): Promise<string> {
+    const link = readLink(this.#parts, token);
+    if (link === undefined || !(await this.#parts.endedTokens.end({ ...link, owner: 'links' }, options)))
+      throw refused('This link has expired or was used before', '`copyset console` prints a new one');
+    return link.accessKeyId;
+  }
+
+  async #checkKey({ accessKeyId, secretAccessKey }: Exclude<SignIn, { link: string }>, options: CallOptions) {
+    const found = await this.#finder.find({ accessKeyId }, options).catch(hideInternals);
+    const digest = (secret: string) => hash('sha256', secret, 'buffer');
+    const isSame = timingSafeEqual(digest(secretAccessKey), digest(found?.secretAccessKey ?? ''));
+    if (found !== undefined && isSame) return accessKeyId;
+    throw refused('The access key or its secret is wrong, or the key is disabled', '`copyset key ls` shows the keys');
+  }
+}
+
+function refused(message: string, hint: string): CopysetError {
+  return new CopysetError('access.denied', message, { details: { what: 'session', hint } });
+}

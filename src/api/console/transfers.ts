@@ -1,0 +1,143 @@
+/**
+ * Makes S3 requests for the browser. They are signed as the user and run in this thread, through the same code as the
+ * requests on the S3 port. Objects are untrusted and are now served from the console's origin, so only known headers
+ * pass in either direction, and no response can become a page or a script.
+ */
+import type { ServerResponse } from 'node:http';
+import { hex } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { idBytes, type RequestId } from '../../base/ids.ts';
+import { percentDecode, splitTarget, uriEncode } from '../../clients/s3/sigv4/canonical.ts';
+import type { HeaderPair } from '../../clients/s3/sigv4/sign.ts';
+import { ownerOf } from '../admin/authorize.ts';
+import { takeSlot } from '../admin/http/handle.ts';
+import { allowSlowBody } from '../admin/http/listener.ts';
+import { Exchange, type ExchangeContext } from '../s3/http/exchange.ts';
+import { HttpDate } from '../s3/http/http-date.ts';
+import { LoadLimiter } from '../s3/http/load-limiter.ts';
+import { PortableTransport } from '../s3/http/portable-transport.ts';
+import type { ReplyHead } from '../s3/http/transport.ts';
+import { defaultS3Limits, minHeldBytes } from '../s3/limits.ts';
+import { parseQuery, type RequestHead } from '../s3/request.ts';
+import { S3Api } from '../s3/s3-api.ts';
+import type { Client } from '../s3/trusted-proxies.ts';
+import type { ConsoleParts } from './parts.ts';
+import type { Sessions, User } from './sessions.ts';
+
+/** Half of the listener's connections, so that transfers leave room for the admin API. */
+const maxTransfers = 128;
+/** A single user must not occupy all transfers. */
+const maxTransfersPerOwner = maxTransfers / 2;
+
+const { chunks: heldChunkBytes, documents: heldDocumentBytes } = minHeldBytes(defaultS3Limits);
+const limits = { ...defaultS3Limits, heldChunkBytes, heldDocumentBytes };
+
+const requestHeaders = /^(content-.*|transfer-encoding|range|if-.*|cache-control|expires|x-amz-.*|x-copyset-.*)$/;
+const signatureHeaders = /^x-amz-(date|security-token|content-sha256)$/;
+const responseHeaders =
+  /^(content-(length|range)|accept-ranges|etag|last-modified|retry-after|date|connection|x-amz-.*|x-copyset-.*)$/;
+/** The uploader of an object has chosen these. The page gets them under another name, on which no browser acts. */
+const storedHeaders = /^(content-(type|encoding|disposition|language)|cache-control|expires)$/;
+/** Browsers run nothing in these types. */
+const passiveTypes = /^(image\/(png|jpeg|gif|webp|avif|bmp)|(audio|video)\/[\w.-]+|text\/plain|application\/json)$/;
+/** What a browser may use a response for, as it says in Sec-Fetch-Dest. A `document` becomes a download. */
+const destinations: readonly string[] = ['empty', 'document', 'image', 'audio', 'video'];
+
+export class Transfers {
+  readonly s3Api: S3Api;
+  readonly #context: ExchangeContext;
+  readonly #sessions: Sessions;
+  readonly #running = new Set<Promise<void>>();
+  readonly #runningByOwner = new Map<string, number>();
+
+  constructor(parts: ConsoleParts, sessions: Sessions) {
+    const { clock, random, credentials, accountId, accessOf, s3 } = parts;
+    this.s3Api = new S3Api({ ...s3, clock, credentials, accountId, accessOf, limits });
+    this.#sessions = sessions;
+    this.#context = {
+      ...{ ...s3, s3Api: this.s3Api, clock, limits, sharesBodies: false, isDraining: () => false },
+      newRequestId: () => hex(random.bytes(idBytes)).toUpperCase() as RequestId,
+      date: new HttpDate(clock),
+      work: new LoadLimiter(limits),
+    };
+  }
+
+  async serve(user: User, response: ServerResponse): Promise<void> {
+    const { request } = user;
+    const target = targetOf(user);
+    if (this.#running.size >= maxTransfers) throw new CopysetError('busy', 'The console has too many transfers');
+    using _ = takeSlot(this.#runningByOwner, ownerOf(user.sender.identity), maxTransfersPerOwner);
+    // The browser may have left while its session was checked, and the transport would never notice.
+    if (response.closed) return;
+    const headers = Object.entries(request.headers)
+      .filter(([name]) => requestHeaders.test(name) && !signatureHeaders.test(name))
+      .map(([name, value]): HeaderPair => [name, String(value)]);
+    const head = this.#sessions.sign(user, { method: request.method ?? '', target, headers });
+    const transport = new BrowserTransport(user, response, { ...this.#context, head });
+    // A transfer has no deadline. Like the S3 port, it needs a minimum rate, and ends if the browser is silent.
+    allowSlowBody(request);
+    response.setTimeout(limits.idleTimeoutMs, () => {
+      if (transport.clientWait.isLongerThan(limits.idleTimeoutMs / 2)) transport.cut();
+      else response.setTimeout(limits.idleTimeoutMs);
+    });
+    const running = new Exchange(this.#context, transport).run();
+    this.#running.add(running);
+    await running;
+    this.#running.delete(running);
+  }
+
+  /** Resolves when no transfer uses the store any more. Their connections must have been closed. */
+  async ended(): Promise<void> {
+    await Promise.all(this.#running);
+  }
+}
+
+function targetOf({ url, request: { method, headers } }: User): string {
+  const target = url.searchParams.get('target') ?? '';
+  if (!/^\/[!-~]*$/.test(target))
+    throw new CopysetError('request.invalid', 'target must be the percent-encoded path and query of an S3 request');
+  if (!destinations.includes(String(headers['sec-fetch-dest'] ?? 'empty')))
+    throw new CopysetError('access.denied', 'An object cannot be used as a script, a style or a frame');
+  // The root path also serves STS, which would hand the page credentials that it could keep.
+  const { path, query } = splitTarget(target);
+  if (path === '/' && (method !== 'GET' || parseQuery(query).has('Action')))
+    throw new CopysetError('request.invalid', 'The path / can only list the buckets');
+  return target;
+}
+
+class BrowserTransport extends PortableTransport {
+  override readonly head: RequestHead;
+  readonly client: Client;
+
+  constructor(user: User, response: ServerResponse, { head, clock }: ExchangeContext & { readonly head: RequestHead }) {
+    super(user.request, response, { clock, limits, expectsContinue: false });
+    this.head = head;
+    this.client = user.client;
+  }
+
+  override begin({ status, headers }: ReplyHead): void {
+    const passed = Object.entries(headers).flatMap(([name, value]) => {
+      if (storedHeaders.test(name)) return [[`x-copyset-stored-${name}`, value]];
+      return responseHeaders.test(name) ? [[name, value]] : [];
+    });
+    const own = {
+      'content-type': harmlessType(headers['content-type'] ?? '', this.head.method),
+      'content-disposition': attachment(this.head.target),
+      'content-security-policy': "sandbox; default-src 'none'; frame-ancestors 'none'",
+    };
+    super.begin({ status, headers: { ...Object.fromEntries(passed), ...own } });
+  }
+}
+
+/** The response to HEAD has no body that a browser could interpret, so it keeps the object's type. */
+function harmlessType(type: string, method: string): string {
+  if (method === 'HEAD' && type !== '') return type;
+  const essence = type.replace(/;.*/, '').trim().toLowerCase();
+  return passiveTypes.test(essence) ? essence : 'application/octet-stream';
+}
+
+/** The value of Content-Disposition that saves an object under the last segment of its key (RFC 6266). */
+export function attachment(target: string): string {
+  const path = Buffer.from(percentDecode(splitTarget(target).path) ?? []).toString();
+  return `attachment; filename*=UTF-8''${uriEncode(path.split('/').at(-1) || 'download', { keepSlash: false })}`;
+}

@@ -1,0 +1,88 @@
+/** Verifies the JSON Web Tokens with which people and pods assume roles. Sources: RFC 7519 and RFC 8725. */
+import { createLocalJWKSet, decodeJwt, decodeProtectedHeader, errors, type JWTVerifyGetKey, jwtVerify } from 'jose';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { RoleTrust } from '../../clients/admin/role-service.ts';
+import type { Claims } from './claims.ts';
+import { IssuerKeys } from './issuer-keys.ts';
+
+/** Only signatures with a private key count. With `none` or HMAC, anybody could make a token from the public key. */
+const algorithms = ['RS', 'PS', 'ES']
+  .flatMap((family) => [256, 384, 512].map((bits) => family + bits))
+  .concat('EdDSA', 'Ed25519');
+const clockToleranceSeconds = 30;
+const maxIssuers = 256;
+
+export class TokenVerifier {
+  readonly #clock: Clock;
+  readonly #issuers = new Map<string, IssuerKeys>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Returns what the token claims, after the checks that need no role. Throws `access.denied` like `verify`. Nothing of
+   * the result may be believed.
+   */
+  readUnverified(token: string): Claims {
+    try {
+      const claims = decodeJwt(token);
+      const { sub, exp, nbf = 0 } = claims;
+      const nowSeconds = this.#clock.wallMs() / 1000;
+      if (!algorithms.includes(decodeProtectedHeader(token).alg ?? '')) throw invalid('its algorithm is not accepted');
+      if (typeof exp !== 'number') throw invalid('it has no expiry');
+      if (exp <= nowSeconds - clockToleranceSeconds) throw new errors.JWTExpired('expired', claims);
+      if (nbf > nowSeconds + clockToleranceSeconds) throw invalid('it is not valid yet');
+      if (typeof sub !== 'string' || sub === '') throw invalid('it has no subject');
+      return { ...claims, sub };
+    } catch (cause) {
+      throw refusal(cause);
+    }
+  }
+
+  /**
+   * Checks the signature, the issuer, the audience and the times. Rejects with `openid.unreachable`, or with
+   * `access.denied` and the detail `what`, which is `expired_token` or `invalid_token`.
+   */
+  async verify(token: string, trust: RoleTrust & { readonly issuer: string }): Promise<Claims> {
+    try {
+      return await this.#verify(token, trust);
+    } catch (cause) {
+      throw isCopysetError(cause, 'openid.unreachable') ? cause : refusal(cause);
+    }
+  }
+
+  async #verify(token: string, { issuer, audiences, ca, jwks }: RoleTrust & { readonly issuer: string }) {
+    // A token of another issuer is no reason to fetch keys.
+    if (decodeJwt(token).iss !== issuer) throw invalid('the role does not trust its issuer');
+    const check = async (keys: JWTVerifyGetKey): Promise<Claims> => {
+      const times = { clockTolerance: clockToleranceSeconds, currentDate: new Date(this.#clock.wallMs()) };
+      const rules = { algorithms, issuer, audience: [...audiences], requiredClaims: ['exp', 'aud'], ...times };
+      const { payload } = await jwtVerify(token, keys, rules);
+      if (typeof payload.sub !== 'string' || payload.sub === '') throw invalid('it has no subject');
+      return { ...payload, sub: payload.sub };
+    };
+    if (jwks !== undefined) return await check(createLocalJWKSet(JSON.parse(jwks)));
+    if (this.#issuers.size > maxIssuers) this.#issuers.clear();
+    const keys = getOrCreate(this.#issuers, `${issuer} ${ca}`, () => new IssuerKeys(issuer, ca, this.#clock));
+    try {
+      return await check(await keys.current());
+    } catch (error) {
+      if (!(error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWSSignatureVerificationFailed))
+        throw error;
+      return await check(await keys.latest());
+    }
+  }
+}
+
+function invalid(reason: string): CopysetError {
+  return new CopysetError('access.denied', reason);
+}
+
+function refusal(cause: unknown): CopysetError {
+  const what = cause instanceof errors.JWTExpired ? 'expired_token' : 'invalid_token';
+  const reason = cause instanceof errors.JWTExpired ? 'it has expired' : (cause as Error).message;
+  return new CopysetError('access.denied', `The web identity token is refused: ${reason}`, { details: { what } });
+}

@@ -1,0 +1,397 @@
+/** Authenticates and authorizes every request before its operation runs and before its body is read. */
+
+import type { CannedAcl } from '../../base/acl.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
+import {
+  alwaysAllowsRoot,
+  type BucketAccess,
+  bucketGrants,
+  decide,
+  decideForSome,
+  isPublicAcl,
+  joinPolicies,
+  objectGrants,
+  publicAcls,
+} from '../../store/access/decide.ts';
+import type { Policy } from '../../store/access/policy.ts';
+import { StepBudget } from '../../store/access/step-budget.ts';
+import type { ObjectStore, Tags } from '../../store/object/store.ts';
+import { type AccessOf, ownerOnly, Policies } from './bucket-policies.ts';
+import { limitToEdge, needsOwnCopy } from './edge-requests.ts';
+import { accessDenied, lacking, s3Error } from './errors.ts';
+import { ExistingTags, type ScopedPermission } from './existing-tags.ts';
+import { versionIdField } from './fields/values.ts';
+import { type Form, hasFormBody } from './form/form.ts';
+import { putHead } from './form/put-head.ts';
+import { chooseDestination, type Destination, requireCompleteSources } from './forwarding.ts';
+import { type AnyOperation, actionOf, type Permission, type RequestInput } from './operation.ts';
+import { copySource } from './operations/copies.ts';
+import { formOperation } from './operations/form-uploads.ts';
+import { hubPermissions } from './operations/permissions.ts';
+import type { SignedRequest } from './request.ts';
+import { type HeaderFields, parseHead, type RequestHead, type Target } from './request.ts';
+import { RouteTable } from './routes.ts';
+import { contextOf, type Sender } from './sender-context.ts';
+import { type Authenticated, Authenticator, type AuthenticatorOptions } from './signature/authenticate.ts';
+import { isPresigned, isPresignedV2, withLiftedHeaders, withoutSignatureV2 } from './signature/presigned.ts';
+import type { Client } from './trusted-proxies.ts';
+
+export type AuthorizerOptions = AuthenticatorOptions & {
+  /** Returns the account that owns all buckets. It is compared with the header `x-amz-expected-bucket-owner`. */
+  readonly accountId: () => string;
+  readonly store: ObjectStore;
+  /** Reads the policy and ACL of a bucket. If this option is missing, bucket policies and ACLs have no effect. */
+  readonly accessOf?: AccessOf | undefined;
+};
+
+/**
+ * The restrictions on a request that an ACL allows but no policy does. `WRITE` on a bucket allows a client to create
+ * objects, but not to replace existing ones. Multipart uploads need a policy, because a client that can write parts
+ * could change and complete the uploads of other clients. `READ` is checked against the exact version that is read.
+ */
+export type AclLimits = {
+  /** The object that is read must have one of these ACLs. The list is undefined if a policy allows the read. */
+  readonly acls: readonly CannedAcl[] | undefined;
+  /** Set together with `acls`. It tells the audit log which permission the sender lacks. */
+  readonly lacking?: string;
+  readonly createsOnly: boolean;
+  /** The tags on which a policy's decision rests. The object that is read or changed must still have them. */
+  readonly expectedTags?: Tags | undefined;
+};
+
+export const unlimited: AclLimits = { acls: undefined, createsOnly: false };
+
+/** An authorized request with everything that is known about it. */
+export type AuthorizedRequest = Authenticated & {
+  readonly target: Target;
+  readonly client: Client;
+  readonly operation: AnyOperation;
+  readonly limits: AclLimits;
+  /** The name of this site, if the bucket is replicated. */
+  readonly ownSite: string | undefined;
+  readonly may: (permission: Permission) => boolean;
+  /** The budget that `may` spends. It is missing if no policy applies. */
+  readonly steps?: StepBudget;
+  /**
+   * Whether the sender may list the bucket with the requested key as the prefix. Only such a sender may learn that the
+   * key does not exist.
+   */
+  readonly mayList: () => boolean;
+};
+
+/** An authenticated request that another site must authorize. */
+export type RequestToForward = Pick<AuthorizedRequest, 'target' | 'query' | 'operation' | 'identity'> & {
+  readonly destination: Destination;
+};
+
+const always = () => true;
+
+const ownerHeaders = ['x-amz-expected-bucket-owner', 'x-amz-source-expected-bucket-owner'];
+
+/** With `needsHome`, a writer of a multi-primary bucket forwards the request like any other replica. */
+export type AdmitOptions = CallOptions & {
+  readonly client: Client;
+  readonly needsHome?: boolean;
+  readonly form?: Form | undefined;
+  /** Gets the sender's verified name, so that the audit log has it even if the request is then refused. */
+  readonly sender?: { accessKeyId?: string | undefined };
+};
+
+export class Authorizer {
+  readonly #authenticator: Authenticator;
+  readonly #routes: RouteTable;
+  readonly #accountId: () => string;
+  readonly #clock: Clock;
+  readonly #domains: readonly string[];
+  readonly #accessOf: AccessOf;
+  readonly #store: ObjectStore;
+
+  constructor(options: AuthorizerOptions, operations: readonly AnyOperation[]) {
+    this.#authenticator = new Authenticator(options);
+    this.#routes = new RouteTable(operations);
+    this.#accountId = options.accountId;
+    this.#clock = options.clock;
+    this.#domains = options.domains ?? [];
+    this.#accessOf = options.accessOf ?? (async () => ownerOnly);
+    this.#store = options.store;
+  }
+
+  /** Returns the bucket if the request is a form upload. Its fields must be read before it can be authorized. */
+  bucketOfForm(head: RequestHead): string | undefined {
+    if (!hasFormBody(head)) return undefined;
+    const { target, query } = parseHead(head, this.#domains);
+    return target.level === 'bucket' && query.size === 0 ? target.bucket : undefined;
+  }
+
+  /** Rejects if the request is not allowed. */
+  async authorize(head: RequestHead, options: AdmitOptions): Promise<AuthorizedRequest | RequestToForward> {
+    const { client, needsHome, form } = options;
+    const { target: inUrl, query } = parseHead(head, this.#domains);
+    const target = form?.target ?? inUrl;
+    const request = await (form === undefined
+      ? this.#authenticator.authenticate({ head, query }, options)
+      : this.#authenticateForm({ head, query }, form, options));
+    const { identity } = request;
+    if (options.sender && identity.kind !== 'anonymous') options.sender.accessKeyId = identity.accessKeyId;
+    const { headers } = request.head;
+    const isEdgesOwn = limitToEdge(head, target, identity);
+    const policies = new Policies(this.#accessOf);
+    if (identity.kind === 'anonymous') await refuseUnlessPublic({ request, target, policies }, options);
+    const operation =
+      form === undefined ? this.#routes.match(request.head, { target, query: request.query }) : formOperation(form);
+    const permissions = requiredPermissions(operation, request, target);
+    const resource = resourceOf(target);
+    const isRoot = identity.kind === 'root';
+    // The root key must be able to replace even a policy that cannot be parsed.
+    if (!(isRoot && alwaysAllowsRoot(operation.action))) {
+      await policies.readIfExists(resource.bucket, options);
+      for (const other of permissions) if (other.resource) await policies.readIfExists(other.resource.bucket, options);
+    } else if (resource.bucket !== undefined) await policies.readSites(this.#store, resource.bucket, options);
+    const closed = isRoot ? undefined : policies.rootOnlyBucket;
+    if (closed !== undefined) throw s3Error('AccessDenied', `Only the root key may use bucket ${closed}`);
+    const sites =
+      policies.hasReplicated || head.forwarded
+        ? { operation, head, query: request.query, ...bucketsOf(resource, permissions), policies, needsHome }
+        : undefined;
+    const destination = sites && chooseDestination(sites);
+    if (destination !== undefined && isEdgesOwn) throw needsOwnCopy(destination.site);
+    if (destination !== undefined) return { target, query: request.query, operation, identity, destination };
+    const { ownSite } = policies.get(resource.bucket);
+    if (isRoot && !policies.hasAny) {
+      if (sites !== undefined) requireCompleteSources(sites);
+      this.#checkExpectedOwner(headers);
+      return { ...request, target, client, operation, ownSite, limits: unlimited, may: always, mayList: always };
+    }
+    const nowMs = this.#clock.wallMs();
+    const input = { target, query: request.query, headers, store: this.#store, signal: options.signal, nowMs };
+    const sender = { ...request, client, nowMs, accountId: this.#accountId(), steps: new StepBudget() };
+    const scope = { resource, values: await conditionValuesOf(operation, input) };
+    const rights = new Rights(sender, policies, scope);
+    const scoped = permissions.map((permission) => ({ ...scope, ...permission }));
+    for (const each of ExistingTags.neededBy(scoped, identity, policies)) await rights.existingTags.read(each, input);
+    const limits = rights.require(permissions, operation.hasValuesInBody === true);
+    // A write that may only create an object is conditional.
+    const home =
+      limits.createsOnly && sites !== undefined ? chooseDestination({ ...sites, needsHome: true }) : undefined;
+    if (home !== undefined) return { target, query: request.query, operation, identity, destination: home };
+    if (operation.authorizesKeys) rights.requireForSomeKey(operation);
+    if (sites !== undefined) requireCompleteSources(sites);
+    this.#checkExpectedOwner(headers);
+    const may = (permission: Permission) => rights.may(permission);
+    const mayList = () => rights.mayList(permissions);
+    return { ...request, target, client, operation, ownSite, limits, may, mayList, steps: sender.steps };
+  }
+
+  /** Says for each permission whether a request of this sender would get it. The ACLs of objects are not read. */
+  async allows(sender: Sender, permissions: readonly ScopedPermission[], options: CallOptions): Promise<boolean[]> {
+    const policies = new Policies(this.#accessOf);
+    const rights = new Rights(sender, policies, { resource: {}, values: {} });
+    const isRoot = sender.identity.kind === 'root';
+    const isAllowed = async (permission: ScopedPermission) => {
+      const { action, resource } = permission;
+      if (isRoot && alwaysAllowsRoot(action)) return true;
+      await policies.readIfExists(resource.bucket, options);
+      if (!isRoot && policies.get(resource.bucket).isRootOnly === true) return false;
+      for (const each of ExistingTags.neededBy([permission], sender.identity, policies))
+        await rights.existingTags.read(each, { ...options, store: this.#store });
+      return rights.may(permission);
+    };
+    const refuseInvalid = (error: unknown) =>
+      isCopysetError(error, 'access.denied', 'request.invalid') ? false : Promise.reject(error);
+    const answers: boolean[] = [];
+    for (const permission of permissions) {
+      await sender.steps.pause();
+      answers.push(await isAllowed(permission).catch(refuseInvalid));
+    }
+    return answers;
+  }
+
+  /** Returns the PutObject request that the form stands for. */
+  async #authenticateForm(request: SignedRequest, form: Form, options: CallOptions): Promise<Authenticated> {
+    const authenticated = await this.#authenticator.authenticateForm(request, form, options);
+    return { ...authenticated, head: putHead(request.head, form) };
+  }
+
+  #checkExpectedOwner(headers: HeaderFields): void {
+    if (!headers.hasAny(ownerHeaders)) return;
+    for (const name of ownerHeaders) {
+      const expected = headers.get(name);
+      if (expected === undefined || expected === this.#accountId()) continue;
+      throw s3Error('AccessDenied', `${name} is ${expected}, but the bucket belongs to account ${this.#accountId()}`);
+    }
+  }
+
+  /** Returns the target and action of a refused request for the audit log, as far as the request can be parsed. */
+  describe(head: RequestHead): { readonly target?: Target; readonly action?: Action } {
+    let found = {};
+    try {
+      const { target, query } = parseHead(head, this.#domains);
+      found = { target };
+      const request = withoutSignature({ head, query });
+      const operation = this.#routes.match(request.head, { target, query: request.query });
+      return { target, action: actionOf(operation, request.query) };
+    } catch (error) {
+      throwIfBug(error);
+      return found;
+    }
+  }
+
+  /** Returns the source of a copy as `/BUCKET/KEY`, for the audit log. Returns undefined for other requests. */
+  describeSource(head: RequestHead): string | undefined {
+    // A presigned URL may have the header in its query.
+    if (head.method !== 'PUT' || !(head.headers.has('x-amz-copy-source') || head.target.includes('?')))
+      return undefined;
+    try {
+      const { headers } = withoutSignature({ head, query: parseHead(head, this.#domains).query }).head;
+      const source = headers.has('x-amz-copy-source') ? copySource(headers) : undefined;
+      return source && `/${source.bucket}/${source.key}`;
+    } catch (error) {
+      throwIfBug(error);
+      return undefined;
+    }
+  }
+}
+
+function bucketsOf({ bucket = '', key }: Resource, permissions: readonly Permission[]) {
+  return { bucket, key, sources: permissions.flatMap(({ resource }) => resource?.bucket ?? []) };
+}
+
+function withoutSignature(request: SignedRequest): SignedRequest {
+  if (isPresigned(request.query)) return withLiftedHeaders(request.head, request.query);
+  return isPresignedV2(request.query) ? withoutSignatureV2(request) : request;
+}
+
+type AnonymousRequest = {
+  readonly request: Authenticated;
+  readonly target: Target;
+  readonly policies: Policies;
+};
+
+/**
+ * Refuses an anonymous request unless something in the bucket can be public. The error is always the same, so it does
+ * not even reveal which operations are supported.
+ */
+async function refuseUnlessPublic(
+  { request: { head, query }, target, policies }: AnonymousRequest,
+  options: CallOptions,
+): Promise<void> {
+  const creates = target.level === 'bucket' && head.method === 'PUT' && query.size === 0;
+  if (creates) throw s3Error('AccessDenied', 'Anonymous requests cannot create buckets');
+  const { bucket } = resourceOf(target);
+  if (bucket !== undefined) await policies.read(bucket, options);
+  const { policy, acl, hasObjectAcls } = policies.get(bucket);
+  const readsObject = target.level === 'object' && ['GET', 'HEAD'].includes(head.method);
+  if (policy !== undefined || isPublicAcl(acl) || (hasObjectAcls && readsObject)) return;
+  throw s3Error('AccessDenied', 'Anonymous requests are not allowed');
+}
+
+/** The permissions that can be checked before the body is read. */
+function requiredPermissions(
+  operation: AnyOperation,
+  { head, query }: Authenticated,
+  target: Target,
+): readonly Permission[] {
+  const more = [
+    ...(operation.additionalPermissions?.(head.headers, query) ?? []),
+    ...hubPermissions(operation.action, target),
+  ];
+  return operation.authorizesKeys ? more : [{ action: actionOf(operation, query) }, ...more];
+}
+
+/**
+ * Returns the request's values for policy conditions. The cast is safe, because the route table has already matched the
+ * level of the operation (service, bucket or object) with that of the target.
+ */
+async function conditionValuesOf(operation: AnyOperation, input: RequestInput): Promise<ConditionValues> {
+  const values = await operation.conditionValues?.(input as RequestInput<never>);
+  const readsVersion = operation.query?.includes('versionId') === true;
+  return { ...values, 's3:VersionId': readsVersion ? versionIdField(input.query) : undefined };
+}
+
+type Scope = { readonly resource: Resource; readonly values: ConditionValues };
+
+/** What the policies and ACLs allow the sender of one request. */
+class Rights {
+  readonly existingTags = new ExistingTags();
+  readonly #sender: Sender;
+  readonly #policies: Policies;
+  /** The resource and condition values that apply if a permission does not specify its own. */
+  readonly #defaults: Scope;
+
+  constructor(sender: Sender, policies: Policies, defaults: Scope) {
+    this.#sender = sender;
+    this.#policies = policies;
+    this.#defaults = defaults;
+  }
+
+  /** Throws unless policies or ACLs grant all permissions. */
+  require(permissions: readonly Permission[], awaitsBody: boolean): AclLimits {
+    const expectedTags = this.existingTags.expected;
+    let limits = expectedTags === undefined ? unlimited : { ...unlimited, expectedTags };
+    for (const permission of permissions) {
+      if (this.#isAllowed(permission, undefined, awaitsBody)) continue;
+      if (this.may(permission)) {
+        limits = { ...limits, createsOnly: limits.createsOnly || permission.action === 's3:PutObject' };
+        continue;
+      }
+      const hasAcl = this.#accessTo(permission).hasObjectAcls && !permission.needsPolicy;
+      const acls = hasAcl ? publicAcls.filter((each) => this.#isAllowed(permission, objectGrants[each])) : [];
+      if (acls.length === 0) throw accessDenied(permission.action, permission.resource);
+      limits = { ...limits, acls, lacking: lacking(permission.action, permission.resource) };
+    }
+    return limits;
+  }
+
+  /** Refuses a request before its body is read if no key in the body could be allowed. */
+  requireForSomeKey({ action, versionAction = action }: AnyOperation): void {
+    const { resource, values } = this.#defaults;
+    const { policy } = this.#policies.get(resource.bucket);
+    const rules = { resource, policy, context: contextOf(this.#sender, values) };
+    const isPossible = (each: Action) => decideForSome(this.#sender.identity, each, rules) === 'allow';
+    if (![action, versionAction].some(isPossible)) throw accessDenied(action);
+  }
+
+  /** Whether a policy or the ACL of the bucket grants the permission. */
+  may(permission: Permission): boolean {
+    const grants = permission.needsPolicy ? undefined : bucketGrants[this.#accessTo(permission).acl];
+    return this.#isAllowed(permission, grants);
+  }
+
+  /**
+   * Whether the sender may list the objects that the request expects to exist. For a copy, only the source must exist.
+   */
+  mayList(permissions: readonly Permission[]): boolean {
+    const reads = permissions.filter(({ action }) => action.startsWith('s3:Get'));
+    return (reads.length > 0 ? reads : permissions).every(({ resource: { bucket, key } = this.#defaults.resource }) =>
+      this.may({ action: 's3:ListBucket', resource: { bucket }, values: { 's3:prefix': key } }),
+    );
+  }
+
+  #accessTo({ resource = this.#defaults.resource }: Permission): BucketAccess {
+    return this.#policies.get(resource.bucket);
+  }
+
+  #isAllowed(permission: Permission, grants: Policy | undefined, awaitsBody = false): boolean {
+    const scoped = { ...this.#defaults, ...permission };
+    const { action, resource } = scoped;
+    const creates = action === 's3:PutObject' ? { 's3:ObjectCreationOperation': 'true' } : undefined;
+    const values = { ...creates, ...scoped.values, ...scoped.moreValues, existingTags: this.existingTags.of(scoped) };
+    const policy = joinPolicies(this.#accessTo(permission).policy, grants);
+    const context = contextOf(this.#sender, values, awaitsBody);
+    return decide(this.#sender.identity, action, { resource, policy, context }) === 'allow';
+  }
+}
+
+function resourceOf(target: Target): Resource {
+  switch (target.level) {
+    case 'service':
+      return {};
+    case 'bucket':
+      return { bucket: target.bucket };
+    case 'object':
+      return { bucket: target.bucket, key: target.key };
+  }
+}

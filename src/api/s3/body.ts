@@ -1,0 +1,279 @@
+/**
+ * The body of a request. The headers announce the body's length, digests and trailers. These headers are checked before
+ * the first byte is read, so that invalid requests fail early. `Payload` then decodes the body in any payload mode,
+ * counts and hashes its bytes, and `seal` verifies them. Operations with an XML document use `readDocument`.
+ */
+import { assert } from '../../base/assert.ts';
+import { asBuffer, concatBytes, equalBytes, fromUtf8, totalBytes } from '../../base/bytes.ts';
+import { type ChecksumHasher, type ChecksumKind, type ObjectChecksum, startChecksum } from '../../base/checksum.ts';
+import { BodyHasher, startHash } from '../../base/hash.ts';
+import type { ChunkSeed } from '../../clients/s3/sigv4/signing-key.ts';
+import type { Body, BodySeal, BodySource, PooledBuffer } from '../../store/object/store.ts';
+import { s3Error } from './errors.ts';
+import { checksumHeader, checksumKindOf, checksumNames, parseChecksum } from './fields/checksums.ts';
+import { strictBase64 } from './fields/values.ts';
+import type { HeaderFields } from './request.ts';
+import { ChunkDecoder, ChunkSignatures, unwrapChunks } from './signature/aws-chunked.ts';
+import type { PayloadMode } from './signature/claims.ts';
+import { joinTinyPieces } from './tiny-pieces.ts';
+import type { Hold } from './transfer-memory.ts';
+
+export type PayloadOptions = {
+  readonly source: BodySource;
+  readonly mode: PayloadMode;
+  readonly seed: ChunkSeed | undefined;
+  readonly expected: ExpectedBody;
+  /** The maximum length of the decoded body. A longer body fails with the error code in `tooLarge`. */
+  readonly maxBytes: number;
+  readonly tooLarge?: 'EntityTooLarge' | 'MaxMessageLengthExceeded';
+  /** Maximum size of a signed chunk, which is kept in memory until it is verified. */
+  readonly maxHeldBytes: number;
+  /** Provides the memory for an unverified chunk of this size. It is undefined if the whole body is charged anyway. */
+  readonly holdChunk: ((bytes: number) => Hold) | undefined;
+};
+
+/** A body up to this size cannot arrive in very many pieces, so its tiny pieces need not be joined. */
+const shortBodyBytes = 4096;
+
+const emptySha256 = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
+export class Payload implements Body {
+  readonly declaredBytes: number | undefined;
+  readonly md5: Uint8Array | undefined;
+  readonly #options: PayloadOptions;
+  #decoder: ChunkDecoder | undefined;
+  #buffers: BodySource | undefined;
+  #sha256: BodyHasher | undefined;
+  #checksum: ChecksumHasher | undefined;
+  #bytes = 0;
+  #ended = false;
+
+  constructor(options: PayloadOptions) {
+    const { expected, maxBytes } = options;
+    if ((expected.decodedBytes ?? 0) > maxBytes) throw tooLarge(options);
+    this.#options = options;
+    this.declaredBytes = expected.decodedBytes;
+    this.md5 = expected.md5;
+  }
+
+  get buffers(): BodySource {
+    // Grants are counted in decoded bytes, so the source may have to read more than that for the chunk framing.
+    const grant = (bytes: number) => this.#options.source.grant?.(bytes);
+    this.#buffers ??= Object.assign(this.#read(), { grant });
+    return this.#buffers;
+  }
+
+  /** The kind of checksum that the client sends, if any. */
+  get checksumKind(): ChecksumKind | undefined {
+    return this.#options.expected.checksum?.kind;
+  }
+
+  /** Whether the headers already prove that there is no body, so that nothing needs to be read or verified. */
+  get isNone(): boolean {
+    const { expected, mode } = this.#options;
+    const isPlain = mode.kind === 'unsigned' || (mode.kind === 'hashed' && mode.sha256 === emptySha256);
+    return isPlain && expected.decodedBytes === 0 && expected.md5 === undefined && expected.checksum === undefined;
+  }
+
+  async seal(): Promise<BodySeal> {
+    assert(this.#ended, 'a body is sealed after its last buffer');
+    const { expected, mode } = this.#options;
+    if (expected.decodedBytes !== undefined && this.#bytes !== expected.decodedBytes) throw s3Error('IncompleteBody');
+    if (mode.kind === 'hashed') this.#verifySha256(mode.sha256);
+    return { checksum: this.#verifyChecksum(this.#decoder?.finish()) };
+  }
+
+  async *#read(): AsyncGenerator<PooledBuffer> {
+    const { expected, mode, maxBytes } = this.#options;
+    this.#decoder = chunkDecoder(this.#options);
+    if (mode.kind === 'hashed') this.#sha256 = new BodyHasher('sha256');
+    if (expected.checksum !== undefined) this.#checksum = await startChecksum(expected.checksum.kind);
+    for await (const buffer of this.#pieces()) {
+      const { bytes } = buffer;
+      this.#bytes += bytes.byteLength;
+      if (this.#bytes > maxBytes) {
+        buffer.release();
+        throw tooLarge(this.#options);
+      }
+      this.#sha256?.update(bytes);
+      this.#checksum?.update(bytes);
+      yield buffer;
+    }
+    this.#ended = true;
+  }
+
+  #pieces(): AsyncIterable<PooledBuffer> {
+    const { source } = this.#options;
+    const isShort = (this.declaredBytes ?? Infinity) <= shortBodyBytes;
+    const joined = (pieces: AsyncIterable<PooledBuffer>) => (isShort ? pieces : joinTinyPieces(pieces));
+    if (this.#decoder === undefined) return joined(source);
+    return joined(unwrapChunks(joined(source), this.#decoder, this.#options.holdChunk));
+  }
+
+  #verifySha256(expected: string): void {
+    const digest = this.#sha256?.finish();
+    assert(digest !== undefined, 'a hashed body is hashed');
+    if (digest !== expected) throw s3Error('XAmzContentSHA256Mismatch');
+  }
+
+  #verifyChecksum(trailers: ReadonlyMap<string, string> | undefined): ObjectChecksum | undefined {
+    const { checksum } = this.#options.expected;
+    if (checksum === undefined || this.#checksum === undefined) return undefined;
+    const { kind } = checksum;
+    const name = checksumHeader(kind);
+    const digest = checksum.digest ?? parseChecksum(kind, trailers?.get(name) ?? '');
+    if (!equalBytes(this.#checksum.digest(), digest)) throw s3Error('BadDigest', `The ${name} does not match the body`);
+    return { kind, type: 'whole', digest };
+  }
+}
+
+function chunkDecoder(options: PayloadOptions): ChunkDecoder | undefined {
+  const { mode, expected, maxHeldBytes } = options;
+  if (isPlain(mode)) return undefined;
+  const decodedBytes = expected.decodedBytes ?? 0;
+  return new ChunkDecoder({
+    signatures: chunkSignatures(options),
+    trailers: expected.trailers,
+    decodedBytes,
+    maxHeldBytes,
+  });
+}
+
+function chunkSignatures(options: PayloadOptions): ChunkSignatures | undefined {
+  if (options.mode.kind === 'unsigned-chunks-trailer') return undefined;
+  assert(options.seed !== undefined, 'signed chunks continue a signature');
+  return new ChunkSignatures(options.seed);
+}
+
+function tooLarge({ maxBytes, tooLarge: code = 'EntityTooLarge' }: PayloadOptions) {
+  return s3Error(code, `The body is larger than ${maxBytes} bytes`);
+}
+
+/** The checksum to verify. If `digest` is undefined, the expected value arrives in the trailer. */
+type ExpectedBodyChecksum = { readonly kind: ChecksumKind; readonly digest: Uint8Array | undefined };
+
+type ExpectedBody = {
+  /** The length of the decoded body. It is undefined if the request uses `Transfer-Encoding: chunked`. */
+  readonly decodedBytes: number | undefined;
+  readonly md5: Uint8Array | undefined;
+  readonly checksum: ExpectedBodyChecksum | undefined;
+  /** The lower-case names of the trailers that the request announced. */
+  readonly trailers: readonly string[];
+};
+
+const bodyHeaders = ['content-length', 'transfer-encoding', 'content-md5', 'x-amz-trailer'];
+const noBody: ExpectedBody = { decodedBytes: 0, md5: undefined, checksum: undefined, trailers: [] };
+
+/**
+ * Reads what the headers announce about the body. If `headersDescribeBody` is false, checksum headers describe
+ * something other than this body and are ignored.
+ */
+export function readExpectedBody(headers: HeaderFields, mode: PayloadMode, headersDescribeBody = true): ExpectedBody {
+  if (!headersDescribeBody && isPlain(mode) && !headers.hasAny(bodyHeaders)) return noBody;
+  const trailers = announcedTrailers(headers, mode);
+  return {
+    decodedBytes: decodedBytes(headers, mode),
+    md5: contentMd5(headers),
+    checksum: headersDescribeBody ? expectedChecksum(headers, trailers) : trailerChecksum(trailers),
+    trailers,
+  };
+}
+
+/** Whether the body is sent unchanged, rather than in the aws-chunked encoding. */
+function isPlain({ kind }: PayloadMode): boolean {
+  return kind === 'hashed' || kind === 'unsigned';
+}
+
+function decodedBytes(headers: HeaderFields, mode: PayloadMode): number | undefined {
+  if (!isPlain(mode)) return parseLength(headers.get('x-amz-decoded-content-length'), 'x-amz-decoded-content-length');
+  if (headers.has('transfer-encoding')) return undefined;
+  return parseLength(headers.get('content-length') ?? '0', 'Content-Length');
+}
+
+function parseLength(text: string | undefined, name: string): number {
+  if (text === undefined) throw s3Error('MissingContentLength', `Missing required header for this request: ${name}`);
+  if (!/^\d{1,15}$/.test(text)) throw s3Error('InvalidArgument', `${name} must be a number of bytes`);
+  return Number(text);
+}
+
+function contentMd5(headers: HeaderFields): Uint8Array | undefined {
+  const value = headers.get('content-md5');
+  if (value === undefined) return undefined;
+  const md5 = strictBase64(value, 16);
+  if (md5 === undefined) throw s3Error('InvalidDigest');
+  return md5;
+}
+
+function announcedTrailers(headers: HeaderFields, mode: PayloadMode): readonly string[] {
+  const expected = mode.kind === 'signed-chunks-trailer' || mode.kind === 'unsigned-chunks-trailer';
+  if (!expected && headers.has('x-amz-trailer')) {
+    throw s3Error(
+      'InvalidRequest',
+      'x-amz-trailer requires an x-amz-content-sha256 that starts with STREAMING- and ends with -TRAILER',
+    );
+  }
+  if (!expected) return [];
+  const name = headers.required('x-amz-trailer').trim().toLowerCase();
+  if (checksumKindOf(name) === undefined) throw s3Error('NotImplemented', `The trailer ${name} is not supported`);
+  return [name];
+}
+
+function trailerChecksum([name = '']: readonly string[]): ExpectedBodyChecksum | undefined {
+  const kind = checksumKindOf(name);
+  return kind === undefined ? undefined : { kind, digest: undefined };
+}
+
+function expectedChecksum(headers: HeaderFields, trailers: readonly string[]): ExpectedBodyChecksum | undefined {
+  const inHead = checksumNames(headers);
+  const all = [...inHead, ...trailers];
+  if (all.length > 1) throw s3Error('InvalidRequest', `Only one checksum may be sent, not ${all.join(' and ')}`);
+  const kind = checksumKindOf(all[0] ?? '');
+  checkNamedAlgorithm(headers.get('x-amz-sdk-checksum-algorithm'), kind);
+  if (kind === undefined) return undefined;
+  const [name] = inHead;
+  return { kind, digest: name === undefined ? undefined : parseChecksum(kind, headers.required(name)) };
+}
+
+function checkNamedAlgorithm(named: string | undefined, kind: ChecksumKind | undefined): void {
+  if (named === undefined || named.toLowerCase() === kind) return;
+  throw s3Error(
+    'InvalidRequest',
+    `x-amz-sdk-checksum-algorithm names ${named}, but no such checksum or trailer was sent`,
+  );
+}
+
+/** Reads a small body into memory and verifies it. */
+export async function readDocument(payload: Payload): Promise<readonly Uint8Array[]> {
+  const pieces: Uint8Array[] = [];
+  for await (const buffer of payload.buffers) {
+    pieces.push(new Uint8Array(buffer.bytes));
+    buffer.release();
+  }
+  await payload.seal();
+  if (payload.md5 !== undefined) verifyMd5(pieces, payload.md5);
+  return pieces;
+}
+
+/** Reads a small body as UTF-8 text and verifies it. */
+export async function readText(payload: Payload): Promise<string> {
+  const text = fromUtf8(concatBytes(...(await readDocument(payload))));
+  if (text === undefined) throw s3Error('InvalidRequest', 'The document is not valid UTF-8');
+  return text;
+}
+
+/**
+ * Rejects a request that has a body although its operation takes none. Ignoring the body would mislead the client,
+ * which expects it to have an effect.
+ */
+export async function expectEmpty(payload: Payload): Promise<void> {
+  if (payload.isNone) return;
+  const pieces = await readDocument(payload);
+  if (totalBytes(pieces) > 0) throw s3Error('InvalidRequest', 'This operation takes no body');
+}
+
+function verifyMd5(pieces: readonly Uint8Array[], expected: Uint8Array): void {
+  const hash = startHash('md5');
+  for (const piece of pieces) hash.update(piece);
+  if (!equalBytes(asBuffer(hash.digest()), expected))
+    throw s3Error('BadDigest', 'The Content-MD5 does not match the body');
+}

@@ -1,0 +1,128 @@
+/** The policies, ACLs and CORS rules of buckets, read from the store for every request that needs them. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import { type Policy, parsePolicy, type Statement } from '../../store/access/policy.ts';
+import type { BucketDocuments, ObjectStore } from '../../store/object/store.ts';
+import type { AccessOf } from './bucket-policies.ts';
+import { type CorsOf, parseCors } from './cors.ts';
+import { s3Error } from './errors.ts';
+import { readXml } from './xml.ts';
+
+export function bucketRules(store: ObjectStore): { readonly accessOf: AccessOf; readonly corsOf: CorsOf } {
+  const policies = new ParsedDocuments((text, bucket) => parsePolicy(text, bucket, { isStored: true }));
+  const blocks = new ParsedDocuments(parsePublicAccessBlock);
+  const rules = new ParsedDocuments((text) => parseCors([utf8(text)]));
+  return {
+    accessOf: async (bucket, options) => {
+      const info = await store.headBucket(bucket, options);
+      const { documents, acl, ownership, replicaOf, sites, ownSite, writers, isRootOnly } = info;
+      const { policy, publicAccessBlock } = documents;
+      const block = publicAccessBlock === undefined ? undefined : blocks.of(bucket, publicAccessBlock);
+      const hasObjectAcls = ownership !== 'BucketOwnerEnforced' && block?.IgnorePublicAcls !== true;
+      const parsed = policy === undefined ? undefined : policies.of(bucket, policy);
+      const isRestricted = parsed !== undefined && block?.RestrictPublicBuckets === true;
+      return {
+        policy: isRestricted ? restrictToUsers(parsed) : parsed,
+        acl: hasObjectAcls ? acl : 'private',
+        hasObjectAcls,
+        replicaOf,
+        sites,
+        ownSite,
+        writers,
+        isRootOnly,
+      };
+    },
+    corsOf: async (bucket, options) => {
+      const cors = (await documentsOf(store, bucket, options))?.cors;
+      return cors === undefined ? undefined : rules.of(bucket, cors);
+    },
+  };
+}
+
+async function documentsOf(
+  store: ObjectStore,
+  bucket: string,
+  options: CallOptions,
+): Promise<BucketDocuments | undefined> {
+  try {
+    return (await store.headBucket(bucket, options)).documents;
+  } catch (error) {
+    if (isCopysetError(error, 'not_found')) return undefined; // A missing bucket has no rules.
+    throw error;
+  }
+}
+
+type DocumentParser<T> = (text: string, bucket: string) => T;
+
+/** The maximum number of buckets in one cache. The oldest entry is evicted first. */
+const maxCachedBuckets = 64;
+
+/**
+ * Caches parsed bucket documents. Parsing a policy takes longer than serving a request, so a document is parsed again
+ * only when its text has changed.
+ */
+export class ParsedDocuments<T> {
+  readonly #parse: DocumentParser<T>;
+  readonly #cache = new Map<string, { readonly text: string; readonly parsed: T }>();
+
+  constructor(parse: DocumentParser<T>) {
+    this.#parse = parse;
+  }
+
+  /** Returns the parsed document. Throws if the text is invalid. */
+  of(bucket: string, text: string): T {
+    const cached = this.#cache.get(bucket);
+    if (cached?.text === text) return cached.parsed;
+    const parsed = this.#parse(text, bucket);
+    this.#add(bucket, { text, parsed });
+    return parsed;
+  }
+
+  #add(bucket: string, entry: { readonly text: string; readonly parsed: T }): void {
+    this.#cache.delete(bucket);
+    for (const oldest of this.#cache.keys()) {
+      if (this.#cache.size < maxCachedBuckets) break;
+      this.#cache.delete(oldest);
+    }
+    this.#cache.set(bucket, entry);
+  }
+}
+
+/**
+ * The settings that keep a bucket from becoming public. Source: "Blocking public access to your Amazon S3 storage",
+ * Amazon S3 User Guide.
+ */
+const settings = ['BlockPublicAcls', 'IgnorePublicAcls', 'BlockPublicPolicy', 'RestrictPublicBuckets'] as const;
+
+type PublicAccessBlock = Readonly<Record<(typeof settings)[number], boolean>>;
+
+export function parsePublicAccessBlock(text: string): PublicAccessBlock {
+  const document = readXml([utf8(text)], 'PublicAccessBlockConfiguration');
+  document.expectOnly(...settings);
+  const values = settings.map((name) => {
+    const value = document.textOf(name)?.trim().toLowerCase() ?? 'false';
+    if (value !== 'true' && value !== 'false') throw s3Error('MalformedXML', `${name} must be true or false`);
+    return [name, value === 'true'] as const;
+  });
+  return Object.fromEntries(values) as PublicAccessBlock;
+}
+
+/**
+ * Whether a policy allows anything to everyone. Conditions are ignored, so a conditional grant also counts as public.
+ */
+export function isPublic({ statements }: Policy): boolean {
+  return statements.some(allowsEverybody);
+}
+
+/** Returns a policy in which the grants to everyone apply only to the access keys of this store. */
+function restrictToUsers({ statements }: Policy): Policy {
+  return {
+    statements: statements.map((each) => (allowsEverybody(each) ? { ...each, principals: ['users'] } : each)),
+  };
+}
+
+function allowsEverybody({ effect, principals }: Statement): boolean {
+  return effect === 'Allow' && principals.includes('*');
+}

@@ -1,0 +1,109 @@
+/**
+ * The two ends of S3 requests at an edge (docs/decisions/edges.md). The edge serves the reads that it can authorize
+ * itself, and forwards everything else without looking at its signature. The upstream does not trust the edge.
+ */
+
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { splitTarget } from '../../clients/s3/sigv4/canonical.ts';
+import type { Identity } from '../../store/access/credentials.ts';
+import { edgeOfKey } from '../../store/access/edge-keys.ts';
+import type { ForwardedRequest } from '../../store/object/forwarded-request.ts';
+import { s3Error } from './errors.ts';
+import type { Destination } from './forwarding.ts';
+import { isHubRequest, parseHubTarget } from './hub-api.ts';
+import { parseHead, type RequestHead, type Target } from './request.ts';
+import { claimedAccessKeyId } from './signature/authenticate.ts';
+
+/** What the S3 API of an edge needs to know. Its store rejects with `site.not_home` whatever must be forwarded. */
+export type EdgeView = {
+  /** The only access key that the edge knows. */
+  readonly accessKeyId: string;
+  /** Returns how old the edge's list of the bucket is, or undefined if the edge does not serve the bucket. */
+  ageMsOf(bucket: string): number | undefined;
+};
+
+export type EdgeRoute = {
+  /** The headers of a reply from the edge itself. Undefined if the request must be forwarded. */
+  readonly headers: Readonly<Record<string, string>> | undefined;
+  readonly destination: Destination;
+};
+
+function isRead({ method }: RequestHead): boolean {
+  return method === 'GET' || method === 'HEAD';
+}
+
+export function routeAtEdge(edge: EdgeView, head: RequestHead, domains: readonly string[]): EdgeRoute {
+  const isHub = isHubRequest(head, domains);
+  // Every PUT of the Hub API belongs to an upload that is not committed yet.
+  const { bucket, isUpload } = isHub ? { ...parseHubTarget(head.target), isUpload: true } : describe(head, domains);
+  const ageMs = bucket === undefined ? undefined : edge.ageMsOf(bucket);
+  // The edge may begin to serve the bucket while a write is under way.
+  const isVisibleChange = !isRead(head) && !(isUpload && head.method === 'PUT');
+  const destination = {
+    site: 'upstream',
+    isHome: true,
+    isUpstream: true,
+    changes: isVisibleChange ? bucket : undefined,
+  };
+  const claimed = claimedAccessKeyId(head);
+  const isOwnKey = claimed === edge.accessKeyId;
+  // The upstream does not know which buckets the edge's key may list.
+  if (bucket === undefined) return { headers: isOwnKey && isRead(head) ? {} : undefined, destination };
+  // Only the hub knows its routes and tokens. It rejects what must be forwarded.
+  const isLocal = isHub || (isRead(head) && (isOwnKey || claimed === undefined) && !isUpload);
+  if (!isLocal || ageMs === undefined || head.headers.has('x-copyset-read')) return { headers: undefined, destination };
+  return { headers: { 'x-copyset-view-age': String(Math.ceil(ageMs / 1000)) }, destination };
+}
+
+function describe(head: RequestHead, domains: readonly string[]): { bucket?: string | undefined; isUpload: boolean } {
+  try {
+    const { target, query } = parseHead(head, domains);
+    return { bucket: bucketOf(target), isUpload: query.has('uploadId') || query.has('uploads') };
+  } catch (error) {
+    throwIfBug(error); // The request gets this error when it is served.
+    return { isUpload: false };
+  }
+}
+
+function bucketOf(target: Target): string | undefined {
+  return target.level === 'service' ? undefined : target.bucket;
+}
+
+/** Runs at the upstream, before anything else. It refuses the requests that the authorizer would not see or judge. */
+export function checkFromEdge({ method, target, domains }: ForwardedRequest, ownDomains: readonly string[]): void {
+  const refuse = (problem: string) =>
+    new CopysetError('request.invalid', `The upstream refuses the request. ${problem}`);
+  // With other domains, an edge could make a signed request name another bucket.
+  const foreign = domains.find((domain) => !ownDomains.includes(domain));
+  if (foreign !== undefined) throw refuse(`${foreign} is not in its host-domains`);
+  if (method === 'OPTIONS' || !target.startsWith('/')) throw refuse('An edge does not send such requests');
+  // The edge would see the temporary credentials, and its own key must not get any.
+  const isForService = method === 'POST' && splitTarget(target).path === '/' && !/^\/\?delete=?$/.test(target);
+  if (isForService) throw refuse('Send requests for temporary credentials to the upstream itself');
+}
+
+/**
+ * Runs at the upstream. Whoever has stolen an edge can send requests without a signature or with the edge's key. Those
+ * may only read the edge's buckets, whatever a bucket policy or an ACL allows. Returns whether the request is one.
+ */
+export function limitToEdge(head: RequestHead, target: Target, identity: Identity): boolean {
+  const edge = head.forwarded?.edge;
+  if (edge === undefined) return false;
+  if (identity.kind !== 'anonymous' && identity.accessKeyId !== edge.accessKeyId) {
+    if (edgeOfKey(identity.accessKeyId) === undefined) return false;
+    throw s3Error('InvalidAccessKeyId');
+  }
+  if (isRead(head) && edge.buckets.includes(bucketOf(target) ?? '')) return true;
+  throw s3Error(
+    'AccessDenied',
+    "Without a key of the upstream, a request through an edge can only read the edge's buckets",
+  );
+}
+
+/** The error for a read with an edge's key that only the bucket's home could serve. The home does not know that key. */
+export function needsOwnCopy(home: string): CopysetError {
+  return new CopysetError(
+    'site.not_home',
+    `Only site ${home} can serve this request, and it is not the edge's upstream`,
+  );
+}

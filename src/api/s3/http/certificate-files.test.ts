@@ -1,0 +1,53 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { renewedCertificate, testCertificate } from '../../../../test/support/test-certificate.ts';
+import { type Clock, systemClock } from '../../../base/clock.ts';
+import { createLog } from '../../../base/observe/log.ts';
+import { readCertificate, watchCertificate } from './certificate-files.ts';
+import type { Certificate } from './http-server.ts';
+
+/** Polls often. */
+const clock: Clock = { ...systemClock, sleep: (_, options) => systemClock.sleep(5, options) };
+
+let folder: string;
+let files: { readonly cert: string; readonly key: string };
+
+beforeEach(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'copyset-tls-'));
+  files = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') };
+  await writeFile(files.cert, testCertificate.cert);
+  await writeFile(files.key, testCertificate.key);
+});
+
+afterEach(() => rm(folder, { recursive: true, force: true }));
+
+test('a renewed certificate is used once its key has been replaced, too', async () => {
+  const current = await readCertificate(files);
+  const changed = Promise.withResolvers<Certificate>();
+  const failed = Promise.withResolvers<void>();
+  const stopping = new AbortController();
+  const log = createLog({
+    level: 'error',
+    clock,
+    write: (line) => {
+      expect(line).toContain('stays in use');
+      expect(line).not.toContain('PRIVATE');
+      failed.resolve();
+    },
+  });
+  const watching = watchCertificate({ files, current, onChange: changed.resolve, clock, log }, stopping);
+  await writeFile(files.cert, renewedCertificate.cert);
+  await failed.promise;
+  await writeFile(files.key, renewedCertificate.key);
+  expect(await changed.promise).toMatchObject(renewedCertificate);
+  stopping.abort();
+  await watching;
+});
+
+test('files that are missing or do not match are rejected with the reason', async () => {
+  await expect(readCertificate({ ...files, key: join(folder, 'none') })).rejects.toThrow('Cannot read the TLS file');
+  await writeFile(files.key, renewedCertificate.key);
+  await expect(readCertificate(files)).rejects.toThrow('not a valid pair');
+});

@@ -1,0 +1,324 @@
+/** One connection of the `fast` HTTP server. */
+import { Socket } from 'node:net';
+import { CopysetError } from '../../../../base/errors.ts';
+import type { RequestId } from '../../../../base/ids.ts';
+import { libc } from '../../../../base/libc.ts';
+import type { SocketHandle } from '../../../../base/socket-handle.ts';
+import type { PooledBuffer } from '../../../../store/object/store.ts';
+import { bodyFailure, headFailure, type ParserError, refuse, sendFinalError, tunnelFailure } from '../client-errors.ts';
+import { Exchange, type ExchangeContext } from '../exchange.ts';
+import type { HttpConnection } from '../http-server.ts';
+import { tooSlow } from '../transport.ts';
+import type { BufferPool, FillingBuffer } from './buffer-pool.ts';
+import { type Llhttp, type ParsedHead, RequestParser } from './request-parser.ts';
+import { type ConnectionContext, FastTransport } from './transport.ts';
+import { FileSender, type WriteBuffer, Writer } from './writer.ts';
+
+/** The state that all connections of the server have in common. */
+export type SharedState = {
+  readonly context: ExchangeContext;
+  readonly llhttp: Llhttp;
+  /** All connections read heads and small bodies into this buffer, and process or copy them before the next read. */
+  readonly readBuffer: Uint8Array;
+  /** The buffers into which large bodies are read. */
+  readonly buffers: BufferPool;
+  readonly writeBuffer: WriteBuffer;
+  /** Delays a request briefly, so that requests that arrive together start together. */
+  readonly gatherRequests: () => Promise<void>;
+  readonly onClose: (connection: FastConnection) => void;
+};
+
+/** A connection stops reading once it has buffered this many bytes of pipelined requests. */
+const maxHeldBytes = 64 * 1024;
+/** The size of the first read after a pause in a large body. That read goes to the shared buffer and is copied. */
+const firstReadBytes = 2048;
+/** The first bytes of bodies up to this size are copied to a pooled buffer. */
+const copiedBodyBytes = 4 * 2 ** 20;
+
+/**
+ * One client connection. Its requests run one after the other. Pipelined requests are buffered unparsed, and the
+ * connection stops reading when that buffer is full. A client can therefore pipeline any number of requests, and input
+ * that is not valid HTTP is answered after the requests before it.
+ *
+ *   head -> (body) -> response -> head ... -> closed
+ */
+export class FastConnection implements HttpConnection {
+  readonly #shared: SharedState;
+  readonly #socket: Socket;
+  readonly #parser: RequestParser;
+  readonly #connection: ConnectionContext;
+  #current: FastTransport | undefined;
+  #exchange: Exchange | undefined;
+  #last: Promise<void> = Promise.resolve();
+  readonly #closed = Promise.withResolvers<void>();
+  readonly #gone = new AbortController();
+  #buffer: FillingBuffer | undefined;
+  #held: Buffer[] = [];
+  #heldBytes = 0;
+  #isPaused = false;
+  #hasEnded = false;
+  #isOver = false;
+  /** Whether an error was sent in place of the response. `sendFinalError` then closes the socket. */
+  #isEvicted = false;
+  #requests = 0;
+  /** The start of the current head timeout or keep-alive timeout. */
+  sinceMs: number;
+
+  constructor(shared: SharedState, handle: SocketHandle) {
+    const { clock, limits } = shared.context;
+    this.#shared = shared;
+    this.#parser = new RequestParser(shared.llhttp, limits.maxHeadBytes);
+    this.sinceMs = clock.monotonicMs();
+    const onread = { buffer: () => this.#nextBuffer(), callback: (bytes: number) => this.#onRead(bytes) };
+    this.#socket = new Socket({ handle, allowHalfOpen: true, onread } as object);
+    const writer = new Writer(this.#socket, shared.writeBuffer, handle);
+    this.#connection = {
+      clock,
+      limits,
+      remoteAddress: this.#socket.remoteAddress ?? '', // The address is undefined if the socket is already closed.
+      signal: this.#gone.signal,
+      writer,
+      files: libc && new FileSender({ libc, socket: this.#socket, handle, writer }),
+      onReadable: () => this.#resumeReading(),
+      cut: (reason) => (this.#isEvicted ? undefined : this.cut(reason)),
+    };
+    this.#listen(limits.idleTimeoutMs);
+  }
+
+  get address(): string {
+    return this.#connection.remoteAddress;
+  }
+
+  get key(): string | undefined {
+    return this.#exchange?.requester?.key;
+  }
+
+  get isBusy(): boolean {
+    return this.#current !== undefined;
+  }
+
+  get finished(): Promise<void> {
+    return this.#closed.promise.then(() => this.#last);
+  }
+
+  cut(reason: CopysetError): void {
+    this.#isOver = true;
+    this.#abort(reason);
+    this.#socket.destroy();
+  }
+
+  evict(reason: CopysetError, requestId: RequestId): void {
+    if (this.#current?.hasBegun === true) this.cut(reason);
+    else if (!this.#socket.writableEnded) {
+      [this.#isOver, this.#isEvicted] = [true, true];
+      sendFinalError(this.#socket, reason, { ...this.#shared.context, requestId });
+      this.#abort(reason);
+    }
+  }
+
+  /** Called regularly. Closes the connection if the client exceeds the head, keep-alive or write timeout. */
+  check(nowMs: number): void {
+    const { headTimeoutMs, keepAliveTimeoutMs } = this.#shared.context.limits;
+    if (this.#isOver) return;
+    if (this.#current?.isOverdue(nowMs)) {
+      this.cut(new CopysetError('timeout', 'the client received the response too slowly'));
+    }
+    if (this.#current !== undefined) return;
+    const sinceMs = nowMs - this.sinceMs;
+    const isBetween = this.#requests > 0 && !this.#parser.isInHead;
+    if (isBetween && sinceMs > keepAliveTimeoutMs) this.#socket.destroy();
+    if (!isBetween && sinceMs > headTimeoutMs) this.#refuse(headFailure({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }));
+  }
+
+  #listen(idleTimeoutMs: number): void {
+    const socket = this.#socket;
+    socket.setTimeout(idleTimeoutMs);
+    socket.on('timeout', () => this.#onIdle(idleTimeoutMs));
+    socket.on('error', () => undefined); // A 'close' event follows every error.
+    socket.on('end', () => this.#onEnd());
+    socket.on('close', () => this.#onClose());
+  }
+
+  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
+  #abort(reason: CopysetError): void {
+    if (this.#current === undefined) return;
+    this.#gone.abort(reason);
+    this.#current.failBody(reason);
+  }
+
+  #onClose(): void {
+    this.#isOver = true;
+    this.#abort(new CopysetError('request.aborted', 'the client disconnected during its request'));
+    this.#parser.close();
+    this.#buffer?.drop();
+    this.#buffer = undefined;
+    this.#shared.onClose(this);
+    this.#closed.resolve();
+  }
+
+  /**
+   * Called when no byte was sent or received for `idleTimeoutMs`. The timeout restarts if the server caused the delay.
+   * It also restarts after a recent request or response, because the socket does not notice writes that bypass it.
+   */
+  #onIdle(idleTimeoutMs: number): void {
+    const current = this.#current;
+    const isServerSlow = current !== undefined && !current.clientWait.isLongerThan(idleTimeoutMs / 2);
+    const wasActive = this.#shared.context.clock.monotonicMs() - this.sinceMs < idleTimeoutMs / 2;
+    if (isServerSlow || wasActive) this.#socket.setTimeout(idleTimeoutMs);
+    else if (current?.canRefuse) current.interrupt(tooSlow(`No data was received for ${idleTimeoutMs} ms`));
+    else this.#socket.destroy();
+  }
+
+  /** The client has closed its sending side. It still gets all responses. */
+  #onEnd(): void {
+    this.#hasEnded = true;
+    if (this.#current === undefined) this.#endInput();
+    else if (this.#current.isArriving) this.#current.failBody(bodyFailure(this.#parser.finish() ?? {}));
+  }
+
+  #endInput(): void {
+    if (this.#isOver) return;
+    const failure = this.#parser.finish();
+    if (failure === undefined) this.#close();
+    else this.#refuse(headFailure(failure));
+  }
+
+  /**
+   * Returns the destination of the next read. The socket calls this after each read. While the connection is open, only
+   * this method may drop the pooled buffer, because the socket may still read into it. A paused connection holds none.
+   */
+  #nextBuffer(): Uint8Array {
+    const { readBuffer, buffers } = this.#shared;
+    const wantsPooledBuffer = this.#current?.pooledBodyBytes !== undefined;
+    if (!wantsPooledBuffer || this.#isPaused || this.#buffer?.isFull) {
+      this.#buffer?.drop();
+      this.#buffer = undefined;
+    }
+    if (!wantsPooledBuffer) return readBuffer;
+    if (this.#isPaused) return readBuffer.subarray(0, firstReadBytes);
+    this.#buffer ??= buffers.take(this.#current?.leadBytes);
+    return this.#buffer.room.subarray(0, this.#current?.readableBytes);
+  }
+
+  /** Processes the bytes that the socket has read. Returns whether to continue reading. */
+  #onRead(bytes: number): boolean {
+    const read = this.#buffer?.fill(bytes) ?? this.#shared.readBuffer.subarray(0, bytes);
+    if (!this.#isOver) this.#take(read, this.#buffer);
+    this.#isPaused = this.#mustPause();
+    return !this.#isPaused;
+  }
+
+  #mustPause(): boolean {
+    return this.#heldBytes >= maxHeldBytes || this.#current?.isFull === true;
+  }
+
+  #resumeReading(): void {
+    if (!this.#isPaused || this.#mustPause()) return;
+    this.#isPaused = false;
+    this.#socket.resume();
+  }
+
+  /** Passes received bytes to the parser. `buffer` is the pooled buffer that contains `bytes`, if there is one. */
+  #take(bytes: Uint8Array, buffer?: FillingBuffer): void {
+    let rest = bytes;
+    while (rest.byteLength > 0 && !this.#isOver) {
+      const current = this.#current;
+      if (current === undefined) rest = this.#takeHead(rest);
+      else if (current.isArriving) rest = this.#takeBody(rest, { current, buffer });
+      else rest = this.#hold(rest);
+    }
+  }
+
+  /** Buffers pipelined requests until the current request has been answered. */
+  #hold(bytes: Uint8Array): Uint8Array {
+    this.#held.push(Buffer.from(bytes));
+    this.#heldBytes += bytes.byteLength;
+    return bytes.subarray(bytes.byteLength);
+  }
+
+  /** Parses a request head, and starts the request once the head is complete. Returns the bytes after the head. */
+  #takeHead(bytes: Uint8Array): Uint8Array {
+    if (!this.#parser.isInHead) this.sinceMs = this.#shared.context.clock.monotonicMs();
+    const { taken, failure, head } = this.#parser.takeHead(bytes);
+    if (failure !== undefined) this.#refuse(headFailure(failure));
+    else if (head?.method === 'CONNECT') this.#refuse(tunnelFailure());
+    else if (head !== undefined) this.#start(head);
+    return bytes.subarray(taken);
+  }
+
+  #takeBody(bytes: Uint8Array, { current, buffer }: { current: FastTransport; buffer: FillingBuffer | undefined }) {
+    const { taken, failure } = this.#parser.takeBody(bytes, (from, to) => {
+      const piece = bytes.subarray(from, to);
+      current.receive(buffer?.view(piece) ?? this.#copyPiece(piece, current));
+    });
+    if (failure !== undefined) return this.#breakBody(failure, current);
+    if (this.#parser.isComplete) current.arrived();
+    return bytes.subarray(taken);
+  }
+
+  /**
+   * Copies bytes out of the shared read buffer. Medium-sized bodies are copied to pooled buffers to avoid garbage.
+   * Large bodies are not, because each of many waiting requests would occupy a whole buffer. The copy never goes to the
+   * buffer that the socket reads into, because the free space there may already be the destination of the next read.
+   */
+  #copyPiece(piece: Uint8Array, current: FastTransport): PooledBuffer {
+    const { pooledBodyBytes = Number.POSITIVE_INFINITY } = current;
+    const usesPooledBuffer = pooledBodyBytes <= copiedBodyBytes && piece.byteLength > firstReadBytes;
+    if (!usesPooledBuffer) return { bytes: Buffer.from(piece), release: () => undefined };
+    const buffer = this.#shared.buffers.take(current.leadBytes);
+    buffer.room.set(piece);
+    const view = buffer.view(buffer.fill(piece.byteLength));
+    buffer.drop();
+    return view;
+  }
+
+  /** Fails a malformed body. The start of the next request is unknown, so the response closes the connection. */
+  #breakBody(failure: ParserError, current: FastTransport): Uint8Array {
+    this.#isOver = true;
+    current.failBody(bodyFailure(failure));
+    return new Uint8Array(0);
+  }
+
+  #start(head: ParsedHead): void {
+    const transport = new FastTransport(head, this.#connection);
+    const exchange = new Exchange(this.#shared.context, transport);
+    [this.#current, this.#exchange] = [transport, exchange];
+    this.#requests += 1;
+    this.#last = this.#run(exchange, transport);
+  }
+
+  async #run(exchange: Exchange, transport: FastTransport): Promise<void> {
+    await this.#shared.gatherRequests();
+    await exchange.run();
+    this.#onReplied(transport);
+  }
+
+  #onReplied({ isLast, isArriving }: FastTransport): void {
+    [this.#current, this.#exchange] = [undefined, undefined];
+    this.sinceMs = this.#shared.context.clock.monotonicMs();
+    const isStopping = this.#shared.context.isDraining();
+    if (isLast || isArriving || isStopping || this.#isOver) this.#close();
+    else this.#resumePipeline();
+  }
+
+  /** Continues with the pipelined requests. */
+  #resumePipeline(): void {
+    const held = this.#held;
+    this.#held = [];
+    this.#heldBytes = 0;
+    for (const bytes of held) this.#take(bytes);
+    if (this.#hasEnded) this.#onEnd();
+    this.#resumeReading();
+  }
+
+  #refuse(error: CopysetError): void {
+    this.#isOver = true;
+    refuse(this.#socket, error, this.#shared.context);
+  }
+
+  /** Closes the socket after all pending writes. */
+  #close(): void {
+    this.#isOver = true;
+    if (!this.#isEvicted) this.#socket.destroySoon();
+  }
+}

@@ -1,0 +1,363 @@
+/** A request and its response on a raw socket. All pending calls settle when the connection closes. */
+import { blockPageOffset } from '../../../../base/aligned-memory.ts';
+import { assert } from '../../../../base/assert.ts';
+import { throwIfAborted } from '../../../../base/async/abort.ts';
+import type { Awaitable } from '../../../../base/async/promises.ts';
+import { type Clock, settlesWithin } from '../../../../base/clock.ts';
+import { CopysetError } from '../../../../base/errors.ts';
+import { type FileSpan, pageBytes } from '../../../../base/libc.ts';
+import type { BodySource, PooledBuffer } from '../../../../store/object/store.ts';
+import type { S3Limits } from '../../limits.ts';
+import { ClientWait, type ReplyHead, type Transport } from '../transport.ts';
+import type { ParsedHead } from './request-parser.ts';
+import { type FileSender, formatReplyHead, type Writer } from './writer.ts';
+
+/** The parts of the connection that a transport uses. */
+export type ConnectionContext = {
+  readonly clock: Clock;
+  readonly limits: S3Limits;
+  readonly remoteAddress: string;
+  /**
+   * Aborts when the connection ends during a request. All requests of a connection use the same signal, because signals
+   * are expensive to create.
+   */
+  readonly signal: AbortSignal;
+  readonly writer: Writer;
+  /** Sends file ranges. It is undefined if `sendfile` is not available. */
+  readonly files: FileSender | undefined;
+  /** Called when the transport may accept more data. */
+  onReadable(): void;
+  cut(reason: CopysetError): void;
+};
+
+/** The connection stops reading from its socket once this many bytes of the body are waiting to be consumed. */
+const maxQueuedBytes = 64 * 1024;
+/** Bodies above this size are read into pooled buffers. */
+const largeBytes = 64 * 1024;
+const nothing = new Uint8Array(0);
+const lastChunk = Buffer.from('0\r\n\r\n');
+
+export class FastTransport implements Transport {
+  readonly head: ParsedHead;
+  readonly remoteAddress: string;
+  readonly clientWait: ClientWait;
+  readonly sendFile: ((span: FileSpan) => Awaitable<number>) | undefined;
+  readonly signal: AbortSignal;
+  isArriving: boolean;
+  hasBegun = false;
+  /** Whether the connection is closed after the response. */
+  isLast = false;
+  receivedBytes = 0;
+  sentBytes = 0;
+  readonly #connection: ConnectionContext;
+  readonly #body = new BodyQueue(maxQueuedBytes);
+  #arrivedBytes = 0;
+  /**
+   * The consumer of the body calls `grant` to allow the connection to read more bytes. This field is the offset in the
+   * body at which the granted bytes end. It is undefined before the first grant.
+   */
+  #grantedBytes: number | undefined;
+  /** The offset in the body at which the latest grant starts. */
+  #grantBegins = 0;
+  #isBroken = false;
+  #proceeded = false;
+  #isChunked = false;
+  /** The response head, which is held back so that it can be sent together with the first bytes of the body. */
+  #unsentHead = '';
+  #writeEndsAtMs = Number.POSITIVE_INFINITY;
+  #onArrived: (() => void) | undefined;
+
+  constructor(head: ParsedHead, connection: ConnectionContext) {
+    const { clock, limits } = connection;
+    this.head = head;
+    this.remoteAddress = connection.remoteAddress;
+    this.signal = connection.signal;
+    this.#connection = connection;
+    this.isArriving = head.hasBody;
+    if (!head.hasBody) this.#body.end();
+    this.clientWait = new ClientWait(clock, limits);
+    const { files } = connection;
+    this.sendFile = files && ((span) => this.#sendFile(files, span));
+  }
+
+  get awaitsContinue(): boolean {
+    return this.head.expectsContinue && !this.#proceeded;
+  }
+
+  /** Whether an error in the request body can still be reported with an error response. */
+  get canRefuse(): boolean {
+    return this.isArriving && !this.hasBegun && !this.#isBroken;
+  }
+
+  /** Whether the connection must stop reading, because the queue is full or no more of the body has been requested. */
+  get isFull(): boolean {
+    return this.readableBytes === 0;
+  }
+
+  /** How many bytes the connection may read now. */
+  get readableBytes(): number {
+    if (this.isArriving && !this.#proceeded && !this.hasBegun) return 0;
+    if (this.#grantedBytes === undefined) return this.#body.isFull ? 0 : Number.POSITIVE_INFINITY;
+    const grantedBytes = this.#grantedBytes - this.#arrivedBytes;
+    if (grantedBytes > 0) return grantedBytes;
+    return this.#body.isAwaited ? Number.POSITIVE_INFINITY : 0;
+  }
+
+  /**
+   * The offset within a page at which to store the next byte, so that a block can be written with direct I/O without a
+   * copy.
+   */
+  get leadBytes(): number {
+    const offset = (blockPageOffset + this.#arrivedBytes - this.#grantBegins) % pageBytes;
+    // The offset is negative if the grant starts after the last received byte.
+    return offset < 0 ? offset + pageBytes : offset;
+  }
+
+  /** The size of the body while it is being read into pooled buffers, and otherwise undefined. */
+  get pooledBodyBytes(): number | undefined {
+    const { bodyBytes = 0 } = this.head;
+    return this.isArriving && bodyBytes > largeBytes ? bodyBytes : undefined;
+  }
+
+  /** Whether the client receives the response too slowly. */
+  isOverdue(nowMs: number): boolean {
+    return nowMs > this.#writeEndsAtMs;
+  }
+
+  receive(buffer: PooledBuffer): void {
+    this.#arrivedBytes += buffer.bytes.byteLength;
+    this.#body.push(buffer);
+  }
+
+  /** Called when the body is complete. */
+  arrived(): void {
+    this.isArriving = false;
+    this.#body.end();
+    this.#onArrived?.();
+  }
+
+  /** Ends the body with an error. */
+  failBody(reason: CopysetError): void {
+    this.#isBroken = true;
+    this.#body.fail(reason);
+    this.#onArrived?.();
+  }
+
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#body.fail(reason);
+  }
+
+  readBody(): BodySource {
+    if (!this.head.hasBody) this.#proceed();
+    return this;
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<PooledBuffer> {
+    return { next: () => this.#next() };
+  }
+
+  /**
+   * Allows the connection to read `bytes` more bytes. The new grant starts where the previous grant ends, or after the
+   * consumed data if the consumer has read further than that.
+   */
+  grant(bytes: number): void {
+    this.#grantBegins = Math.max(this.#grantedBytes ?? 0, this.receivedBytes);
+    this.#grantedBytes = this.#grantBegins + bytes;
+    this.#connection.onReadable();
+  }
+
+  begin(head: ReplyHead): void {
+    const { keepAliveTimeoutMs } = this.#connection.limits;
+    const hasLength = head.status === 204 || head.status === 304 || head.headers['content-length'] !== undefined;
+    this.#isChunked = !hasLength && this.head.minorVersion > 0;
+    this.isLast = head.headers.connection === 'close' || !this.head.keepsAlive || !(hasLength || this.#isChunked);
+    const framing = { isChunked: this.#isChunked, isLast: this.isLast, keepAliveTimeoutMs };
+    this.#unsentHead = formatReplyHead(head, framing);
+    this.hasBegun = true;
+  }
+
+  send(bytes: Uint8Array): Promise<void> | undefined {
+    if (bytes.byteLength === 0) return undefined;
+    throwIfAborted(this.signal);
+    this.sentBytes += bytes.byteLength;
+    const pending = this.#isChunked ? this.#writeChunk(bytes) : this.#write('', bytes);
+    return pending && this.#awaitWrite(pending, bytes.byteLength);
+  }
+
+  #sendFile(files: FileSender, span: FileSpan): Awaitable<number> {
+    throwIfAborted(this.signal);
+    assert(!this.#isChunked, 'a file is sent only with a Content-Length');
+    const head = this.#unsentHead;
+    this.#unsentHead = '';
+    const sending = files.send(head, span, (pending, bytes) => this.#awaitWrite(pending, bytes));
+    return sending instanceof Promise ? sending.then((sent) => this.#countSent(sent)) : this.#countSent(sending);
+  }
+
+  #countSent(bytes: number): number {
+    this.sentBytes += bytes;
+    return bytes;
+  }
+
+  end(): Promise<void> | undefined {
+    throwIfAborted(this.signal);
+    const pending = this.#write('', this.#isChunked ? lastChunk : nothing);
+    return pending === undefined && !this.isArriving ? undefined : this.#end(pending);
+  }
+
+  async #end(pending: Promise<void> | undefined): Promise<void> {
+    if (pending !== undefined) await this.#awaitWrite(pending, 0);
+    if (this.isArriving) await this.#linger();
+  }
+
+  cut(): void {
+    this.#connection.cut(new CopysetError('request.aborted', 'the response cannot be sent completely'));
+  }
+
+  async #next(): Promise<NextPiece> {
+    this.#proceed();
+    let next = this.#body.take();
+    if (next === undefined) next = await this.#waitForPiece();
+    else if (!next.done) this.#connection.onReadable(); // The queue has room for more data.
+    if (next.done) return next;
+    const { byteLength } = next.value.bytes;
+    this.receivedBytes += byteLength;
+    this.clientWait.received(byteLength);
+    return next;
+  }
+
+  #waitForPiece(): Promise<NextPiece> {
+    const arrival = this.#body.wait();
+    this.#connection.onReadable();
+    return this.clientWait.during(arrival);
+  }
+
+  #proceed(): void {
+    if (this.awaitsContinue) {
+      this.#connection.writer.write('HTTP/1.1 100 Continue\r\n\r\n', nothing)?.catch(() => undefined);
+    }
+    this.#proceeded = true;
+  }
+
+  #write(prefix: string, bytes: Uint8Array): Promise<void> | undefined {
+    const head = this.#unsentHead + prefix;
+    this.#unsentHead = '';
+    return head === '' && bytes.byteLength === 0 ? undefined : this.#connection.writer.write(head, bytes);
+  }
+
+  #writeChunk(bytes: Uint8Array): Promise<void> | undefined {
+    const framed = Buffer.concat([bytes, Buffer.from('\r\n')]);
+    return this.#write(`${bytes.byteLength.toString(16)}\r\n`, framed);
+  }
+
+  /** Waits for a pending write. Rejects if the connection closes first, for example because the client is too slow. */
+  async #awaitWrite(pending: Promise<void>, bytes: number): Promise<void> {
+    this.#writeEndsAtMs = this.#connection.clock.monotonicMs() + this.clientWait.timeoutMs(bytes);
+    try {
+      await this.clientWait.during(pending);
+    } catch (error) {
+      throwIfAborted(this.signal);
+      throw error;
+    } finally {
+      this.#writeEndsAtMs = Number.POSITIVE_INFINITY;
+    }
+  }
+
+  /**
+   * Discards the rest of the request for a short time, so that the client can receive the response before the
+   * connection closes.
+   */
+  async #linger(): Promise<void> {
+    if (this.awaitsContinue || this.#isBroken) return;
+    const { clock, limits } = this.#connection;
+    this.#body.discard();
+    this.#grantedBytes = undefined;
+    const { promise: arrived, resolve } = Promise.withResolvers<void>();
+    this.#onArrived = resolve;
+    this.#connection.onReadable();
+    await settlesWithin(arrived, limits.lingerMs, { clock });
+  }
+}
+
+type NextPiece = IteratorResult<PooledBuffer, undefined>;
+
+const ended: NextPiece = { done: true, value: undefined };
+
+/**
+ * Received parts of a body that have not been read yet. While the queue is full, the connection reads nothing from its
+ * socket.
+ */
+class BodyQueue {
+  readonly #maxBytes: number;
+  #buffers: PooledBuffer[] = [];
+  #bytes = 0;
+  #hasEnded = false;
+  #isDiscarded = false;
+  #failure: CopysetError | undefined;
+  #waiting: PromiseWithResolvers<NextPiece> | undefined;
+
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get isFull(): boolean {
+    return this.#bytes >= this.#maxBytes;
+  }
+
+  /** Whether a reader is waiting for the next part. */
+  get isAwaited(): boolean {
+    return this.#waiting !== undefined;
+  }
+
+  push(buffer: PooledBuffer): void {
+    if (this.#isDiscarded) buffer.release();
+    else if (this.#waiting === undefined) this.#enqueue(buffer);
+    else this.#settle(({ resolve }) => resolve({ done: false, value: buffer }));
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+    this.#settle(({ resolve }) => resolve(ended));
+  }
+
+  /** Rejects the pending read and releases all queued buffers. */
+  fail(error: CopysetError): void {
+    if (this.#hasEnded && this.#buffers.length === 0) return;
+    this.#failure ??= error;
+    this.discard();
+    this.#settle(({ reject }) => reject(error));
+  }
+
+  /** Releases all queued buffers and every buffer that arrives later. */
+  discard(): void {
+    this.#isDiscarded = true;
+    for (const buffer of this.#buffers.splice(0)) buffer.release();
+    this.#bytes = 0;
+  }
+
+  /** Returns the next part or the end of the body, or undefined if neither has arrived yet. */
+  take(): NextPiece | undefined {
+    if (this.#failure !== undefined) throw this.#failure;
+    const buffer = this.#buffers.shift();
+    if (buffer === undefined) return this.#hasEnded ? ended : undefined;
+    this.#bytes -= buffer.bytes.byteLength;
+    return { done: false, value: buffer };
+  }
+
+  /** Resolves when the next part or the end arrives. */
+  wait(): Promise<NextPiece> {
+    this.#waiting = Promise.withResolvers();
+    return this.#waiting.promise;
+  }
+
+  #enqueue(buffer: PooledBuffer): void {
+    this.#buffers.push(buffer);
+    this.#bytes += buffer.bytes.byteLength;
+  }
+
+  #settle(act: (waiting: PromiseWithResolvers<NextPiece>) => void): void {
+    const waiting = this.#waiting;
+    this.#waiting = undefined;
+    if (waiting !== undefined) act(waiting);
+  }
+}

@@ -1,0 +1,106 @@
+/** Serves the requests that replicas forward to this site. They take the same path as those of its own clients. */
+import { PassThrough } from 'node:stream';
+import { abortedError, LinkedAbort, raceAbort } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { RequestId } from '../../../base/ids.ts';
+import type { Forward, ForwardedRequest } from '../../../store/object/forwarded-request.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
+import { HeaderFields, type RequestHead } from '../request.ts';
+import type { Client } from '../trusted-proxies.ts';
+import { Exchange } from './exchange.ts';
+import { HttpDate } from './http-date.ts';
+import type { HttpServerOptions } from './http-server.ts';
+import { LoadLimiter } from './load-limiter.ts';
+import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
+
+export function serveForwarded(options: Omit<HttpServerOptions, 'listen' | 'newRequestId'>): Forward {
+  const { clock, limits } = options;
+  const shared = { ...options, date: new HttpDate(clock), work: new LoadLimiter(limits), isDraining: () => false };
+  return async (request, body, { signal } = {}) => {
+    const call = new LinkedAbort(signal);
+    const transport = new ForwardedTransport(request, body, { call, clientWait: new ClientWait(clock, limits) });
+    // The request has the same id in the logs of both sites.
+    const running = new Exchange({ ...shared, newRequestId: () => request.requestId as RequestId }, transport).run();
+    const ended = running.finally(() => call[Symbol.dispose]());
+    const head = await Promise.race([transport.replyHead.promise, ended]);
+    if (head === undefined) throw abortedError(call.signal);
+    const pieces: AsyncIterator<PooledBuffer> = transport.replyBody[Symbol.asyncIterator]();
+    const stop = async () => {
+      transport.cut();
+      await ended;
+      return { done: true, value: undefined } as const;
+    };
+    const next = () => raceAbort(pieces.next(), call.signal);
+    return { ...head, body: { [Symbol.asyncIterator]: () => ({ next, return: stop }) } };
+  };
+}
+
+class ForwardedTransport implements Transport {
+  readonly head: RequestHead;
+  readonly remoteAddress: string;
+  readonly client: Client;
+  readonly clientWait: ClientWait;
+  readonly signal: AbortSignal;
+  /** The connection to the client is the replica's concern. */
+  readonly isArriving = false;
+  readonly awaitsContinue = false;
+  readonly replyHead = Promise.withResolvers<ReplyHead>();
+  /** It never has more than one piece, because `send` waits until that piece is released. */
+  readonly replyBody = new PassThrough({ objectMode: true });
+  hasBegun = false;
+  receivedBytes = 0;
+  sentBytes = 0;
+  readonly #body: AsyncIterable<PooledBuffer>;
+  readonly #call: LinkedAbort;
+  readonly #interrupted = new AbortController();
+
+  constructor(
+    { method, target, headers, site, domains, clientAddress, isSecure, tlsVersion, edge }: ForwardedRequest,
+    body: AsyncIterable<PooledBuffer>,
+    { call, clientWait }: { readonly call: LinkedAbort; readonly clientWait: ClientWait },
+  ) {
+    this.client = { address: clientAddress, isSecure, tlsVersion };
+    this.head = { method, target, headers: new HeaderFields(headers), forwarded: { site, domains, edge } };
+    this.remoteAddress = clientAddress;
+    this.clientWait = clientWait;
+    this.signal = call.signal;
+    this.#body = body;
+    this.#call = call;
+  }
+
+  async *readBody(): AsyncGenerator<PooledBuffer> {
+    const buffers = this.#body[Symbol.asyncIterator]();
+    for (;;) {
+      const arrival = raceAbort(raceAbort(buffers.next(), this.signal), this.#interrupted.signal);
+      const next = await this.clientWait.during(arrival);
+      if (next.done === true) return;
+      this.receivedBytes += next.value.bytes.byteLength;
+      yield next.value;
+    }
+  }
+
+  begin(head: ReplyHead): void {
+    this.hasBegun = true;
+    this.replyHead.resolve(head);
+  }
+
+  send(bytes: Uint8Array): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.sentBytes += bytes.byteLength;
+    this.replyBody.write({ bytes, release: resolve, abandon: () => this.cut() } satisfies PooledBuffer);
+    return this.clientWait.during(raceAbort(promise, this.signal));
+  }
+
+  end(): undefined {
+    this.replyBody.end();
+  }
+
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#interrupted.abort(reason);
+  }
+
+  cut(): void {
+    this.#call.abort(new CopysetError('request.aborted', 'the reply to a forwarded request cannot be sent completely'));
+  }
+}

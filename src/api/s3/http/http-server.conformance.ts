@@ -1,0 +1,28 @@
+/** Tests of the guarantees in http-server.ts over real sockets, for both HTTP servers. */
+
+import { describe } from 'vitest';
+import { type StartS3Api, startTestS3Api } from '../../../../test/support/s3-api.ts';
+import { clientConformance } from './conformance/clients.conformance.ts';
+import { fairnessConformance } from './conformance/fairness.conformance.ts';
+import { lateReplyConformance } from './conformance/late-replies.conformance.ts';
+import { overloadConformance } from './conformance/overload.conformance.ts';
+import type { HttpServerCapabilities } from './conformance/pipelining.conformance.ts';
+import { pipeliningConformance } from './conformance/pipelining.conformance.ts';
+import { requestConformance } from './conformance/requests.conformance.ts';
+import type { Certificate, HttpServerKind } from './http-server.ts';
+
+export function httpServerConformance(
+  httpServer: HttpServerKind,
+  capabilities: HttpServerCapabilities,
+  tls?: Certificate,
+): void {
+  const start: StartS3Api = (options) => startTestS3Api({ ...options, httpServer, tls });
+  describe(`the ${httpServer} HTTP server${tls === undefined ? '' : ' with TLS'}`, () => {
+    requestConformance(start);
+    pipeliningConformance(start, capabilities);
+    clientConformance(start);
+    lateReplyConformance(start);
+    overloadConformance(start);
+    fairnessConformance(start);
+  });
+}

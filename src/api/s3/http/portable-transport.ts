@@ -1,0 +1,185 @@
+/** A request and its response in the `portable` HTTP server. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { raceAbort } from '../../../base/async/abort.ts';
+import { type Clock, deadline, settlesWithin } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { freeMemory } from '../../../base/read-buffer-pool.ts';
+import type { PooledBuffer } from '../../../store/object/store.ts';
+import type { S3Limits } from '../limits.ts';
+import { HeaderFields, type RequestHead } from '../request.ts';
+import { tlsVersionOf } from '../trusted-proxies.ts';
+import { ClientWait, type ReplyHead, type Transport } from './transport.ts';
+
+type PortableOptions = {
+  readonly clock: Clock;
+  readonly limits: S3Limits;
+  readonly expectsContinue: boolean;
+};
+
+export class PortableTransport implements Transport {
+  readonly head: RequestHead;
+  readonly remoteAddress: string;
+  readonly tlsVersion: string | undefined;
+  readonly clientWait: ClientWait;
+  /** Resolves when the response has been sent or the connection is closed. */
+  readonly closed: Promise<void>;
+  receivedBytes = 0;
+  sentBytes = 0;
+  /** Whether the response closes the connection. */
+  isLast = false;
+  readonly #options: PortableOptions;
+  readonly #request: IncomingMessage;
+  readonly #response: ServerResponse;
+  readonly #gone = new AbortController();
+  readonly #cut = new AbortController();
+  #proceeded = false;
+  #isBroken = false;
+
+  constructor(request: IncomingMessage, response: ServerResponse, options: PortableOptions) {
+    const { method = '', url: target = '', rawHeaders } = request;
+    const { clock, limits } = options;
+    this.head = { method, target, headers: new HeaderFields(rawHeaders) };
+    // The address is undefined if the socket is already closed.
+    this.remoteAddress = request.socket.remoteAddress ?? '';
+    this.tlsVersion = tlsVersionOf(request.socket);
+    this.#options = options;
+    this.#request = request;
+    this.#response = response;
+    this.clientWait = new ClientWait(clock, limits);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.closed = promise;
+    response.once('close', () => this.#onClose(resolve));
+  }
+
+  get signal(): AbortSignal {
+    return this.#gone.signal;
+  }
+
+  get isArriving(): boolean {
+    return !this.#request.complete;
+  }
+
+  get awaitsContinue(): boolean {
+    return this.#options.expectsContinue && !this.#proceeded;
+  }
+
+  get hasBegun(): boolean {
+    return this.#response.headersSent;
+  }
+
+  /** Whether an error in the request body can still be reported with an error response. */
+  get canRefuse(): boolean {
+    return this.isArriving && !this.hasBegun && !this.#cut.signal.aborted;
+  }
+
+  /** Ends the body with an error. */
+  failBody(reason: CopysetError): void {
+    this.#isBroken = true;
+    this.#cut.abort(reason);
+  }
+
+  interrupt(reason: CopysetError): void {
+    if (this.hasBegun) this.cut();
+    else this.#cut.abort(reason);
+  }
+
+  /** Cancels the operation. The object API defines what happens to a write that is cancelled. */
+  abort(reason: CopysetError): void {
+    if (!this.#response.writableFinished) this.#gone.abort(reason);
+  }
+
+  readBody(): AsyncGenerator<PooledBuffer> {
+    if (!this.#hasBody()) this.#proceed();
+    return this.#receive();
+  }
+
+  #proceed(): void {
+    if (this.awaitsContinue) this.#response.writeContinue();
+    this.#proceeded = true;
+  }
+
+  /** Yields the pieces of the body. If the consumer stops early, the connection stays open for the error response. */
+  async *#receive(): AsyncGenerator<PooledBuffer> {
+    if (!this.#hasBody()) return;
+    this.#proceed();
+    const pieces = this.#request.iterator({ destroyOnReturn: false });
+    try {
+      for (;;) {
+        const { value, done } = await this.clientWait.during(raceAbort(pieces.next(), this.#cut.signal));
+        if (done) return;
+        const bytes = value as Uint8Array;
+        this.clientWait.received(bytes.byteLength);
+        this.receivedBytes += bytes.byteLength;
+        yield { bytes, release: () => freeChunk(bytes) };
+      }
+    } catch (cause) {
+      if (isCopysetError(cause)) throw cause;
+      throw new CopysetError('request.aborted', 'the client disconnected during its request', { cause });
+    } finally {
+      // This promise is not awaited, because a pending read may not settle until the connection closes.
+      pieces.return?.().catch(() => undefined);
+    }
+  }
+
+  begin({ status, headers }: ReplyHead): void {
+    this.isLast = headers.connection === 'close';
+    this.#response.sendDate = false;
+    this.#response.writeHead(status, headers);
+  }
+
+  async send(bytes: Uint8Array): Promise<void> {
+    this.sentBytes += bytes.byteLength;
+    const timeoutMs = this.clientWait.timeoutMs(bytes.byteLength);
+    using tooLate = deadline(this.#options.clock, timeoutMs, 'the client that takes the reply');
+    await this.clientWait.during(raceAbort(raceAbort(write(this.#response, bytes), this.signal), tooLate.signal));
+  }
+
+  async end(): Promise<void> {
+    if (this.isArriving) await this.#linger();
+    this.#response.end();
+  }
+
+  cut(): void {
+    // The connection may have sent a final error in place of this response, and then closes itself.
+    if (!this.#request.socket.writableEnded) this.#response.destroy();
+  }
+
+  #onClose(resolve: () => void): void {
+    resolve();
+    if (!this.#response.writableFinished) this.abort(new CopysetError('request.aborted', 'the client disconnected'));
+  }
+
+  #hasBody(): boolean {
+    const { headers } = this.#request;
+    return headers['transfer-encoding'] !== undefined || Number(headers['content-length'] ?? 0) > 0;
+  }
+
+  /**
+   * Discards the rest of the request for a short time, so that the client can receive the response before the
+   * connection closes.
+   */
+  async #linger(): Promise<void> {
+    const { clock, limits } = this.#options;
+    if (this.awaitsContinue || this.#isBroken) return;
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
+    this.#request.once('close', resolve).once('end', resolve).resume();
+    await settlesWithin(ended, limits.lingerMs, { clock });
+  }
+}
+
+/**
+ * Frees a chunk of a request body, for which node:http allocates a buffer of its own. The garbage collector would free
+ * it much later, so that garbage would need more memory than the bodies themselves.
+ */
+function freeChunk({ buffer, byteLength }: Uint8Array): void {
+  if (byteLength > 0 && byteLength === buffer.byteLength) freeMemory(buffer);
+}
+
+function write(response: ServerResponse, bytes: Uint8Array): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  response.write(bytes, (cause) => {
+    if (cause) reject(new CopysetError('request.aborted', 'the client disconnected', { cause }));
+    else resolve();
+  });
+  return promise;
+}

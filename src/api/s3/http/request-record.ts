@@ -1,0 +1,59 @@
+/** What an HTTP server reports about each request. */
+
+import type { CopysetError } from '../../../base/errors.ts';
+import type { Action } from '../../../store/access/action.ts';
+import type { ObjectResult, Reply } from '../operation.ts';
+import type { Target } from '../request.ts';
+
+/** The record of a finished request, for logs and metrics. */
+export type RequestRecord = {
+  readonly requestId: string;
+  readonly method: string;
+  /** The path exactly as the client sent it. */
+  readonly path: string;
+  /** The service, bucket or object that the request addresses, or undefined if the request is invalid. */
+  readonly target?: Target | undefined;
+  /** The source of a copy, as `/BUCKET/KEY`. */
+  readonly copySource?: string | undefined;
+  /** The version that the request named or created. */
+  readonly versionId?: string | undefined;
+  readonly objects?: readonly ObjectResult[] | undefined;
+  /** The address of the client. Behind a trusted proxy, this is the address that the proxy reports. */
+  readonly remoteAddress: string;
+  /** The home site that this site has passed the request to. That site authorizes it, and has a record of its own. */
+  readonly forwardedTo?: string | undefined;
+  /** The replica site that has passed the request to this site. */
+  readonly forwardedBy?: string | undefined;
+  /** The access key id that the request names, if any. It is recorded even if the signature is invalid. */
+  readonly accessKeyId: string | undefined;
+  /** The policy action of the request, such as `s3:GetObject`, or undefined if the request is invalid. */
+  readonly action: Action | `sts:${string}` | undefined;
+  /** The name of the operation, or undefined if the request was not authorized. */
+  readonly operation: string | undefined;
+  /** The HTTP status, or 0 if no response was sent completely. */
+  readonly status: number;
+  /** The internal error with its cause. The client may have received a different message. */
+  readonly error: CopysetError | undefined;
+  /** The S3 error code that the client received. */
+  readonly code: string | undefined;
+  readonly receivedBytes: number;
+  readonly sentBytes: number;
+  readonly durationMs: number;
+  /** The time from the request head to the response head, or undefined if there was no response. */
+  readonly firstByteMs: number | undefined;
+};
+
+/** What a running request has found out for its record so far. */
+export type Outcome = {
+  operation?: string | undefined;
+  action?: RequestRecord['action'];
+  target?: Target;
+  versionId?: string | undefined;
+  accessKeyId?: string | undefined;
+  reply?: Reply;
+  forwardedTo?: string;
+  status: number;
+  error?: CopysetError;
+};
+
+export type S3Log = (record: RequestRecord) => void;

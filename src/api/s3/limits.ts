@@ -1,0 +1,81 @@
+/** Limits for everything that clients send. */
+import { MiB } from '../../base/units.ts';
+
+export type S3Limits = {
+  /**
+   * At this limit, a new connection replaces an existing one. connection-limit.ts chooses which connection to close.
+   */
+  readonly maxConnections: number;
+  /**
+   * This many requests may always run at the same time. Additional requests are accepted as long as requests take less
+   * than `maxProcessingMs`.
+   */
+  readonly minConcurrentRequests: number;
+  readonly maxProcessingMs: number;
+  /** How long the server stops reading from a connection after it has refused a request because of overload. */
+  readonly overloadPauseMs: number;
+  /** Maximum size of the request line and all headers. */
+  readonly maxHeadBytes: number;
+  readonly maxHeaders: number;
+  /** Maximum time to receive a head. */
+  readonly headTimeoutMs: number;
+  /** Maximum time without any data while the server waits for the client. */
+  readonly idleTimeoutMs: number;
+  /**
+   * The minimum transfer rate in both directions. It is measured each time the server has waited `idleTimeoutMs` in
+   * total for the client.
+   */
+  readonly minBytesPerSecond: number;
+  readonly keepAliveTimeoutMs: number;
+  /** How long the server keeps reading the rest of a refused request, so that the client can receive the response. */
+  readonly lingerMs: number;
+  /** During a slow operation, the server sends white space at this interval so that the client does not time out. */
+  readonly lateReplyMs: number;
+  /** Maximum size of an object or part in one request. */
+  readonly maxBodyBytes: number;
+  /** Maximum size of an XML document. */
+  readonly maxDocumentBytes: number;
+  /** Maximum size of a signed chunk, which is kept in memory until it is verified. */
+  readonly maxChunkBytes: number;
+  /** Memory for signed chunks that are not verified yet, and for large listings that are being sent. */
+  readonly heldChunkBytes: number;
+  /** Memory for the XML documents of running requests. */
+  readonly heldDocumentBytes: number;
+  /** How long a request may wait for memory from `heldChunkBytes` or `heldDocumentBytes`. */
+  readonly maxHoldWaitMs: number;
+  /** How long a large listing may wait for its client to receive earlier ones. */
+  readonly maxResponseWaitMs: number;
+  /** The maximum total size of the unused receive buffers that are pooled for later bodies. */
+  readonly keptBufferBytes: number;
+  /** The hub offers larger files over Xet, because the Python client refuses to download them over plain HTTP. */
+  readonly maxPlainHubFileBytes: number;
+};
+
+export const defaultS3Limits: S3Limits = {
+  maxConnections: 4096,
+  minConcurrentRequests: 128,
+  maxProcessingMs: 250,
+  overloadPauseMs: 1_000,
+  maxHeadBytes: 32 * 1024,
+  maxHeaders: 128,
+  headTimeoutMs: 20_000,
+  idleTimeoutMs: 60_000,
+  minBytesPerSecond: 4096,
+  keepAliveTimeoutMs: 30_000,
+  lingerMs: 3_000,
+  lateReplyMs: 5_000,
+  maxBodyBytes: 5 * 1024 * MiB,
+  maxDocumentBytes: 4 * MiB,
+  maxChunkBytes: 16 * MiB,
+  heldChunkBytes: 64 * MiB,
+  heldDocumentBytes: 16 * MiB,
+  maxHoldWaitMs: 20_000,
+  maxResponseWaitMs: 5_000,
+  keptBufferBytes: 32 * MiB,
+  maxPlainHubFileBytes: 50e9,
+};
+
+/** The smallest memory budgets in which one client's largest chunk or document still leaves room for other clients. */
+export function minHeldBytes(limits: Pick<S3Limits, 'maxChunkBytes' | 'maxDocumentBytes'>) {
+  return { chunks: (17 / 16) * limits.maxChunkBytes, documents: 2 * limits.maxDocumentBytes };
+}

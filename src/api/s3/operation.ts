@@ -1,0 +1,209 @@
+/**
+ * Every S3 operation is one object of type `Operation`. The object declares which requests select the operation, which
+ * permissions it needs and which parameters, headers and body it reads, so that a request can be checked before its
+ * handler runs. The handler gets a `Call` and returns a `Reply`. To add an operation, define it in a file in
+ * operations/ and add it to the list at the end of that file.
+ */
+
+import type { Requester } from '../../base/async/fair-shares.ts';
+import type { Awaitable } from '../../base/async/promises.ts';
+import type { CopysetError } from '../../base/errors.ts';
+import type { WriteOrigin } from '../../base/notifications.ts';
+import type { Action, ConditionValues, Resource } from '../../store/access/action.ts';
+import type { Identity } from '../../store/access/credentials.ts';
+import type { StepBudget } from '../../store/access/step-budget.ts';
+import type { ObjectReader, ObjectStore, PooledBuffer } from '../../store/object/store.ts';
+import type { Payload } from './body.ts';
+import type { S3Failure } from './errors.ts';
+import { LateHeaders } from './late-headers.ts';
+import type { BucketTarget, HeaderFields, ObjectTarget, ServiceTarget, Target } from './request.ts';
+import { writeErrorXml, writeXml, type XmlFields } from './xml.ts';
+
+type Method = 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+
+/** An authorized request. */
+export type Call<T extends Target = Target> = {
+  readonly target: T;
+  readonly query: ReadonlyMap<string, string>;
+  readonly headers: HeaderFields;
+  readonly body: Payload;
+  readonly store: ObjectStore;
+  readonly identity: Identity;
+  /** The client whose memory quota is charged for the request. */
+  readonly requester: Requester;
+  /** Who has sent the request, for the events that it causes. */
+  readonly origin: WriteOrigin;
+  /** The region that the store reports to clients. */
+  readonly region: string;
+  /** The name of this site, if the bucket is replicated. */
+  readonly ownSite: string | undefined;
+  /** The URL that the client used, without its query. */
+  readonly url: () => string;
+  /** Returns the time in milliseconds since 1970. */
+  readonly now: () => number;
+  /** Checks a permission. Handlers use it for permissions that depend on the body or on the object. */
+  readonly may: (permission: Permission) => boolean;
+  /** The budget that `may` spends. A handler that checks many permissions pauses between them. */
+  readonly steps?: StepBudget | undefined;
+  readonly signal: AbortSignal;
+};
+
+export type Permission = {
+  readonly action: Action;
+  /** The resource that the action applies to. The default is the target of the request. */
+  readonly resource?: Resource;
+  /** The values for policy conditions. The default is the operation's `conditionValues` and the query's version id. */
+  readonly values?: ConditionValues;
+  /** Further values, which the handler has found in the body or in the object. */
+  readonly moreValues?: ConditionValues;
+  /** Set if only a policy can grant the permission, because the operation does not keep to the limits of ACLs. */
+  readonly needsPolicy?: true;
+};
+
+/** What is known about a request before it is authorized. */
+export type RequestInput<T extends Target = Target> = Pick<Call<T>, 'target' | 'query' | 'headers' | 'store'> & {
+  readonly signal?: AbortSignal | undefined;
+  /** The time of the request. */
+  readonly nowMs: number;
+};
+
+export type Operation<T extends Target> = {
+  readonly name: string;
+  readonly level: T['level'];
+  readonly method: Method;
+  /** The query parameters and the header that select this operation. `true` matches any value of a parameter. */
+  readonly when?: { readonly query?: Readonly<Record<string, string | true>>; readonly header?: string };
+  readonly action: Action;
+  /** The action that the sender needs instead of `action` if the query contains `versionId`. */
+  readonly versionAction?: Action;
+  /**
+   * Set if the object keys are in the body, so that the handler must call `may` for each key. If no key at all could be
+   * allowed, the request is refused before its body is read.
+   */
+  readonly authorizesKeys?: true;
+  /**
+   * Set if the body has tags or a lock that conditions can test. The handler must then call `may` with them as
+   * `moreValues`. The request is refused before its body is read only if no body could be allowed.
+   */
+  readonly hasValuesInBody?: true;
+  /** Returns the permissions that the sender needs in addition to `action`. */
+  readonly additionalPermissions?: (headers: HeaderFields, query: ReadonlyMap<string, string>) => readonly Permission[];
+  /**
+   * Returns the values against which policy conditions are evaluated. They must be parsed with the same functions that
+   * the handler uses. Input that the operation ignores must not produce a value, because a client could otherwise use
+   * that input to satisfy a condition.
+   */
+  readonly conditionValues?: (request: RequestInput<T>) => Awaitable<ConditionValues>;
+  /** Other query parameters that the operation reads. */
+  readonly query?: readonly string[];
+  /** The `x-amz-*` and `If-*` headers that the operation reads. A name that ends in `-` is a prefix. */
+  readonly headers?: readonly string[];
+  readonly body: 'none' | 'document' | 'object';
+  /** Set if the checksum headers describe the resulting object rather than the request body. */
+  readonly checksumIsOfObject?: true;
+  /**
+   * Describes the constant response of an operation whose feature the store does not support. Only the generated
+   * documentation uses this text.
+   */
+  readonly fixedReply?: string;
+  handle(call: Call<T>): Promise<Reply>;
+};
+
+export type AnyOperation = Operation<ServiceTarget> | Operation<BucketTarget> | Operation<ObjectTarget>;
+
+export function actionOf(
+  { action, versionAction }: Pick<Operation<Target>, 'action' | 'versionAction'>,
+  query: ReadonlyMap<string, string>,
+): Action {
+  return query.has('versionId') ? (versionAction ?? action) : action;
+}
+
+export type ReplyBody =
+  | { readonly kind: 'none' }
+  | { readonly kind: 'bytes'; readonly bytes: Uint8Array }
+  /** The data of an object. */
+  | ({ readonly kind: 'buffers' } & BuffersBody)
+  /** The body that another site sends. The headers of the reply give its length, if that is known. */
+  | { readonly kind: 'stream'; readonly buffers: AsyncIterable<PooledBuffer> }
+  /**
+   * The result of a slow operation. If the result is not ready soon, the HTTP server sends status 200 and then white
+   * space. The document that follows may still be an error.
+   */
+  | LateBody;
+
+export type LateBody = { readonly kind: 'late'; readonly reply: Promise<Reply>; readonly headers: LateHeaders };
+
+/** A body of exactly `bytes` bytes. If it cannot be sent completely, the connection is closed. */
+export type BuffersBody = {
+  readonly bytes: number;
+  readonly reader: Pick<ObjectReader, 'buffers' | 'pieces' | 'whole'>;
+};
+
+export type Reply = {
+  readonly status: number;
+  /**
+   * The response headers. Each character of a value stands for one byte (0 to 255). The HTTP server adds
+   * Content-Length, except for HEAD.
+   */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: ReplyBody;
+  /** The result for each object, if the request names its objects in the body. The audit log records these results. */
+  readonly objects?: readonly ObjectResult[];
+  /** See `ForwardedReply.changedKeys`. */
+  readonly changedKeys?: readonly string[] | undefined;
+  /** If the request has failed after it changed some objects, the client gets this error instead of the reply. */
+  readonly failure?: CopysetError | undefined;
+};
+
+/** What happened to one of the objects of a request. `code` and `reason` describe the error, if any. */
+export type ObjectResult = {
+  readonly key: string;
+  readonly action: Action;
+  readonly versionId: string | undefined;
+  readonly code?: string;
+  readonly reason?: string;
+  /** Whether object lock has caused the error. */
+  readonly isLocked?: boolean;
+};
+
+export function emptyReply(status: number, headers: Readonly<Record<string, string>> = {}): Reply {
+  return { status, headers, body: { kind: 'none' } };
+}
+
+export function xmlReply(
+  root: string,
+  content: XmlFields | readonly XmlFields[] | string,
+  headers: Readonly<Record<string, string>> = {},
+): Reply {
+  return documentReply(200, writeXml(root, content), headers);
+}
+
+/** A reply that returns a stored document unchanged. */
+export function textReply(contentType: string, text: string): Reply {
+  return documentReply(200, text, { 'content-type': contentType });
+}
+
+/** A reply for an operation that may run longer than the client's timeout. It must propose its headers early. */
+export function lateReply(run: (headers: LateHeaders) => Promise<Reply>): Reply {
+  const headers = new LateHeaders();
+  const body = { kind: 'late', reply: run(headers), headers } as const;
+  return { status: 200, headers: { 'content-type': 'application/xml' }, body };
+}
+
+/** A reply with an S3 error document. `resource` is the path exactly as the client sent it. */
+export function errorReply(
+  failure: S3Failure,
+  about: { readonly resource: string; readonly requestId: string },
+): Reply {
+  const { code, message, fields, headers, status } = failure;
+  const document = { Code: code, Message: message, ...fields, Resource: about.resource, RequestId: about.requestId };
+  return documentReply(status, writeErrorXml(document), headers);
+}
+
+function documentReply(status: number, text: string, headers: Readonly<Record<string, string>>): Reply {
+  const bytes = Buffer.from(text); // This is faster than TextEncoder for long documents.
+  return { status, headers: { 'content-type': 'application/xml', ...headers }, body: { kind: 'bytes', bytes } };
+}
+
+/** The region that the store reports by default. Clients may sign their requests for any region. */
+export const defaultRegion = 'us-east-1';

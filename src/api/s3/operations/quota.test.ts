@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest';
+import { elementTexts, errorCode, startTestS3Api } from '../../../../test/support/s3-api.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { setQuota } from '../../../store/catalog/quotas.ts';
+
+test('a bucket refuses what exceeds its quota, in the way that clients do not repeat', async () => {
+  await using s3Api = await startTestS3Api();
+  await setQuota(s3Api.storage.context.kv, 'bucket', 10, { clock: systemClock });
+  expect((await s3Api.put('/bucket/a', '12345678')).status).toBe(200);
+  const refused = await s3Api.put('/bucket/b', '123');
+  expect([refused.status, errorCode(refused)]).toEqual([403, 'QuotaExceeded']);
+  expect(refused.text).toContain('The quota of bucket bucket is 10 bytes');
+  expect(errorCode(await s3Api.put('/bucket/b', '', [['x-amz-copy-source', '/bucket/a']]))).toBe('QuotaExceeded');
+  expect((await s3Api.put('/bucket/a', '1234567890')).status).toBe(200);
+  await s3Api.delete('/bucket/a');
+  expect((await s3Api.put('/bucket/b', '123')).status).toBe(200);
+});
+
+test('the parts of an unfinished upload count, so that its completion needs no more room', async () => {
+  await using s3Api = await startTestS3Api();
+  await setQuota(s3Api.storage.context.kv, 'bucket', 10, { clock: systemClock });
+  const [id] = elementTexts((await s3Api.post('/bucket/big?uploads')).text, 'UploadId');
+  expect(errorCode(await s3Api.put(`/bucket/big?partNumber=1&uploadId=${id}`, '12345678901'))).toBe('QuotaExceeded');
+  const part = await s3Api.put(`/bucket/big?partNumber=1&uploadId=${id}`, '12345678');
+  expect(errorCode(await s3Api.put(`/bucket/big?partNumber=2&uploadId=${id}`, '123'))).toBe('QuotaExceeded');
+  expect((await s3Api.put('/bucket/a', '12')).status).toBe(200);
+  const parts = `<Part><PartNumber>1</PartNumber><ETag>${part.headers.get('etag')}</ETag></Part>`;
+  const complete = () =>
+    s3Api.post(`/bucket/big?uploadId=${id}`, `<CompleteMultipartUpload>${parts}</CompleteMultipartUpload>`);
+  expect((await complete()).status).toBe(200);
+});

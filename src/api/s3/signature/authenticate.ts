@@ -1,0 +1,216 @@
+/** Verifies the signature of a request. A request may use only one method of authentication. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { canonicalRequest, scopeText, stringToSign } from '../../../clients/s3/sigv4/canonical.ts';
+import { type ChunkSeed, SigningKeyCache } from '../../../clients/s3/sigv4/signing-key.ts';
+import { anonymous, type Credentials, type Identity } from '../../../store/access/credentials.ts';
+import { CredentialFinder } from '../../../store/access/temporary-credentials.ts';
+import { s3Error } from '../errors.ts';
+import type { Form, SizeRange } from '../form/form.ts';
+import { claimOfForm, signPolicyV2 } from '../form/form-signature.ts';
+import { checkPolicy } from '../form/post-policy.ts';
+import type { SignedRequest } from '../request.ts';
+import { bucketOfHost, type HeaderFields, type RequestHead } from '../request.ts';
+import { type Claim, HeaderClaims, type PayloadMode, parsePayloadMode } from './claims.ts';
+import {
+  claimByQuery,
+  claimByQueryV2,
+  isPresigned,
+  isPresignedV2,
+  signedForm,
+  verifyV2,
+  withLiftedHeaders,
+  withoutSignatureV2,
+} from './presigned.ts';
+
+export type Authenticated = SignedRequest & {
+  readonly identity: Identity;
+  readonly mode: PayloadMode;
+  readonly seed: ChunkSeed | undefined;
+  /** Set for a signed form: the sizes that its policy allows. */
+  readonly formSizes?: SizeRange;
+};
+
+type Proof = Omit<Authenticated, keyof SignedRequest>;
+
+export type AuthenticatorOptions = {
+  readonly credentials: Credentials;
+  readonly clock: Clock;
+  /** The domains whose subdomains are bucket names, in lower case and without a port. */
+  readonly domains?: readonly string[] | undefined;
+  /** Whether presigned URLs may use Signature Version 2; `on` by default. */
+  readonly signatureV2?: 'on' | 'off' | undefined;
+  /** The service for which Authorization headers must be signed; `s3` by default. */
+  readonly service?: string;
+};
+
+export class Authenticator {
+  readonly #credentials: CredentialFinder;
+  readonly #clock: Clock;
+  readonly #domains: readonly string[];
+  readonly #acceptsV2: boolean;
+  readonly #keys = new SigningKeyCache(1024);
+  readonly #claims: HeaderClaims;
+
+  constructor(options: AuthenticatorOptions) {
+    this.#credentials = new CredentialFinder(options);
+    this.#clock = options.clock;
+    this.#claims = new HeaderClaims(options.service);
+    this.#domains = options.domains ?? [];
+    this.#acceptsV2 = options.signatureV2 !== 'off';
+  }
+
+  /** Identifies the sender and returns the request without its signature parameters. */
+  async authenticate(request: SignedRequest, options: CallOptions = {}): Promise<Authenticated> {
+    const { head, query } = request;
+    const byHeader = head.headers.has('authorization');
+    const byQuery = isPresigned(query);
+    const byQueryV2 = isPresignedV2(query);
+    if (Number(byHeader) + Number(byQuery) + Number(byQueryV2) > 1) {
+      throw s3Error(
+        'InvalidArgument',
+        'Only one method of authentication may be used: the Authorization header or the query',
+      );
+    }
+    if (byQueryV2) return await this.#presignedV2(request, options);
+    if (byQuery) return await this.#presigned(request, options);
+    if (!byHeader) return { ...request, identity: anonymous, mode: modeWithoutSeed(head), seed: undefined };
+    const claim = this.#claims.read(head, this.#clock.wallMs());
+    const { identity, mode, seed } = await this.#verify(head, withToken(claim, head.headers), options);
+    return { head, query, identity, mode, seed };
+  }
+
+  /** Identifies the sender of a request with an Authorization header, whose body has been read already. */
+  async authenticateWithBody(head: RequestHead, bodySha256: string, options: CallOptions): Promise<Authenticated> {
+    const claim = this.#claims.read(head, this.#clock.wallMs(), bodySha256);
+    return { head, query: new Map(), ...(await this.#verify(head, withToken(claim, head.headers), options)) };
+  }
+
+  /**
+   * Identifies the sender of a form, and checks the form's policy.
+   */
+  async authenticateForm({ head, query }: SignedRequest, form: Form, options: CallOptions): Promise<Authenticated> {
+    const claim = claimOfForm(form, this.#clock.wallMs());
+    const unsigned = { head, query, mode: { kind: 'unsigned' }, seed: undefined } as const;
+    if (claim === undefined) return { ...unsigned, identity: anonymous };
+    const { policy, signature, version4 } = claim;
+    if (version4 === undefined) this.#requireV2();
+    const sessionToken = form.fields.get(tokenField);
+    const credential = await this.#credentials.find({ accessKeyId: claim.accessKeyId, sessionToken }, options);
+    if (credential === undefined) throw s3Error('InvalidAccessKeyId');
+    const { identity, secretAccessKey } = credential;
+    const seed = version4 && {
+      key: this.#keys.find(secretAccessKey, version4.scope),
+      amzDate: version4.amzDate,
+      scope: scopeText(version4.scope),
+      signature,
+    };
+    const expected = seed?.key.signAsHex(policy) ?? signPolicyV2(secretAccessKey, policy);
+    if (!sameSignature(expected, signature)) throw s3Error('SignatureDoesNotMatch');
+    const formSizes = checkPolicy(form, this.#clock.wallMs());
+    return { ...unsigned, identity, seed, formSizes };
+  }
+
+  #requireV2(): void {
+    if (this.#acceptsV2) return;
+    throw s3Error('InvalidRequest', 'This server does not accept Signature Version 2; sign with Version 4');
+  }
+
+  async #presigned({ head, query }: SignedRequest, options: CallOptions): Promise<Authenticated> {
+    const effective = withLiftedHeaders(head, query);
+    const { headers } = effective.head;
+    const claim = claimByQuery(query, headers.get('x-amz-content-sha256'), this.#clock.wallMs());
+    return { ...effective, ...(await this.#verify(signedForm(head), withToken(claim, headers), options)) };
+  }
+
+  async #presignedV2(request: SignedRequest, options: CallOptions): Promise<Authenticated> {
+    this.#requireV2();
+    const claim = claimByQueryV2(request.query, this.#clock.wallMs());
+    const effective = withoutSignatureV2(request);
+    const { headers } = effective.head;
+    const mode = modeWithoutSeed(effective.head);
+    const credential = await this.#credentials.find(withToken(claim, headers), options);
+    if (credential === undefined) throw s3Error('InvalidAccessKeyId');
+    const hostBucket = bucketOfHost(headers.all('host'), request.head.forwarded?.domains ?? this.#domains);
+    verifyV2(effective, claim, { secret: credential.secretAccessKey, hostBucket });
+    return { ...effective, identity: credential.identity, mode, seed: undefined };
+  }
+
+  /** Verifies a Version 4 signature. */
+  async #verify(head: RequestHead, claim: Claim, options: CallOptions): Promise<Proof> {
+    const { amzDate, signature, signedHeaders, payloadHash } = claim;
+    const mode = parsePayloadMode(payloadHash);
+    checkSignedHeaders(head.headers, signedHeaders);
+    const credential = await this.#credentials.find(claim, options);
+    if (credential === undefined) throw s3Error('InvalidAccessKeyId');
+    const { identity, secretAccessKey } = credential;
+    const scope = scopeText(claim.scope);
+    const key = this.#keys.find(secretAccessKey, claim.scope);
+    const isSigned = (form: RequestHead) => {
+      const text = stringToSign(amzDate, scope, canonicalRequest(form, signedHeaders, payloadHash));
+      return sameSignature(key.signAsHex(text), signature);
+    };
+    if (!isSigned(head) && !isSigned(withPlainSlashes(head))) throw s3Error('SignatureDoesNotMatch');
+    this.#keys.keep(secretAccessKey, claim.scope, key);
+    return { identity, mode, seed: { key, amzDate, scope, signature } };
+  }
+}
+
+const tokenField = 'x-amz-security-token';
+
+function withToken<C extends object>(claim: C, headers: HeaderFields): C {
+  const sessionToken = headers.get(tokenField);
+  return sessionToken === undefined ? claim : { ...claim, sessionToken };
+}
+
+/**
+ * Decodes the encoded slashes in the path. For `/b/a%2Fb`, the AWS SDKs sign the path as sent, while aws4fetch signs
+ * `/b/a/b`. Both paths name the same key, so either signature authenticates the same request.
+ */
+function withPlainSlashes(head: RequestHead): RequestHead {
+  return { ...head, target: head.target.replace(/^[^?]*/, (path) => path.replaceAll(/%2F/gi, '/')) };
+}
+
+/**
+ * Returns the payload mode of a request that has no Version 4 signature. Signed chunks are refused, because their
+ * signatures are chained to a Version 4 signature.
+ */
+function modeWithoutSeed(head: RequestHead): PayloadMode {
+  const mode = parsePayloadMode(head.headers.get('x-amz-content-sha256') ?? 'UNSIGNED-PAYLOAD');
+  if (mode.kind === 'signed-chunks' || mode.kind === 'signed-chunks-trailer') throw s3Error('AccessDenied');
+  return mode;
+}
+
+/** Compares two signatures in constant time, so that timing does not reveal which digits are correct. */
+export function sameSignature(expected: string, given: string): boolean {
+  let difference = expected.length ^ given.length;
+  for (let at = 0; at < expected.length; at++) difference |= expected.charCodeAt(at) ^ given.charCodeAt(at);
+  return difference === 0;
+}
+
+/** Unsigned `x-amz-*` headers are refused, because an attacker could have added them. */
+function checkSignedHeaders(headers: HeaderFields, signed: readonly string[]): void {
+  const unsigned: string[] = signed.includes('host') ? [] : ['host'];
+  for (const name of headers.names) if (name.startsWith('x-amz-') && !signed.includes(name)) unsigned.push(name);
+  if (unsigned.length > 0) throw s3Error('AccessDenied', `These headers must be signed: ${unsigned.join(', ')}`);
+  const absent = signed.filter((name) => !headers.has(name));
+  if (absent.length > 0) throw s3Error('SignatureDoesNotMatch', `Signed headers are missing: ${absent.join(', ')}`);
+  headers.required('host');
+}
+
+/**
+ * Returns the unverified access key id that a request names, if any. The audit log and the load limiter use it, but it
+ * is never used for authorization.
+ */
+export function claimedAccessKeyId({ target, headers }: RequestHead): string | undefined {
+  const [header = ''] = headers.all('authorization');
+  const inHeader = /Credential=([^/,\s]{1,128})\//.exec(header)?.[1];
+  return (
+    inHeader ??
+    /[?&](?:X-Amz-Credential=([\w-]{1,128})(?:\/|%2F)|AWSAccessKeyId=([\w-]{1,128}))/i
+      .exec(target)
+      ?.slice(1)
+      .find((id) => id !== undefined)
+  );
+}

@@ -1,0 +1,66 @@
+/**
+ * Finds the client behind reverse proxies. Each proxy appends the address of its peer to X-Forwarded-For, after
+ * whatever the client sent. The list is therefore read backwards, up to the first address that is not a trusted proxy.
+ */
+import { isIP, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import { assert } from '../../base/assert.ts';
+import { ipRange, plainAddress } from '../../base/ip-range.ts';
+import type { HeaderFields } from './request.ts';
+
+/** The sender of a request, and whether it used TLS. `tlsVersion`, such as `1.3`, is unknown behind a proxy. */
+export type Client = { readonly address: string; readonly isSecure: boolean; readonly tlsVersion?: string | undefined };
+
+/** Describes the other end of a connection. The address is `unknown` if the socket is already closed. */
+export function peerOf(socket: Socket): Client {
+  const tlsVersion = tlsVersionOf(socket);
+  return { address: plainAddress(socket.remoteAddress ?? 'unknown'), isSecure: 'encrypted' in socket, tlsVersion };
+}
+
+export function tlsVersionOf(socket: Socket): string | undefined {
+  return 'encrypted' in socket ? (socket as TLSSocket).getProtocol()?.replace('TLSv', '') : undefined;
+}
+
+export class TrustedProxies {
+  readonly #ranges: readonly ((address: string) => boolean)[];
+
+  /** `ranges` lists the trusted proxies, as IP addresses or as ranges such as `10.0.0.0/8`. */
+  constructor(ranges: readonly string[]) {
+    this.#ranges = ranges.map((text) => {
+      const range = ipRange(text);
+      assert(range !== undefined, 'the configuration has checked the ranges of trusted proxies');
+      return range;
+    });
+  }
+
+  /**
+   * Returns the client of a request. `peer` is the other end of the connection. The client's address is `unknown` if a
+   * proxy reports something that is not an IP address.
+   */
+  clientOf(peer: Client, headers: HeaderFields): Client {
+    if (this.#ranges.length === 0 || !this.#isTrusted(plainAddress(peer.address))) return peer;
+    const hops = listOf(headers, 'x-forwarded-for');
+    const scheme = listOf(headers, 'x-forwarded-proto').at(-1);
+    if (hops.length === 0 && scheme === undefined) return peer;
+    const hop = hops.findLast((each) => !this.#isTrusted(addressOf(each))) ?? hops[0];
+    // TLS between the proxy and this server says nothing about the connection of the client.
+    return { address: hop === undefined ? peer.address : addressOf(hop), isSecure: scheme?.toLowerCase() === 'https' };
+  }
+
+  #isTrusted(address: string): boolean {
+    return this.#ranges.some((contains) => contains(address));
+  }
+}
+
+function listOf(headers: HeaderFields, name: string): readonly string[] {
+  return headers.all(name).flatMap((line) => line.split(',').map((item) => item.trim()));
+}
+
+/**
+ * Extracts the IP address from an X-Forwarded-For entry. Some load balancers append the port, as in `192.0.2.1:4711` or
+ * `[2001:db8::1]:4711`.
+ */
+function addressOf(hop: string): string {
+  const address = hop.replace(/^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/, '$1$2');
+  return isIP(address) === 0 ? 'unknown' : plainAddress(address);
+}

@@ -1,0 +1,11 @@
+/** The part of the table of options (options.ts) for edges. */
+import { MiB } from '../units.ts';
+import { optional } from './option.ts';
+import { address, anyText, bytes, list } from './value.ts';
+
+export const edgeOptions = {
+  buckets: optional(list(anyText('BUCKET')), 'the buckets that the edge may read'),
+  token: optional(anyText('TOKEN'), 'what `copyset edge add` has printed; the edge remembers it'),
+  budget: optional(bytes(8 * MiB, 2 ** 50), 'disk space for cached blocks, such as 500GiB; the edge remembers it'),
+  upstream: optional(list(address), 'addresses of the upstream, if those in the token do not work from here'),
+} as const;

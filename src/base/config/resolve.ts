@@ -1,0 +1,82 @@
+/** Reads options at startup from flags, environment and file, and records the source of each value. */
+import { CopysetError } from '../errors.ts';
+import type { ConfigFile } from './file.ts';
+import type { Option } from './option.ts';
+import { flagOf, type OptionName, options, type Values, variableOf } from './options.ts';
+import { nearestName } from './spelling.ts';
+import { readValue } from './value.ts';
+
+const prefix = 'COPYSET_';
+/** `copyset lock` sets these for its command. They are not options. */
+const lockVariables = ['COPYSET_LOCK', 'COPYSET_LOCKS', 'COPYSET_LOCK_TOKEN'];
+
+export type Given = Readonly<Record<string, string | boolean | undefined>>;
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** Sources with lower priority than flags and environment. `defaults` replace the defaults in options.ts. */
+export type FurtherSources = { readonly file?: ConfigFile | undefined; readonly defaults?: Defaults | undefined };
+export type Defaults = Partial<Values<OptionName>>;
+
+/** The source of each value, such as `--listen`, `COPYSET_LISTEN`, `copyset.yaml:3` or `default`. */
+export type Origins<Name extends OptionName> = { readonly [Each in Name]: string };
+
+export type Resolved<Name extends OptionName> = { readonly values: Values<Name>; readonly origins: Origins<Name> };
+
+/** Returns each option's value and source. An invalid value throws `request.invalid`, which names the source. */
+export function resolveWithOrigins<Name extends OptionName>(
+  names: readonly Name[],
+  given: Given,
+  environment: Environment,
+  further: FurtherSources = {},
+): Resolved<Name> {
+  const found = names.map(
+    (name) => [name, resolve(name, given[name], environment[variableOf(name)], further)] as const,
+  );
+  const values = Object.fromEntries(found.map(([name, { value }]) => [name, value]));
+  const origins = Object.fromEntries(found.map(([name, { origin }]) => [name, origin]));
+  return { values: Object.freeze(values) as Values<Name>, origins: origins as Origins<Name> };
+}
+
+export function resolveOptions<Name extends OptionName>(
+  names: readonly Name[],
+  given: Given,
+  environment: Environment,
+  further: FurtherSources = {},
+): Values<Name> {
+  return resolveWithOrigins(names, given, environment, further).values;
+}
+
+/**
+ * Rejects an unknown environment variable whose name is close to that of an option. Other unknown variables that begin
+ * with COPYSET_ are allowed, because Kubernetes creates such variables for a service named "copyset".
+ */
+export function rejectMisspelledVariables(names: readonly OptionName[], environment: Environment): void {
+  const known = new Set([...(Object.keys(options) as OptionName[]).map(variableOf), ...lockVariables]);
+  const wanted = names.map((name) => variableOf(name).slice(prefix.length));
+  for (const variable of Object.keys(environment)) {
+    if (!variable.startsWith(prefix) || known.has(variable)) continue;
+    const near = nearestName(variable.slice(prefix.length), wanted);
+    if (near === undefined) continue;
+    throw new CopysetError(
+      'request.invalid',
+      `unknown environment variable ${variable}; did you mean ${prefix}${near}?`,
+    );
+  }
+}
+
+type ResolvedValue = { readonly value: unknown; readonly origin: string };
+
+function resolve(
+  name: OptionName,
+  flag: string | boolean | undefined,
+  variable: string | undefined,
+  { file, defaults }: FurtherSources,
+): ResolvedValue {
+  const { type, default: tableDefault }: Option = options[name];
+  const fromFile = file?.entries.get(name);
+  if (typeof flag === 'boolean') return { value: flag, origin: flagOf(name) };
+  if (flag !== undefined) return { value: readValue(type, flag, flagOf(name)), origin: flagOf(name) };
+  if (variable !== undefined) return { value: readValue(type, variable, variableOf(name)), origin: variableOf(name) };
+  if (fromFile !== undefined) return { value: fromFile.value, origin: `${file?.path}:${fromFile.line}` };
+  return { value: defaults?.[name] ?? tableDefault, origin: 'default' };
+}

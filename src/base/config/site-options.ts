@@ -1,0 +1,51 @@
+/** The part of the table of options (options.ts) for the commands that connect sites and replicate buckets. */
+
+import { dayMs } from '../units.ts';
+import { option, optional } from './option.ts';
+import { undoOptions } from './undo-options.ts';
+import { anyText, duration, list, nodeName, oneOf, switchValue } from './value.ts';
+
+export const siteOptions = {
+  ...undoOptions,
+  as: optional(nodeName, 'name of this site, if it founds the group; by default `main`'),
+  replace: option(switchValue, false, 'let the new site replace the site of that name, which was rebuilt or lost'),
+  siteNames: {
+    ...optional(list(nodeName), 'the sites that have the bucket; this site is its home, and need not be named'),
+    flag: 'sites',
+  },
+  multiPrimary: option(switchValue, false, 'accept writes in every site of the bucket'),
+  noMultiPrimary: option(switchValue, false, 'accept writes only at the home again'),
+  standby: optional(
+    { ...nodeName, form: 'SITE|none' },
+    'site that must have every write before it is acknowledged; writes fail while it is unreachable',
+  ),
+  reads: optional(
+    oneOf('latest', 'local'),
+    'with `latest`, a read in any site sees all acknowledged writes or fails; `local` is the default',
+  ),
+  failover: optional(
+    oneOf('automatic', 'manual'),
+    'whether the standby takes over by itself when the home is down; `automatic` needs an arbiter',
+  ),
+  noWait: option(switchValue, false, 'do not wait for a lock, for the standby, or until all sites accept writes'),
+  fromSite: {
+    ...optional(
+      { ...nodeName, form: 'SITE' },
+      "take over from this site: its buckets, its targets and edges, and the group's home",
+    ),
+    flag: 'from',
+  },
+  forceFailover: {
+    ...option(switchValue, false, 'accept the losses that the plan shows'),
+    flag: 'force',
+  },
+  stay: option(switchValue, false, 'only rejoin; the other sites keep what they have taken over'),
+  stop: option(switchValue, false, "end the replication, and make this site's copy an independent bucket"),
+  verifiedBucket: { ...optional(anyText('BUCKET'), 'verify only this bucket'), flag: 'bucket' },
+  repair: option(switchValue, false, 'fix the differences; what only a replica has moves to BUCKET.unreplicated'),
+  siteVerifyPeriodMs: option(
+    duration(0, 365 * dayMs),
+    7 * dayMs,
+    'how often each replica in this site is compared with its home; 0 turns that off',
+  ),
+} as const;

@@ -1,0 +1,104 @@
+/**
+ * Gets keys from the transit engine of Vault or OpenBao (developer.hashicorp.com/vault/api-docs/secret/transit). Each
+ * object gets a new data key, and its id is that key as the service has encrypted it. The endpoint `encrypt` is not
+ * used, because it creates a key when a client misspells a name. Two calls do not justify a client library.
+ */
+import { type CallOptions, throwIfAborted } from '../async/abort.ts';
+import { type Clock, deadline } from '../clock.ts';
+import { CopysetError } from '../errors.ts';
+import { type KeySource, noSuchKey, type WrappingKey } from './key-source.ts';
+
+const timeoutMs = 10_000;
+/** Clients read a large object in many ranges. A key that the service revokes stops working after this time. */
+const keepMs = 10_000;
+const maxKeptKeys = 4096;
+
+export type TransitOptions = {
+  /** The URL at which the engine is mounted, such as `https://vault:8200/v1/transit`. */
+  readonly url: string;
+  /** Called for each request, so that an agent can renew the token. */
+  readonly readToken: () => Promise<string>;
+  readonly clock: Clock;
+};
+
+type Answer = { data?: { plaintext?: unknown; ciphertext?: unknown }; errors?: unknown };
+
+export class Transit implements KeySource {
+  /** Why the last call failed, unless the service answered it and accepted the token. */
+  problem: string | undefined;
+  readonly url: string;
+  readonly #options: TransitOptions;
+  /** The decrypted data keys, oldest first. */
+  readonly #kept = new Map<string, { readonly key: Uint8Array; readonly untilMs: number }>();
+
+  constructor(options: TransitOptions) {
+    this.url = options.url.replace(/\/+$/, '');
+    this.#options = options;
+  }
+
+  async current(name: string, options: CallOptions = {}): Promise<WrappingKey> {
+    const { key, ciphertext } = await this.#call('datakey/plaintext', name, { bits: 256 }, options);
+    if (typeof ciphertext !== 'string') throw this.#unavailable('its answer has no ciphertext');
+    this.#keep(`${name} ${ciphertext}`, key);
+    return { id: ciphertext, key };
+  }
+
+  async find(name: string, id: string, options: CallOptions = {}): Promise<Uint8Array> {
+    const kept = this.#kept.get(`${name} ${id}`);
+    if (kept !== undefined && kept.untilMs > this.#options.clock.monotonicMs()) return kept.key;
+    const { key } = await this.#call('decrypt', name, { ciphertext: id }, options);
+    this.#keep(`${name} ${id}`, key);
+    return key;
+  }
+
+  #keep(id: string, key: Uint8Array): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#kept.delete(id);
+    this.#kept.set(id, { key, untilMs: nowMs + keepMs });
+    for (const [oldest, { untilMs }] of this.#kept) {
+      if (untilMs > nowMs && this.#kept.size <= maxKeptKeys) break;
+      this.#kept.delete(oldest);
+    }
+  }
+
+  async #call(verb: string, name: string, body: object, options: CallOptions) {
+    const { status, answer } = await this.#post(`${verb}/${name}`, body, options);
+    const errors = Array.isArray(answer?.errors) ? answer.errors.join().replace(/\s+/g, ' ').slice(0, 200) : '';
+    const isKeyRefused = status === 400 || (status === 403 && !errors.includes('invalid token'));
+    if (status !== 200 && !isKeyRefused) throw this.#unavailable(`it answers with status ${status}: ${errors}`);
+    this.problem = undefined;
+    if (status === 403) throw new CopysetError('access.denied', `the key service does not allow using key ${name}`);
+    if (errors.includes('key not found')) throw noSuchKey(`The key service has no key named ${name}`);
+    if (status === 400) {
+      const details = { what: 'key-version' };
+      throw new CopysetError('request.invalid', `The key service refuses to use key ${name}: ${errors}`, { details });
+    }
+    const { plaintext, ciphertext } = answer?.data ?? {};
+    const key = Buffer.from(typeof plaintext === 'string' ? plaintext : '', 'base64');
+    if (key.byteLength !== 32) throw this.#unavailable('its answer has no key');
+    return { key: new Uint8Array(key), ciphertext };
+  }
+
+  async #post(path: string, body: object, options: CallOptions) {
+    const { clock, readToken } = this.#options;
+    using limit = deadline(clock, timeoutMs, 'the call', options);
+    try {
+      const headers = { 'x-vault-token': await readToken(), 'content-type': 'application/json' };
+      // Following a redirect would send the token to another server.
+      const request = { method: 'POST', headers, redirect: 'manual', signal: limit.signal } as const;
+      const response = await fetch(`${this.url}/${path}`, { ...request, body: JSON.stringify(body) });
+      const answer = (await response.json().catch(() => undefined)) as Answer | null | undefined;
+      throwIfAborted(limit.signal);
+      return { status: response.status, answer };
+    } catch (error) {
+      throwIfAborted(options.signal);
+      const { cause, message } = error as Error;
+      throw this.#unavailable(error instanceof TypeError && cause instanceof Error ? cause.message : message);
+    }
+  }
+
+  #unavailable(reason: string): CopysetError {
+    this.problem = `the key service at ${this.url} cannot be used: ${reason}`;
+    return new CopysetError('key.unavailable', this.problem);
+  }
+}

@@ -1,0 +1,164 @@
+/**
+ * Long-running jobs with their progress, remaining time and findings. If a caller requests a job that is already
+ * running, it gets the progress of the running job.
+ */
+
+import type { Finding, JobKind, JobProgress } from '../../clients/admin/contract.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../async/abort.ts';
+import type { Clock } from '../clock.ts';
+import { CopysetError, toCopysetError } from '../errors.ts';
+
+export type JobWork = (job: JobControl) => Promise<void>;
+
+/** The interface through which a job reports its progress. */
+export type JobControl = {
+  readonly signal: AbortSignal;
+  /** Sets the number of remaining units. */
+  expect(left: number): void;
+  advance(units: number): void;
+  find(finding: Finding): void;
+};
+
+export type JobRequest = {
+  readonly kind: JobKind;
+  readonly volume?: string;
+  readonly ofNode?: string;
+  readonly bucket?: string;
+  readonly unit: JobProgress['unit'];
+  /** Whether this is a slow, scheduled job. An operator's request for the same work starts a separate job. */
+  readonly inBackground?: boolean;
+};
+
+type Job = {
+  readonly request: JobRequest;
+  /**
+   * The first progress, on the monotonic clock. The time before it goes to planning, so the rate is measured from here.
+   */
+  first?: { readonly atMs: number; readonly done: number };
+  progress: JobProgress;
+  readonly findings: Finding[];
+  readonly ended: Promise<void>;
+  failure: CopysetError | undefined;
+};
+
+const followIntervalMs = 500;
+/** A rate that was measured for a shorter time says little about the remaining time. */
+const minMeasuredMs = 3_000;
+/** The number of finished jobs that can still be followed. */
+const maxRemembered = 32;
+
+export class Jobs {
+  readonly #clock: Clock;
+  readonly #stop = new AbortController();
+  readonly #jobs = new Map<string, Job>();
+  #started = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Running jobs, newest last. */
+  running(): JobProgress[] {
+    return [...this.#jobs.values()]
+      .map((job) => ({ ...job.progress, ...this.#etaOf(job) }))
+      .filter(({ state }) => state === 'running');
+  }
+
+  /** Starts the job, or returns the id of the same job if it is already running. */
+  start(request: JobRequest, work: JobWork): string {
+    const same = [...this.#jobs.values()].find(
+      (job) => job.progress.state === 'running' && isSame(job.request, request),
+    );
+    if (same !== undefined) return same.progress.id;
+    const { inBackground: _, ...shown } = request;
+    this.#started += 1;
+    const id = `${request.kind}-${this.#started}`;
+    const job: Job = {
+      request,
+      progress: { ...shown, id, state: 'running', done: 0, startedAtMs: this.#clock.wallMs() },
+      findings: [],
+      ended: Promise.resolve().then(() => this.#run(id, work)),
+      failure: undefined,
+    };
+    this.#jobs.set(id, job);
+    return id;
+  }
+
+  async #run(id: string, work: JobWork): Promise<void> {
+    const update = (change: Partial<JobProgress>) => {
+      const job = this.#job(id);
+      job.progress = { ...job.progress, ...change };
+    };
+    const control: JobControl = {
+      signal: this.#stop.signal,
+      expect: (left) => update({ total: this.#job(id).progress.done + left }),
+      advance: (units) => {
+        const job = this.#job(id);
+        update({ done: job.progress.done + units });
+        if (units > 0) job.first ??= { atMs: this.#clock.monotonicMs(), done: units };
+      },
+      find: (finding) => this.#job(id).findings.push(finding),
+    };
+    try {
+      await work(control);
+      update({ state: 'done' });
+    } catch (error) {
+      const failure = toCopysetError(error);
+      this.#job(id).failure = failure;
+      update({ state: 'failed', error: failure.message });
+    }
+    this.#forgetOldest();
+  }
+
+  #forgetOldest(): void {
+    const ended = [...this.#jobs.values()].filter(({ progress }) => progress.state !== 'running');
+    for (const { progress } of ended.slice(0, Math.max(0, ended.length - maxRemembered)))
+      this.#jobs.delete(progress.id);
+  }
+
+  #job(id: string): Job {
+    const job = this.#jobs.get(id);
+    if (job === undefined)
+      throw new CopysetError('not_found', `there is no job ${id}; \`copyset status\` shows the running ones`);
+    return job;
+  }
+
+  /** Yields the progress until the job ends, each time with the new findings. */
+  async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobProgress> {
+    const job = this.#job(id);
+    for (let shown = 0; ; ) {
+      throwIfAborted(options.signal);
+      const { progress } = job;
+      const findings = job.findings.slice(shown);
+      shown += findings.length;
+      yield { ...progress, ...this.#etaOf(job), ...(findings.length > 0 ? { findings } : {}) };
+      if (progress.state !== 'running') return;
+      await Promise.race([job.ended, this.#clock.sleep(followIntervalMs, options)]);
+    }
+  }
+
+  /** Resolves when the job is done; rejects if it failed. */
+  async finished(id: string, options: CallOptions = {}): Promise<void> {
+    const job = this.#job(id);
+    await raceAbort(job.ended, options.signal);
+    if (job.failure !== undefined) throw job.failure;
+  }
+
+  #etaOf({ first, progress: { done, total, state } }: Job): { etaMs?: number } {
+    if (state !== 'running' || total === undefined || first === undefined || done === first.done) return {};
+    const measuredMs = this.#clock.monotonicMs() - first.atMs;
+    if (measuredMs < minMeasuredMs) return {};
+    return { etaMs: Math.round((measuredMs / (done - first.done)) * Math.max(0, total - done)) };
+  }
+
+  /** Cancels all running jobs and waits for them. */
+  async stop(): Promise<void> {
+    this.#stop.abort(new CopysetError('closed', 'the server is stopping'));
+    await Promise.all([...this.#jobs.values()].map(({ ended }) => ended));
+  }
+}
+
+function isSame(left: JobRequest, right: JobRequest): boolean {
+  const isSameSubject = left.volume === right.volume && left.ofNode === right.ofNode && left.bucket === right.bucket;
+  return left.kind === right.kind && isSameSubject && left.inBackground === right.inBackground;
+}

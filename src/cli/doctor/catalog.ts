@@ -1,0 +1,141 @@
+/**
+ * Checks a catalog in PostgreSQL or etcd, and the arbiter. A local catalog is covered by the disk checks, and is
+ * verified when it is opened.
+ */
+
+import pg from 'pg';
+import { raceAbort } from '../../base/async/abort.ts';
+import { deadline, systemClock } from '../../base/clock.ts';
+import { toCopysetError } from '../../base/errors.ts';
+import { databaseIssues } from '../../clients/admin/catalog-database.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
+import { currentInstance } from '../../store/kv/postgres/schema.ts';
+import { serverName, serverUrls } from '../../store/kv/postgres/session.ts';
+import { openCatalogAt, withoutSecrets } from '../../store/storage/catalog/catalog-url.ts';
+import type { Diagnosis } from './diagnosis.ts';
+
+const timeoutMs = 5_000;
+const oldestPostgres = 150_000;
+const maxClockDifferenceMs = 1_000;
+
+/** The problems in `status` are reported by another check. */
+export async function checkCatalog(
+  { catalog }: Pick<ServerOptions, 'catalog'>,
+  status?: Pick<StoreStatus, 'problems'>,
+): Promise<readonly Diagnosis[]> {
+  if (catalog === undefined || catalog === 'postgres') return [];
+  const found = await (/^postgres(ql)?:/.test(catalog) ? checkPostgres(catalog) : checkEtcd(catalog, 'catalog'));
+  return found.filter(({ message }) => status?.problems.includes(message) !== true);
+}
+
+export async function checkArbiter({ arbiter }: Pick<ServerOptions, 'arbiter'>): Promise<readonly Diagnosis[]> {
+  if (arbiter === undefined) return [];
+  if (!/^postgres(ql)?:/.test(arbiter)) return checkEtcd(arbiter, 'arbiter');
+  const primary = await findPrimary(arbiter);
+  const name = serverName(arbiter);
+  if (typeof primary === 'string') return [unreachable(name, primary, 'arbiter')];
+  return [{ check: 'arbiter', state: 'ok', message: `${name} answers.` }];
+}
+
+async function checkEtcd(url: string, check: 'catalog' | 'arbiter'): Promise<Diagnosis[]> {
+  using limit = deadline(systemClock, timeoutMs, `the ${check}`);
+  const name = withoutSecrets(url);
+  try {
+    await using stack = new AsyncDisposableStack();
+    const kv = stack.adopt(await raceAbort(openCatalogAt(url, check), limit.signal), (open) => open.close());
+    const members = await kv.members?.({});
+    // The warning is about the catalog, and a site works without its arbiter.
+    const issues = (members ? databaseIssues(members) : []).filter(
+      ({ severity }) => check === 'catalog' || severity === 'problem',
+    );
+    return [
+      { check, state: 'ok', message: `${name} answers.` },
+      ...issues.map(({ severity: state, message }) => ({ check, state, message })),
+    ];
+  } catch (error) {
+    return [unreachable(name, toCopysetError(error).message, check)];
+  }
+}
+
+function unreachable(name: string, reason: string, check: 'catalog' | 'arbiter'): Diagnosis {
+  const fix = `Check that the database runs, the address and the password in \`${check}\`, and firewalls.`;
+  return { check, state: 'problem', message: `${name} cannot be used: ${reason}`, fix };
+}
+
+type PostgresState = {
+  readonly standby: boolean;
+  readonly instance: string;
+  readonly version: number;
+  readonly fsync: string;
+  readonly synchronous: string;
+  readonly now: Date;
+};
+
+const stateQuery = `SELECT pg_is_in_recovery() AS standby, current_setting('server_version_num')::int AS version,
+  current_setting('fsync') AS fsync, current_setting('synchronous_standby_names') AS synchronous,
+  clock_timestamp() AS now, ${currentInstance} AS instance`;
+
+async function checkPostgres(url: string): Promise<readonly Diagnosis[]> {
+  const [primary, name] = [await findPrimary(url), serverName(url)];
+  return typeof primary === 'string' ? [unreachable(name, primary, 'catalog')] : checkPrimary(name, primary);
+}
+
+/** Returns the state of the primary server, or the reason why there is not exactly one. */
+async function findPrimary(url: string): Promise<PostgresState | string> {
+  const answers = await Promise.allSettled(serverUrls(url).map(queryPostgres));
+  const primaries = answers.flatMap((answer) =>
+    answer.status === 'fulfilled' && !answer.value.standby ? answer.value : [],
+  );
+  if (new Set(primaries.map(({ instance }) => instance)).size > 1)
+    return 'it names several primaries. Stop the one that is a copy';
+  if (primaries[0] !== undefined) return primaries[0];
+  const reasons = answers.map((answer) =>
+    answer.status === 'rejected' ? toCopysetError(answer.reason).message : 'it is a standby',
+  );
+  return reasons.join('; ');
+}
+
+async function queryPostgres(url: string): Promise<PostgresState> {
+  const client = new pg.Client({ connectionString: url, connectionTimeoutMillis: timeoutMs, query_timeout: timeoutMs });
+  // The event can be ignored, because the query rejects with the same problem.
+  client.on('error', () => undefined);
+  try {
+    await client.connect();
+    return (await client.query<PostgresState>(stateQuery)).rows[0] as PostgresState;
+  } finally {
+    await client.end();
+  }
+}
+
+function checkPrimary(name: string, { version, fsync, synchronous, now }: PostgresState): readonly Diagnosis[] {
+  const difference = Math.abs(now.getTime() - systemClock.wallMs());
+  const found: (Diagnosis | false)[] = [
+    version < oldestPostgres && {
+      check: 'catalog',
+      state: 'problem',
+      message: `${name} is older than PostgreSQL 15.`,
+      fix: 'Upgrade the database.',
+    },
+    fsync === 'off' && {
+      check: 'catalog',
+      state: 'problem',
+      message: `${name} runs with fsync=off: a power failure can destroy the catalog.`,
+      fix: 'Set fsync = on in postgresql.conf.',
+    },
+    synchronous === '' && {
+      check: 'catalog',
+      state: 'warning',
+      message: `${name} has no synchronous standby: its failure can lose acknowledged writes.`,
+      fix: 'Add a standby and set synchronous_standby_names. Patroni does both.',
+    },
+    difference > maxClockDifferenceMs && {
+      check: 'clock',
+      state: 'warning',
+      message: `The clocks of this machine and of ${name} differ by ${Math.round(difference / 1000)} seconds.`,
+      fix: 'Synchronize both clocks.',
+    },
+  ];
+  const bad = found.filter((each) => each !== false);
+  return bad.length > 0 ? bad : [{ check: 'catalog', state: 'ok', message: `${name} is ready.` }];
+}

@@ -1,0 +1,83 @@
+/**
+ * `copyset doctor` checks the environment that the store depends on. It works whether the server is running or stopped.
+ * It changes nothing, except that it writes and deletes a small file on each disk.
+ */
+
+import { totalmem } from 'node:os';
+import { toCopysetError } from '../../base/errors.ts';
+import { blake3Engine } from '../../base/hash.ts';
+import { libc } from '../../base/libc.ts';
+import { GiB } from '../../base/units.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import type { ServerOptions } from '../../server/running-server.ts';
+import { checkCache } from './cache.ts';
+import { checkArbiter, checkCatalog } from './catalog.ts';
+import { checkCatalogCopies } from './catalog-copy.ts';
+import { checkCertificate } from './certificate.ts';
+import type { Diagnosis } from './diagnosis.ts';
+import { checkDisks } from './disks.ts';
+import { checkHubUpstream } from './hub-upstream.ts';
+import { checkServer } from './server.ts';
+import { checkSite } from './site.ts';
+
+type Check = { readonly name: string; readonly run: () => Promise<readonly Diagnosis[]> };
+
+/** `status` is undefined if no server is running in the data directory. */
+export async function* diagnose(options: ServerOptions, status: StoreStatus | undefined): AsyncGenerator<Diagnosis> {
+  const checks: readonly Check[] = [
+    { name: 'clock', run: async () => checkClock() },
+    { name: 'memory', run: async () => checkMemory(options) },
+    { name: 'modules', run: async () => checkModules() },
+    { name: 'disks', run: () => checkDisks(options) },
+    { name: 'certificate', run: () => checkCertificate(options) },
+    { name: 'certificate', run: () => checkCertificate({ tls: options.adminTls }) },
+    { name: 'catalog', run: () => checkCatalog(options, status) },
+    { name: 'catalog', run: async () => checkCatalogCopies(options, status) },
+    { name: 'arbiter', run: () => checkArbiter(options) },
+    { name: 'cache', run: () => checkCache(options, status) },
+    { name: 'mirror', run: () => checkHubUpstream(options) },
+    { name: 'server', run: () => checkServer(options, status) },
+    { name: 'site', run: async () => checkSite(options, status) },
+  ];
+  for (const { name, run } of checks) {
+    try {
+      yield* await run();
+    } catch (error) {
+      const { message, hint } = toCopysetError(error);
+      yield { check: name, state: 'problem', message, fix: hint };
+    }
+  }
+}
+
+/** The largest safe fraction of available memory for `memory-bytes`. The program and the page cache need the rest. */
+const maxMemoryFraction = 0.75;
+
+function checkClock(): readonly Diagnosis[] {
+  const isSynchronized = libc?.isClockSynchronized();
+  if (isSynchronized === undefined) return [];
+  if (isSynchronized) return [{ check: 'clock', state: 'ok', message: 'The clock is synchronized.' }];
+  const message = 'The clock is not synchronized. Clients are rejected when their time differs by 15 minutes.';
+  return [{ check: 'clock', state: 'warning', message, fix: 'Run chrony or systemd-timesyncd.' }];
+}
+
+function checkMemory({ memoryBytes }: Pick<ServerOptions, 'memoryBytes'>): readonly Diagnosis[] {
+  const limit = process.constrainedMemory();
+  const available = limit > 0 ? Math.min(limit, totalmem()) : totalmem();
+  const size = (bytes: number) => `${(bytes / GiB).toFixed(1)} GiB`;
+  const use = `memory-bytes is ${size(memoryBytes)} of ${size(available)}`;
+  if (memoryBytes <= available * maxMemoryFraction) return [{ check: 'memory', state: 'ok', message: `${use}.` }];
+  const message = `${use}. The system may kill the server when it uses all of it.`;
+  const fix = `Set memory-bytes to ${size(available / 2).replace(' ', '')} or less.`;
+  return [{ check: 'memory', state: 'problem', message, fix }];
+}
+
+/** Copyset works without its optional npm packages, but it is slower. */
+function checkModules(): readonly Diagnosis[] {
+  const missing = [
+    ...(blake3Engine === 'native' ? [] : ['hashing']),
+    ...(libc !== undefined || process.platform !== 'linux' ? [] : ['downloads']),
+  ];
+  if (missing.length === 0) return [{ check: 'modules', state: 'ok', message: 'All native modules are installed.' }];
+  const message = `Native modules are missing, which makes ${missing.join(' and ')} slower.`;
+  return [{ check: 'modules', state: 'warning', message, fix: 'Install Copyset with its optional dependencies.' }];
+}

@@ -1,0 +1,131 @@
+/** The part of the admin API about backups. The guarantees of contract.ts apply, but a restore must be called again. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
+
+/** Where backups are, and the key that decrypts them. The defaults are in the server's configuration. */
+export type BackupLocation = { readonly url?: string | undefined; readonly secret?: string | undefined };
+
+/**
+ * Selects a snapshot by the beginning of its id, or the last one that was taken up to a time. The default is the
+ * newest.
+ */
+export type SnapshotChoice = { readonly snapshot?: string | undefined; readonly atMs?: number | undefined };
+
+export type SnapshotStatus = {
+  readonly id: string;
+  readonly atMs: number;
+  readonly storeId: string;
+  /** A snapshot of the `catalog` has no data. */
+  readonly scope: 'store' | 'catalog';
+  /** The number of object versions, and their total size. */
+  readonly versions: number;
+  readonly bytes: number;
+  /** What this snapshot has added to the target. */
+  readonly addedBytes: number;
+  /** The versions that the store could not read, so that the snapshot lacks their data. */
+  readonly unreadable: number;
+  /** The keys that its encrypted objects need; see `isMasterKey`. Undefined if an earlier release has made it. */
+  readonly neededKeys?: readonly string[] | undefined;
+};
+
+/** A needed key is the id of a master key, or the oldest needed version of a key in the key service, as `NAME:v1`. */
+export function isMasterKey(key: string): boolean {
+  return !key.includes(':');
+}
+
+/** Names needed keys in a sentence. */
+export function describeKeys(keys: readonly string[]): string {
+  return keys.map((key) => (isMasterKey(key) ? `master key ${key}` : `key ${key} of the key service`)).join(', ');
+}
+
+/** The snapshots, oldest first, and the names of the snapshot files that cannot be read. */
+export type SnapshotList = { readonly snapshots: readonly SnapshotStatus[]; readonly damaged: readonly string[] };
+
+/** What a job has done. A job that has found damage has a result, too, although it ends with `failed`. */
+export type BackupResult = {
+  /** One or two sentences for the operator. */
+  readonly summary: string;
+  /** What the operator must know although the job may have succeeded, such as a setting that was not restored. */
+  readonly warnings?: readonly string[];
+  readonly snapshot?: SnapshotStatus;
+  /** The snapshots that pruning has removed, or would remove in a dry run. */
+  readonly removed?: readonly SnapshotStatus[];
+  readonly freedBytes?: number;
+  /** The number of versions that the job has reported as damaged. */
+  readonly damaged?: number;
+};
+
+/** The last report of a job has its result. While a job waits for another one, the reports are those of the other. */
+export type BackupProgress = JobProgress & { readonly result?: BackupResult | undefined };
+
+/** The state of the backups, or of the drills. */
+export type RunStatus = {
+  /** When the last good run began. */
+  readonly lastGoodMs?: number | undefined;
+  /** Why the last run failed. Undefined if it succeeded. */
+  readonly error?: string | undefined;
+  /** The versions that the last run could not read: from the store for a backup, from the backup for a drill. */
+  readonly unreadable: number;
+  /** When the next run is due. Undefined without a schedule. */
+  readonly nextMs?: number | undefined;
+  readonly isOverdue: boolean;
+};
+
+/** Servers of earlier releases send only `url`, `backup` and `drill`. */
+export type BackupStatus = {
+  readonly url: string;
+  readonly backup: RunStatus;
+  readonly drill: RunStatus;
+  /** The store's date, to which the times of the runs refer. It can differ from the caller's clock. */
+  readonly nowMs?: number;
+  /** The keys that some snapshot needs. Undefined until this release has made a backup or pruned. */
+  readonly neededKeys?: readonly string[] | undefined;
+  /** The master keys among them that this node lacks. */
+  readonly missingKeys?: readonly string[];
+  /** Why the last pruning failed. */
+  readonly pruneError?: string | undefined;
+};
+
+export type RestoreRequest = BackupLocation &
+  SnapshotChoice & {
+    /** Without a bucket, the whole store is restored, with its access keys and its account. */
+    readonly bucket?: string | undefined;
+    readonly prefix?: string | undefined;
+    readonly into?: string | undefined;
+    /** Whether existing objects are replaced. */
+    readonly overwrite?: boolean | undefined;
+    /**
+     * With a bucket, whether `overwrite` also writes versions that the server cannot decrypt. Without one, whether the
+     * whole store is restored even if this one has other data.
+     */
+    readonly force?: boolean | undefined;
+  };
+
+export type BackupService = {
+  /**
+   * Takes a snapshot. With `adopt`, it does so even if all earlier ones have disappeared. With `force` as well, it
+   * takes the backups over from another store.
+   */
+  createBackup(
+    input: BackupLocation & { readonly adopt?: boolean; readonly force?: boolean },
+    options?: CallOptions,
+  ): AsyncIterable<BackupProgress>;
+  listBackups(input: BackupLocation, options?: CallOptions): Promise<SnapshotList>;
+  /** Checks a snapshot, and reads `percent` of its data. A check of the newest snapshot counts as a drill. */
+  verifyBackup(
+    input: SnapshotChoice & { readonly percent?: number },
+    options?: CallOptions,
+  ): AsyncIterable<BackupProgress>;
+  /** Removes the snapshots that the configured retention does not keep, and the data that only they need. */
+  pruneBackups(
+    input: BackupLocation & { readonly dryRun?: boolean },
+    options?: CallOptions,
+  ): AsyncIterable<BackupProgress>;
+  /** Gives up snapshots, which are named by the beginnings of their ids. Without `force`, it only says what is lost. */
+  removeBackups(
+    input: BackupLocation & { readonly snapshots: readonly string[]; readonly force?: boolean },
+    options?: CallOptions,
+  ): AsyncIterable<BackupProgress>;
+  /** Restores everything that is not damaged. The same call resumes a restore that was interrupted. */
+  restoreBackup(input: RestoreRequest, options?: CallOptions): AsyncIterable<BackupProgress>;
+};

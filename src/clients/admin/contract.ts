@@ -1,0 +1,340 @@
+/**
+ * The admin API, used by the command line and scripts. It is served on a Unix socket in the data directory (mode 0600),
+ * and on a TCP port for access keys. Only `createKey` and `inviteSite` return secrets. A new operation also needs an
+ * entry in operations.ts.
+ *
+ * Guarantees
+ * - Calling a job starts it, or joins it if it is already running. The stream reports progress at least once a second
+ *   and ends with `done` or `failed`. The job continues if the caller disconnects.
+ * - Jobs resume after a restart of the server, because the remaining work is derived from stored data.
+ * - Errors are CopysetErrors. The client receives their code, message and details.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { JobProgress } from '../../base/jobs/job-progress.ts';
+import type { ObjectLockSetting } from '../../base/object-lock.ts';
+import type { BackupService, BackupStatus } from './backup-service.ts';
+import type { CacheTierStatus } from './cache-tiers.ts';
+import type { CatalogService } from './catalog-service.ts';
+import type { ConflictCount, ConflictService } from './conflict-service.ts';
+import type { ConsoleService } from './console-service.ts';
+import type { DateService, UnconfirmedDate } from './date-service.ts';
+import type { EarlyWarnings } from './early-warnings.ts';
+import type { EdgeService, EdgeStatus } from './edge-service.ts';
+import type { EncryptionService, EncryptionStatus } from './encryption-service.ts';
+import type { GroupService, GroupStatus } from './group-service.ts';
+import type { HubService } from './hub-service.ts';
+import type { Issue } from './issues.ts';
+import type { LifecycleService, LifecycleStatus } from './lifecycle-service.ts';
+import type { LocalityService } from './locality-service.ts';
+import type { MirrorStatus } from './mirror-status.ts';
+import type { NodeService } from './node-service.ts';
+import type { BlockCopies, CachedBytes, LostData, LostObject, NameHash } from './object-data.ts';
+import type { CatalogCopyStatus, OldCatalog, OldCatalogService } from './old-catalog.ts';
+import type { ReplicationService } from './replication-service.ts';
+import type { ArbiterStatus, BucketReplicationStatus, DroppedCopy, UnreplicatedWrites } from './replication-status.ts';
+import type { RoleService } from './role-service.ts';
+import type { RootKeyReplacement } from './root-key-replacement.ts';
+import type { SharingService } from './sharing-service.ts';
+import type { Backend, SiteStatus } from './site-status.ts';
+import type { TargetService, TargetStatus } from './target-service.ts';
+import type { KeptVersions } from './undo-service.ts';
+import type { VolumeService, VolumeStatus } from './volume-service.ts';
+import type { WebhookStatus } from './webhook-status.ts';
+
+export type { VolumeCondition, VolumeStatus } from './volume-service.ts';
+
+export type JournalState = 'ok' | 'lagging' | 'failed' | 'missing';
+
+export type JournalStatus = {
+  /** The id of the volume that stores the journal. */
+  readonly volume: string;
+  readonly path: string;
+  readonly state: JournalState;
+  /** Why the journal is not `ok`, if the reason is known. */
+  readonly reason?: string | undefined;
+  /** The last revision that is known to be durable in this journal. */
+  readonly revision: number;
+  readonly bytes: number;
+  /** The damage that a scrub found, and any reason why it cannot be repaired yet. Undefined if there is none. */
+  readonly damage?: string | undefined;
+};
+
+export type CatalogStatus = {
+  readonly revision: number;
+  readonly incarnation: string;
+  readonly journals: readonly JournalStatus[];
+  /**
+   * The space usage, if the database has a quota (etcd). `fileBytes` counts against the quota. `usedBytes` is the size
+   * that would remain after defragmentation. `member` is the URL of the fullest member.
+   */
+  readonly space?: {
+    readonly usedBytes: number;
+    readonly fileBytes: number;
+    readonly quotaBytes: number;
+    readonly member?: string;
+  };
+};
+
+export type { Finding, JobKind, JobProgress } from '../../base/jobs/job-progress.ts';
+export type { CacheTierStatus } from './cache-tiers.ts';
+
+export type ServingState = 'starting' | 'serving' | 'read-only' | 'draining';
+
+/** Data of multipart uploads that were neither completed nor aborted. */
+export type OpenUploads = {
+  readonly parts: number;
+  readonly bytes: number;
+  /** False if there are too many parts to count them all. */
+  readonly isAll: boolean;
+};
+
+/**
+ * `safe`: all configured copies exist, even if that is only one. `degraded`: everything can be read, but copies are
+ * missing here or in another site. `unknown`: the search for lost data is running.
+ */
+export type Safety = 'safe' | 'degraded' | 'unknown' | 'lost';
+
+/** The fields of `SiteStatus` are present if the store is a site of nodes. */
+export type StoreStatus = Partial<SiteStatus & EarlyWarnings> & {
+  /** One sentence that says whether the data is safe. */
+  readonly summary: string;
+  readonly safety: Safety;
+  /** Whether a bucket or the catalog is configured to have only one copy. Older Copyset servers omit this field. */
+  readonly hasSingleCopy?: boolean;
+  readonly storeId: string;
+  /** The owner of all buckets. Clients can send it in `x-amz-expected-bucket-owner`. */
+  readonly accountId: string;
+  readonly version: string;
+  readonly state: ServingState;
+  /** The problems and warnings, each with a stable code. Older Copyset servers omit this field. */
+  readonly issues?: readonly Issue[];
+  /** The messages of the issues that are problems; empty if the store is healthy. */
+  readonly problems: readonly string[];
+  /** The messages of the issues that are warnings. */
+  readonly warnings?: readonly string[];
+  readonly endpoint: string;
+  /** URL of the admin API's port. Older Copyset servers omit this field. */
+  readonly admin?: string | undefined;
+  /** The OpenID provider of the console, if it has single sign-on. */
+  readonly signOnIssuer?: string | undefined;
+  /** URL of the listener that serves /metrics. */
+  readonly metrics?: string;
+  /** How a load balancer reaches the server that was asked. */
+  readonly backend?: Backend;
+  /** The HTTP server of the S3 API, and why it was chosen. */
+  readonly front: {
+    readonly kind: 'fast' | 'portable';
+    readonly reason: string;
+    /** The number of S3 threads. If `wanted` is 0, the main thread serves the S3 API. */
+    readonly threads: { readonly serving: number; readonly wanted: number };
+  };
+  readonly startedAtMs: number;
+  /** Defaults for new buckets: number of copies (M) and write quorum (W). */
+  readonly copies: number;
+  readonly writeQuorum: number;
+  /** The hash that names blocks, and its implementation; WASM is slower. */
+  readonly nameHash: { readonly names: NameHash; readonly engine: 'native' | 'WASM' };
+  /** Blocks known to have fewer than M good copies. */
+  readonly underReplicatedBlocks: number;
+  /** The data that has no intact copy. Undefined while `safety` is `unknown`. */
+  readonly lost?: LostData | undefined;
+  readonly openUploads: OpenUploads;
+  /** The locks that applications hold in this site. Older Copyset servers omit this field. */
+  readonly heldLocks?: number;
+  /** The names of the buckets that have object lock. Older Copyset servers omit this field. */
+  readonly objectLockBuckets?: readonly string[];
+  readonly volumes: readonly VolumeStatus[];
+  readonly catalog: CatalogStatus;
+  /** Undefined unless the catalog was restored from an old copy, and the operator has not accepted it yet. */
+  readonly oldCatalog?: OldCatalog | undefined;
+  /** Present while the system clock is far from the last date that the store has recorded. */
+  readonly unconfirmedDate?: UnconfirmedDate | undefined;
+  readonly encryption?: EncryptionStatus | undefined;
+  /** Empty without volumes in storage engines. Older Copyset servers omit this field. */
+  readonly catalogCopies?: readonly CatalogCopyStatus[];
+  /** Older Copyset servers omit this field. */
+  readonly cacheTiers?: readonly CacheTierStatus[];
+  /** The buckets that this site shares with other sites. Older Copyset servers omit this field. */
+  readonly replication?: readonly BucketReplicationStatus[];
+  /** One entry for each multi-primary bucket. Older Copyset servers omit this field. */
+  readonly conflicts?: readonly ConflictCount[];
+  /** The buckets that have enabled lifecycle rules. */
+  readonly lifecycle?: readonly LifecycleStatus[];
+  /** Undefined if this site is in no group. */
+  readonly group?: GroupStatus | undefined;
+  readonly edges?: readonly EdgeStatus[];
+  /** Undefined if no arbiter is configured. */
+  readonly arbiter?: ArbiterStatus | undefined;
+  /** The buckets with writes that a rejoin has set aside, until an operator empties them. */
+  readonly unreplicated?: readonly UnreplicatedWrites[];
+  readonly dropped?: readonly DroppedCopy[] | undefined;
+  readonly kept?: readonly KeptVersions[];
+  /** The bytes of blocks that the asked process has received from each other site since it started. */
+  readonly receivedBytes?: Readonly<Record<string, number>>;
+  /** Undefined if the store has no `backup-url` and has never been backed up. */
+  readonly backups?: BackupStatus | undefined;
+  readonly targets?: readonly TargetStatus[] | undefined;
+  readonly webhooks?: readonly WebhookStatus[] | undefined;
+  readonly mirror?: MirrorStatus | undefined;
+  /** Set if this server has the Hub API only for these buckets. */
+  readonly hubBuckets?: readonly string[] | undefined;
+  readonly jobs: readonly JobProgress[];
+};
+
+export type ObjectPath = { readonly bucket: string; readonly key: string };
+/** Without `versionId`, the current version is meant. */
+export type VersionPath = ObjectPath & { readonly versionId?: string | undefined };
+/** The settings of a bucket. They apply to objects that are written from now on. */
+export type BucketStatus = {
+  readonly name: string;
+  readonly createdAtMs: number;
+  readonly copies: number;
+  readonly writeQuorum: number;
+  readonly blockBytes: number;
+  /** Whether the ETag of an object uploaded in one request is always its MD5, regardless of its size. */
+  readonly md5Etags: boolean;
+  /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`, or `any`. */
+  readonly placement: string;
+  /**
+   * The logical size of all versions, including unfinished uploads if the bucket has a quota. It is undefined only if
+   * `listBuckets` was called with `withoutCounting`.
+   */
+  readonly usedBytes?: number | undefined;
+  readonly objects?: number | undefined;
+  /**
+   * How accurate the size is. A large bucket without a quota is counted in the background. It reports the size that
+   * the last count or garbage collection found (`earlier`), or else a lower bound (`at least`).
+   */
+  readonly sizeIs: 'exact' | 'earlier' | 'at least';
+  /** When the background count began, if the size comes from one. */
+  readonly countedAtMs?: number | undefined;
+  readonly quotaBytes?: number | undefined;
+  /** The sites that have the bucket, with the home first. Undefined unless the bucket is replicated. */
+  readonly sites?: readonly string[] | undefined;
+  /** Undefined unless the bucket has object lock. */
+  readonly objectLock?: ObjectLockSetting | undefined;
+  /** The default encryption of new objects, if there is one. */
+  readonly encryption?: 'sse-s3' | 'sse-kms' | undefined;
+};
+
+export type BucketSettings = Partial<Pick<BucketStatus, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
+export type NewBucket = BucketSettings & {
+  readonly bucket: string;
+  readonly copies?: number;
+  /** Sets a lifecycle rule that deletes all objects and unfinished uploads after this many days. */
+  readonly expireDays?: number | undefined;
+};
+
+export type BucketService = HubService & {
+  /** Settings that are not given get the store's defaults. */
+  createBucket(input: NewBucket, options?: CallOptions): Promise<BucketStatus>;
+  /**
+   * `withoutCounting` returns only sizes that are known already. `countAtMost` limits the versions of each bucket that
+   * the call reads, and leaves larger buckets to the background count. Both are for frequent callers.
+   */
+  listBuckets(
+    input: { readonly withoutCounting?: boolean; readonly countAtMost?: number },
+    options?: CallOptions,
+  ): Promise<readonly BucketStatus[]>;
+  /** Changes the given settings for later writes. */
+  setBucket(input: BucketSettings & { readonly bucket: string }, options?: CallOptions): Promise<BucketStatus>;
+  /**
+   * Changes which kinds of volumes store the bucket's copies, and optionally how many. New objects follow the rule at
+   * once, and the job moves existing objects online. Rejects if the volumes cannot satisfy the rule.
+   */
+  placeBucket(
+    input: { readonly bucket: string; readonly placement: string; readonly copies?: number },
+    options?: CallOptions,
+  ): AsyncIterable<JobProgress>;
+  /** Limits the logical bytes of all versions; without `bytes`, removes the limit. */
+  setQuota(input: { readonly bucket: string; readonly bytes?: number }, options?: CallOptions): Promise<BucketStatus>;
+  /** Rejects with `not_empty` if the bucket has objects. Aborts open uploads. Returns the deleted bucket. */
+  removeBucket(input: { readonly bucket: string }, options?: CallOptions): Promise<BucketStatus>;
+};
+
+/** An access key, without its secret. */
+export type AccessKeyStatus = {
+  readonly accessKeyId: string;
+  readonly name: string;
+  /** The key's ARN, for use as `Principal` in bucket policies. */
+  readonly arn: string;
+  readonly state: 'active' | 'disabled';
+  /** True if the key is disabled at this site, but still works at the other sites of its group. */
+  readonly isDisabledOnlyHere?: true | undefined;
+  readonly createdAtMs: number;
+  /** The policy document. */
+  readonly policy: string;
+  /** The access key under which this key was created. A key never has more permissions than its parent. */
+  readonly parent?: string | undefined;
+};
+
+export type NewAccessKey = { readonly name: string; readonly policy: string; readonly parent?: string };
+
+export type AccessKeyService = {
+  /** Creates an access key. Its secret is returned only now. */
+  createKey(
+    input: NewAccessKey,
+    options?: CallOptions,
+  ): Promise<AccessKeyStatus & { readonly secretAccessKey: string }>;
+  listKeys(input: Nothing, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
+  /** Changes the given fields for all later requests. */
+  setKey(
+    input: { readonly accessKeyId: string; readonly policy?: string; readonly enabled?: boolean },
+    options?: CallOptions,
+  ): Promise<AccessKeyStatus>;
+  /**
+   * Replaces the root key, the data key and the secret between nodes, once all servers of the site have stopped and one
+   * starts with the new key. That start ends the sessions of roles, and disables the full administrators unless
+   * `keepAdminKeys` is set. In a group, call this at every site with the same secret. A later call replaces this one.
+   */
+  replaceRootKey(
+    input: { readonly secretAccessKey?: string; readonly keepAdminKeys?: boolean },
+    options?: CallOptions,
+  ): Promise<RootKeyReplacement>;
+  /** Removes the key and the keys that were created under it. */
+  removeKey(input: { readonly accessKeyId: string }, options?: CallOptions): Promise<readonly AccessKeyStatus[]>;
+};
+
+export type AdminService = CatalogService &
+  BackupService &
+  BucketService &
+  ConflictService &
+  ConsoleService &
+  LifecycleService &
+  LocalityService &
+  NodeService &
+  OldCatalogService &
+  DateService &
+  EncryptionService &
+  EdgeService &
+  GroupService &
+  ReplicationService &
+  RoleService &
+  SharingService &
+  TargetService &
+  VolumeService &
+  AccessKeyService & {
+    status(input: Nothing, options?: CallOptions): Promise<StoreStatus>;
+    /** Finds and restores missing copies now, on one volume or on all. */
+    healVolume(input: { readonly volume?: string }, options?: CallOptions): AsyncIterable<JobProgress>;
+    /** Reads and verifies every copy on every volume, and repairs damaged ones. */
+    scrub(input: Nothing, options?: CallOptions): AsyncIterable<JobProgress>;
+    followJob(input: { readonly job: string }, options?: CallOptions): AsyncIterable<JobProgress>;
+    /**
+     * Applies an action to an object in all cache tiers, and returns how much of the object each tier then has. The
+     * action is `check` (change nothing), `load`, `pin` (store it without expiry) or `evict`.
+     */
+    cachedObject(
+      input: ObjectPath & { readonly action: string },
+      options?: CallOptions,
+    ): Promise<readonly CachedBytes[]>;
+    /** Lists all object versions that have a block without an intact copy. Reads the whole catalog. */
+    lostObjects(input: Nothing, options?: CallOptions): AsyncIterable<LostObject>;
+    /** Reports each copy as `present`, `missing` or `unreachable`, without reading it. */
+    objectLocations(input: VersionPath, options?: CallOptions): AsyncIterable<BlockCopies>;
+    /** Reads every copy, and reports it as `good`, `damaged`, `missing` or `unreachable`. */
+    verifyObject(input: VersionPath, options?: CallOptions): AsyncIterable<BlockCopies>;
+  };
+
+export type Nothing = Readonly<Record<never, never>>;

@@ -1,0 +1,218 @@
+/**
+ * The codes of the problems and warnings in `status`. There is one code for each remedy. Scripts depend on the codes,
+ * so a code is never renamed or given another meaning. docs/reference/status-codes.md is generated from this table, and
+ * test/api/admin/issue-codes.test.ts demands a test of each remedy.
+ */
+
+/** A problem makes `copyset status` fail. A warning needs attention soon, but is not a failure. */
+export type Severity = 'problem' | 'warning';
+
+const problem = (meaning: string, remedy: string) => ({ severity: 'problem' as Severity, meaning, remedy });
+const warning = (meaning: string, remedy: string) => ({ severity: 'warning' as Severity, meaning, remedy });
+
+export const issueCodes = {
+  'data.lost': problem(
+    'Some objects have no intact copy.',
+    'Bring back a volume that has a copy, restore them from a backup, or run `copyset sync --force`.',
+  ),
+  'data.searching': problem('The store is searching for blocks that have lost copies.', 'Wait for the result.'),
+  'data.not_collected': problem('Deleted data still occupies space.', 'Remove the obstacle that the message names.'),
+  'data.mass_deletion': problem('A bucket has lost many of its objects.', 'Run `copyset undo`.'),
+  'data.undo_incomplete': warning(
+    'Some deletes cannot be undone.',
+    'Wait until these deletes are too old for an undo.',
+  ),
+  'data.lifecycle_behind': warning('Lifecycle rules are not applied in time.', 'Remove the cause in the message.'),
+
+  'volume.offline': problem(
+    'A volume is missing or does not answer.',
+    'Reconnect it. If its node has new disks, run `copyset node replace`.',
+  ),
+  'volume.full': problem('A volume accepts no more data.', 'Free space on its disk, or add volumes.'),
+  'volume.lost': problem('The store has given up a volume.', 'Run `copyset volume replace` or `volume forget`.'),
+  'volume.withheld': problem(
+    'A volume was used with another copy of the catalog, and is not opened.',
+    'Stop this store. Only if the other site is gone, run `copyset catalog take-volumes --other-site-is-gone`.',
+  ),
+  'volume.unlisted': problem(
+    'The catalog was restored from before a volume was added or replaced.',
+    'Run the `copyset volume replace` or `copyset volume add` that the message names.',
+  ),
+  'volume.too_few': problem('There are fewer failure domains than copies.', 'Run `copyset volume add`.'),
+  'volume.kind_missing': problem(
+    'There are too few volumes of the kind that a bucket asks for.',
+    'Run `copyset volume add`, or change the placement of the bucket.',
+  ),
+  'volume.failing': warning('The errors of a disk keep growing.', 'Run `copyset volume replace`.'),
+  'volume.slow': warning('A disk is much slower than the others.', 'Check it, or run `copyset volume drain`.'),
+  'volume.unbalanced': warning('Data is not spread in proportion to capacity.', 'Run `copyset volume reweight`.'),
+  'volume.filling': warning('A volume will be full within two weeks.', 'Add volumes, or delete data.'),
+
+  'node.down': problem('A node with disks is down, or is still starting.', 'Start it, and wait until it is ready.'),
+  'node.unreachable': problem('A running node does not answer other nodes.', 'Repair the network.'),
+  'node.lost': problem('The site has given up a node.', 'Start it, or run `copyset node forget`.'),
+  'node.labels': problem('The configured zones or racks are not in force.', 'Correct the options zone and rack.'),
+  'node.clock': problem("A node's clock is far from those of the others, so it is not ready.", 'Correct its clock.'),
+  'node.cloned': problem('A node has a copy of the volumes of another node.', 'Stop the clone, and empty its disks.'),
+  'node.slow': warning('A node is much slower than the others.', 'Check its network, its CPU load and its disks.'),
+
+  'clock.ahead': warning(
+    'The clock is far past the last recorded date, so only running time counts towards expiry and retention.',
+    'Correct the clock, or run `copyset clock confirm`.',
+  ),
+  'clock.behind': warning(
+    'The clock is far before the last recorded date, so new objects get the later date.',
+    'Correct the clock, or run `copyset clock confirm`.',
+  ),
+
+  'catalog.read_only': problem(
+    'Too few journals work, so writes are rejected.',
+    'Bring back their disks, or run `copyset catalog accept-loss --yes`.',
+  ),
+  'catalog.disk_full': problem('The disk of the catalog or its journals is full.', 'Free space on that disk.'),
+  'catalog.quota': problem('etcd is close to its quota.', 'Run `etcdctl defrag`, or raise the quota.'),
+  'catalog.member_down': problem("A server of the catalog's database does not answer.", 'Start it.'),
+  'catalog.foreign_member': problem(
+    "Another database, such as a restored copy, answers at an address of the catalog's database.",
+    'Stop it, and let that server join the real database again.',
+  ),
+  'catalog.no_redundancy': warning(
+    "The failure of one server of the catalog's database stops the site.",
+    'Add members to etcd, or a synchronous standby to PostgreSQL.',
+  ),
+  'catalog.short_url': warning(
+    "The option `catalog` of a node leaves out servers of the catalog's database.",
+    'Name all servers in the URL, and restart the node.',
+  ),
+  'catalog.one_journal': problem('The catalog has one journal, and data is in engines.', 'Run `copyset volume add`.'),
+  'catalog.journal_failed': problem(
+    'A journal is missing, behind or damaged.',
+    'Make its disk work and give it space. The store then repairs the journal.',
+  ),
+  'catalog.old': problem(
+    'The catalog is older than the volumes.',
+    'Start the store on the current catalog, or run `copyset catalog accept-old --yes`.',
+  ),
+  'catalog.copy_failed': problem('The copy of the catalog in a storage engine is outdated.', 'Repair that engine.'),
+
+  'root_key.not_replaced': problem(
+    'The root key is being replaced, and the old one still opens the site.',
+    'Stop all servers of the site, and then start them with the new root key.',
+  ),
+  'root_key.unknown': problem(
+    'The root key was changed without being announced, so other access keys are refused.',
+    'Start the site with the previous root key. If that is lost, remove the refused keys and create them again.',
+  ),
+
+  'encryption.key_missing': problem('A server lacks a master key.', 'Give it the complete master key file.'),
+  'encryption.keys_failed': problem('The master key file or the key service cannot be used.', 'Repair it.'),
+
+  'backup.failed': problem('The last backup failed, or a backup is overdue.', 'Run `copyset backup create`.'),
+  'backup.incomplete': problem(
+    'The last backup lacks objects that the store could not read.',
+    'Restore or delete them, and run `copyset backup create`.',
+  ),
+  'backup.drill_failed': problem(
+    'The last drill failed, or a drill is overdue.',
+    'Run `copyset backup verify`. If the backup is damaged, first run `copyset backup create`.',
+  ),
+  'backup.key_missing': problem(
+    'Some backups need a master key that the server lacks.',
+    'Put the key back into the master key file, or remove these snapshots.',
+  ),
+  'backup.prune_failed': problem(
+    'Old backups could not be removed.',
+    'Run `copyset backup prune`. If snapshots are damaged, first give them up with `copyset backup rm`.',
+  ),
+  'backup.restore_unfinished': problem('A restore is running or was interrupted.', 'Repeat `copyset backup restore`.'),
+
+  'site.unreachable': problem(
+    'Another site does not answer.',
+    'Bring it back. If its data is lost, run `copyset site invite --replace`.',
+  ),
+  'site.home_unreachable': problem(
+    'The home of the group does not answer.',
+    'Bring it back, or run `copyset failover --from`.',
+  ),
+  'site.failed_over': warning(
+    'A site is running, but other sites still have what they took over from it.',
+    'Run `copyset failback` there.',
+  ),
+  'site.removed': problem('This site was removed from its group.', 'Run `copyset site leave`.'),
+  'site.failed': problem(
+    'This node cannot listen for other sites, or cannot copy the access keys.',
+    'Remove the cause in the message.',
+  ),
+  'site.clock': problem('The clocks of two sites differ.', 'Synchronize both with NTP.'),
+
+  'replication.stopped': problem(
+    'A link between two sites has stopped.',
+    'Follow the message. The usual remedy is `copyset failback` or `copyset bucket rejoin`.',
+  ),
+  'replication.behind': problem(
+    'A site or a target is more than 15 minutes behind.',
+    'Check the network and the bandwidth limit.',
+  ),
+  'replication.home_unreachable': problem(
+    'The home of a bucket does not answer.',
+    'Bring it back, or run `copyset failover --from`.',
+  ),
+  'replication.home_restored': problem(
+    'This site was restored from an old copy, and serves no requests for a bucket.',
+    'Run `copyset failover --force` in the site whose copy should win.',
+  ),
+  'replication.standby_unreachable': problem(
+    'Writes fail, because the standby does not confirm them.',
+    'Bring it back, or run the command in the message, which accepts writes without it.',
+  ),
+  'replication.standby_not_ready': problem(
+    'The standby may lack acknowledged writes.',
+    'Let it catch up, or choose another one with `copyset bucket replicate --standby`.',
+  ),
+  'replication.dropped': problem(
+    'A copy is read-only, because the other sites of its bucket go on without it.',
+    'Add the site to the bucket again, or run `copyset bucket replicate --stop` in it.',
+  ),
+  'replication.differs': problem('A verification has found differences.', 'Run `copyset site verify --repair`.'),
+  'replication.unverified': warning('A verification between sites is overdue.', 'Run `copyset site verify`.'),
+  'replication.set_aside': warning(
+    'A rejoin has set writes aside.',
+    'Run `copyset unreplicated --restore`, and discard the rest.',
+  ),
+  'replication.conflicts': warning(
+    'Writes in different sites conflict.',
+    'Delete the version that you do not need, as the list of conflicts shows it.',
+  ),
+
+  'arbiter.failed': problem('The arbiter cannot be used.', 'Check its database, its address and its password.'),
+  'arbiter.disagrees': problem(
+    'The arbiter has other roles for a bucket than this site.',
+    'Use one arbiter in all sites, and restore the contact between them.',
+  ),
+
+  'target.stopped': problem('A target accepts no copies, or is paused.', 'Remove the cause in the message.'),
+  'target.uncopied': problem('Some objects cannot be copied to a target.', 'Remove the reasons, or these objects.'),
+  'webhook.behind': problem('Events wait for a webhook.', 'Repair its receiver.'),
+  'webhook.missed_events': problem(
+    'Events were dropped before a webhook received them.',
+    'Let its receiver list the buckets. The problem ends after a day.',
+  ),
+  'cache.failed': warning('A server of a cache tier does not answer, or accepts no data.', 'Repair that server.'),
+  'mirror.no_bucket': warning('The bucket for the mirror of a hub does not exist.', 'Run `copyset mb`.'),
+  'mirror.mixed_owner': warning(
+    'An owner has own repositories, but its missing names are fetched from the upstream hub.',
+    'Decide with `copyset hub owners`.',
+  ),
+  'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),
+
+  'edge.disconnected': warning('An edge does not call this site.', 'Bring it back, or run `copyset edge remove`.'),
+  'edge.removed': problem('At an edge: its upstream has removed it.', 'Start it with a new token.'),
+  'edge.upstream_failed': problem('At an edge: it gets no current data from its upstream.', 'Restore the link.'),
+  'edge.disk_failed': problem('At an edge: it cannot write to its disk.', 'Repair the disk, or lower the budget.'),
+  'edge.pin_unmet': problem(
+    'At an edge: pinned objects do not fit, or are encrypted.',
+    'Run `copyset warmup --evict`, or raise the budget.',
+  ),
+} as const;
+
+export type IssueCode = keyof typeof issueCodes;

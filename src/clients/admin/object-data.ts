@@ -1,0 +1,73 @@
+/** Describes where an object's data is: its copies on volumes, and the parts that are in the cache tiers. */
+import type { WireError } from '../../base/errors.ts';
+
+/** This type repeats the one in base/hash.ts, so that users of the admin client do not need the types of Node. */
+export type NameHash = 'blake3' | 'sha256';
+
+export type CopyState = 'good' | 'present' | 'damaged' | 'missing' | 'unreachable';
+
+export type BlockCopy = {
+  readonly volume: string;
+  readonly path: string;
+  readonly state: CopyState;
+  readonly kind: string;
+  /** The volume's failure domain, as `site/zone/rack/node/disk`. */
+  readonly domain: string;
+  /** Why a copy belongs on this volume. */
+  readonly reason: string;
+};
+
+/** Why the copies are where they are. */
+export type BlockPlacement = {
+  /** The placement rule: the number of copies per kind of storage, such as `hdfs=1`, or `any`. */
+  readonly rule: string;
+  readonly copies: number;
+  /** The block's hash selects the partition, and the layout has a copyset for each partition. */
+  readonly partition: number;
+  /**
+   * The highest level at which all volumes of the copyset are in different failure domains, from `site` down to `disk`.
+   * The value is `volume` if there is no such level.
+   */
+  readonly spread: string;
+  /** The bucket's current rule, if the object has yet to be moved to follow it. */
+  readonly movesTo?: string | undefined;
+  /** When the block was added to the repair queue, if it is in that queue. */
+  readonly repairSinceMs?: number | undefined;
+};
+
+/** The copies of one block. The blocks of the manifest (the block list) come first, then the data blocks in order. */
+export type BlockCopies = {
+  readonly block: string;
+  /** Hash of the block's data, as printed by `b3sum` or `sha256sum`. */
+  readonly digest: { readonly hash: NameHash; readonly hex: string };
+  readonly holds: 'data' | 'manifest';
+  /** The block's offset in the object, or 0 for a manifest. */
+  readonly fromByte: number;
+  readonly bytes: number;
+  readonly placement: BlockPlacement;
+  readonly copies: readonly BlockCopy[];
+};
+
+/** How much of an object a cache tier has. */
+export type CachedBytes = {
+  readonly tier: string;
+  readonly bytes: number;
+  readonly cachedBytes: number;
+  /** The error that stopped the action on this tier. `cachedBytes` then counts only the blocks before the error. */
+  readonly failure?: WireError | undefined;
+};
+
+export type LostObject = {
+  readonly bucket: string;
+  readonly key: string;
+  readonly versionId?: string | undefined;
+  readonly bytes: number;
+};
+
+/** Data that has no intact copy on any available volume. It may be recovered if an unavailable volume returns. */
+export type LostData = {
+  readonly blocks: number;
+  readonly objects: number;
+  /** The first few objects; `lostObjects` lists all of them. */
+  readonly examples: readonly LostObject[];
+};

@@ -1,0 +1,53 @@
+/** Reaches a server through the Unix socket in its data directory. */
+import { existsSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import { join } from 'node:path';
+import { CopysetError } from '../../base/errors.ts';
+import { http } from '../../base/node-http.ts';
+import { countDevNodes, devNodeDirectory, devNodeNames, firstDevSiteOr } from './dev-site.ts';
+import { socketAddress } from './socket-address.ts';
+import type { AdminRequest, Transport } from './transport.ts';
+import { socketName } from './wire.ts';
+
+export function socketTransport(directory: string): Transport {
+  return {
+    servers: () => {
+      const nodes = devNodeNames(countDevNodes(directory)).map((name) => devNodeDirectory(directory, name));
+      return nodes.length === 0 ? [firstDevSiteOr(directory)] : nodes;
+    },
+    send: (server, request) =>
+      send(server, request).catch((error: unknown) => {
+        throw translate(error, directory);
+      }),
+  };
+}
+
+async function send(directory: string, { method, path, body, signal }: AdminRequest): Promise<IncomingMessage> {
+  const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
+  const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
+  const address = socketAddress(join(directory, socketName));
+  try {
+    http
+      .request({ socketPath: address.path, path, method, headers, agent: false, ...(signal && { signal }) }, resolve)
+      .on('error', reject)
+      .end(body);
+    return await promise;
+  } finally {
+    address.release();
+  }
+}
+
+/** A missing socket or a refused connection means that no server is running. */
+function translate(error: unknown, directory: string): unknown {
+  const { code } = error as NodeJS.ErrnoException;
+  if (code === 'ENOENT' || code === 'ECONNREFUSED') {
+    const store = firstDevSiteOr(directory);
+    const details = { directory, isStore: existsSync(join(store, 'store.json')) || countDevNodes(directory) > 0 };
+    return new CopysetError('not_serving', `no server is running for ${store}`, { cause: error, details });
+  }
+  if (code === 'EACCES') {
+    const message = `this user may not use the store in ${directory}; run the command with sudo, or as its owner`;
+    return new CopysetError('request.invalid', message, { cause: error });
+  }
+  return error;
+}

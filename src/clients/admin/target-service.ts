@@ -1,0 +1,93 @@
+/** The part of the admin API about foreign targets. The guarantees of contract.ts apply. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
+import { type Issue, issue, type Offer, offerFrom } from './issues.ts';
+
+/** A `paused` target waits for something in this store, such as the scan of a replica. */
+export type TargetState = 'in-sync' | 'catching-up' | 'scanning' | 'unreachable' | 'full' | 'read-only' | 'paused';
+
+/** A place outside the store to which a bucket is copied continuously. All nodes report the same. */
+export type TargetStatus = {
+  readonly name: string;
+  readonly bucket: string;
+  readonly prefix: string;
+  /** The directory or URL, without the options for access. */
+  readonly url: string;
+  readonly deletes: boolean;
+  readonly overwrites: boolean;
+  readonly limitBytesPerSecond?: number | undefined;
+  readonly state: TargetState;
+  /** Why nothing is being copied, and what to do. */
+  readonly problem?: string | undefined;
+  /** Everything that was written before this time is at the target. Undefined if no such time is known. */
+  readonly watermarkMs?: number | undefined;
+  /** Like the watermark, except for the objects that `uncopiedObjects` counts. */
+  readonly handledMs?: number | undefined;
+  /** The objects that wait to be copied or deleted, and their size. During a scan or a long outage, there are more. */
+  readonly pendingObjects: number;
+  readonly pendingBytes: number;
+  /** The objects that cannot be copied or deleted for a reason of their own. They are tried again now and then. */
+  readonly uncopiedObjects: number;
+};
+
+export type UncopiedObject = { readonly bucket: string; readonly key: string; readonly problem: string };
+
+export type NewTarget = {
+  readonly name: string;
+  readonly bucket: string;
+  /** Only the objects whose keys begin with this text are copied. They keep their whole keys. */
+  readonly prefix?: string | undefined;
+  /** A directory that all nodes share, or a URL of the same form as a volume's in S3 or HDFS. */
+  readonly url: string;
+  /** Whether deleting an object also deletes the copy that Copyset has written. */
+  readonly deletes?: boolean | undefined;
+  /** Whether an object replaces one that another program has written to the target. */
+  readonly overwrites?: boolean | undefined;
+  readonly bytesPerSecond?: number | undefined;
+};
+
+type Named = { readonly name: string };
+
+export type TargetService = {
+  /**
+   * Checks that the place can be written, and starts to copy. If the name is taken by a target with the same source and
+   * place, that target gets the new settings and is scanned. Otherwise such a call rejects with `already_exists`.
+   */
+  addTarget(input: NewTarget, options?: CallOptions): Promise<TargetStatus>;
+  listTargets(input: Readonly<Record<never, never>>, options?: CallOptions): Promise<readonly TargetStatus[]>;
+  listUncopied(input: Named, options?: CallOptions): AsyncIterable<UncopiedObject>;
+  /** Without `bytesPerSecond`, the limit is removed. */
+  limitTarget(input: Named & Pick<NewTarget, 'bytesPerSecond'>, options?: CallOptions): Promise<TargetStatus>;
+  /** Begins to compare every object with the target, and to copy what is missing there. */
+  scanTarget(input: Named, options?: CallOptions): Promise<TargetStatus>;
+  /** Stops copying, and resolves with the last status. The objects at the target stay. */
+  removeTarget(input: Named, options?: CallOptions): Promise<TargetStatus>;
+};
+
+/** Returns how far the target is behind, apart from its uncopied objects. */
+export function targetLagMs({ handledMs }: TargetStatus, nowMs: number): number | undefined {
+  return handledMs === undefined ? undefined : Math.max(0, nowMs - handledMs);
+}
+
+/** A target that is further behind is a problem. Links and the alert CopysetTargetLag have the same limit. */
+const maxLagMs = 15 * 60_000;
+
+export function targetIssues(target: TargetStatus, nowMs: number): Issue[] {
+  const { name, problem, uncopiedObjects } = target;
+  const behind = (_: Offer, show: Offer) =>
+    `Target ${name} is more than ${maxLagMs / 60_000} minutes behind. If it does not catch up, check the network ` +
+    `and the bandwidth limit, which ${show('copyset target ls')} shows.`;
+  const uncopied = (_: Offer, show: Offer) =>
+    `${counted(uncopiedObjects, 'object')} cannot be copied to target ${name}. ` +
+    `${show(`copyset target ls ${name}`)} lists the reasons.`;
+  const isBehind = (targetLagMs(target, nowMs) ?? 0) > maxLagMs;
+  const about = { target: name, buckets: [target.bucket] };
+  return [
+    ...(problem === undefined
+      ? []
+      : [issue('target.stopped', about, (offer) => offerFrom(problem, [`copyset target rm ${name}`], offer))]),
+    ...(problem === undefined && isBehind ? [issue('replication.behind', about, behind)] : []),
+    ...(uncopiedObjects > 0 ? [issue('target.uncopied', about, uncopied)] : []),
+  ];
+}

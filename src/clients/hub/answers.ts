@@ -1,0 +1,97 @@
+/** Reads the JSON answers of a hub. Their paths become keys and file names, so nothing in them is trusted. */
+import * as v from 'valibot';
+import { MiB } from '../../base/units.ts';
+import { refusal, unreachable } from './failure.ts';
+import { printDetails } from './format/details.ts';
+import type { HubFile } from './format/documents.ts';
+import { isCommitId, isFilePath, isRepositoryId } from './format/layout.ts';
+
+/** The description of a revision lists the names of all its files. */
+const maxAnswerBytes = 32 * MiB;
+
+export type RevisionInfo = {
+  /** The current name of the repository. It differs from the requested one after a rename. */
+  readonly id: string;
+  readonly commit: string;
+  readonly isPrivate: boolean;
+  readonly isGated: boolean;
+  readonly modifiedAtMs: number | undefined;
+  /** The task, the tags and similar fields, as clients/hub/format/details.ts prints them. */
+  readonly details: string;
+};
+
+const gitId = v.pipe(v.string(), v.check(isCommitId));
+const size = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+
+const revisionSchema = v.looseObject({
+  id: v.pipe(v.string(), v.check(isRepositoryId)),
+  sha: gitId,
+  private: v.nullish(v.boolean()),
+  gated: v.nullish(v.union([v.boolean(), v.string()])),
+  lastModified: v.nullish(v.string()),
+});
+
+const treeSchema = v.array(
+  v.variant('type', [
+    v.object({
+      type: v.literal('file'),
+      path: v.pipe(v.string(), v.check(isFilePath, 'the path could leave its folder')),
+      size,
+      oid: gitId,
+      lfs: v.nullish(v.object({ oid: v.pipe(v.string(), v.regex(/^(?:[0-9a-f]{64}|\*+)$/)), size })),
+    }),
+    v.object({ type: v.picklist(['directory', 'unknown']) }),
+  ]),
+);
+
+const branchesSchema = v.object({
+  branches: v.array(v.object({ name: v.pipe(v.string(), v.maxLength(1000)), targetCommit: gitId })),
+});
+
+const publisherSchema = v.object({ trustedKernelPublisher: v.nullish(v.boolean()) });
+
+export async function readText(body: AsyncIterable<Uint8Array>, what: string): Promise<string> {
+  const pieces: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const piece of body) {
+    bytes += piece.byteLength;
+    if (bytes > maxAnswerBytes)
+      throw unreachable(what, `the answer exceeds ${maxAnswerBytes} bytes`, { isFinal: true });
+    pieces.push(piece);
+  }
+  return Buffer.concat(pieces).toString();
+}
+
+export function parseRevision(text: string, what: string): RevisionInfo {
+  const { id, sha, gated, lastModified, ...rest } = parse(revisionSchema, text, what);
+  const modifiedAtMs = Date.parse(lastModified ?? '') || undefined;
+  const access = { isPrivate: rest.private === true, isGated: Boolean(gated) };
+  return { id, commit: sha, ...access, modifiedAtMs, details: printDetails(rest) };
+}
+
+export function parseBranches(text: string, what: string): { name: string; commit: string }[] {
+  return parse(branchesSchema, text, what).branches.map(({ name, targetCommit }) => ({ name, commit: targetCommit }));
+}
+
+export function parseIsTrusted(text: string, what: string): boolean {
+  return parse(publisherSchema, text, what).trustedKernelPublisher === true;
+}
+
+/** Returns the files on one page of a tree. */
+export function parseTree(text: string, what: string): HubFile[] {
+  return parse(treeSchema, text, what).flatMap((entry) => {
+    if (entry.type !== 'file') return [];
+    const { path, oid, lfs } = entry;
+    // The Hub lists the files of a gated repository for everyone, but replaces their hashes with asterisks.
+    if (lfs?.oid.startsWith('*')) throw refusal('GatedRepo', what);
+    return [lfs ? { path, size: lfs.size, oid, sha256: lfs.oid } : { path, size: entry.size, oid }];
+  });
+}
+
+function parse<Schema extends v.GenericSchema>(schema: Schema, text: string, what: string): v.InferOutput<Schema> {
+  const result = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), text, { abortEarly: true });
+  if (result.success) return result.output;
+  const [issue] = result.issues;
+  const problem = `${v.getDotPath(issue) ?? 'the body'}: ${issue.message.slice(0, 200)}`;
+  throw unreachable(what, `the answer is not valid for the Hub API (${problem})`, { isFinal: true });
+}

@@ -1,0 +1,91 @@
+/**
+ * The tokens that Hugging Face clients send. A token is derived from an access key, and nothing is stored: the server
+ * derives it again from the key's secret. So it has the key's current permissions, works in every site, and ends with
+ * the key. It is valid only for the Hub API of one bucket, and does not reveal the secret.
+ *
+ *     "hf_copyset" access key id "zz" session token "zz" expiry "zz" signature
+ *
+ * The JavaScript client requires the prefix `hf_`, and llama.cpp only letters and digits after it. So every other
+ * character of a field, and `z` itself, is written as `z` and two hex digits.
+ *
+ * Earlier versions made all tokens in a second form. Tokens with a scope still have it, because a server gives them to
+ * clients, which may send them to a node that is not upgraded yet.
+ *
+ *     "hf_copyset_" base64url(JSON of [access key id, session token, scope, expiry, signature])
+ */
+import * as v from 'valibot';
+import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
+import { hmacSha256, sha256 } from '../../../base/hash.ts';
+
+export const tokenPrefix = 'hf_copyset';
+const jsonPrefix = `${tokenPrefix}_`;
+const separator = 'zz';
+
+/** llama.cpp does not send a longer token. Only temporary credentials can make one. */
+export const maxPortableLength = 256;
+
+export type TokenClaim = {
+  readonly accessKeyId: string;
+  /** Set if the access key is a temporary one. */
+  readonly sessionToken?: string | undefined;
+  /** If set, the token is valid only for this path below the endpoint, and for the paths below that one. */
+  readonly scope?: string | undefined;
+  readonly expiresAtMs?: number | undefined;
+};
+
+export function makeToken(claim: TokenClaim, secretAccessKey: string, bucket: string): string {
+  const fields = signedFields(claim, secretAccessKey, bucket);
+  return claim.scope === undefined ? plainToken(fields) : jsonToken(fields);
+}
+
+/** Whether the token, in either form, was made with this secret for this bucket. */
+export function isGenuine(token: string, secretAccessKey: string, bucket: string): boolean {
+  const claim = claimOf(token);
+  if (claim === undefined) return false;
+  const genuine = (token.startsWith(jsonPrefix) ? jsonToken : plainToken)(signedFields(claim, secretAccessKey, bucket));
+  // Hashes are compared, so that the time reveals nothing about the right token.
+  return equalBytes(sha256(utf8(token)), sha256(utf8(genuine)));
+}
+
+type Fields = readonly [id: string, sessionToken: string, scope: string, expiresAtMs: number, signature: string];
+
+function signedFields(claim: TokenClaim, secretAccessKey: string, bucket: string): Fields {
+  const fields = [claim.accessKeyId, claim.sessionToken ?? '', claim.scope ?? '', claim.expiresAtMs ?? 0] as const;
+  const signed = utf8(JSON.stringify(['copyset hub token v1', bucket, ...fields]));
+  return [...fields, hex(hmacSha256(utf8(secretAccessKey), signed).subarray(0, 16))];
+}
+
+function jsonToken(fields: Fields): string {
+  return jsonPrefix + Buffer.from(JSON.stringify(fields)).toString('base64url');
+}
+
+function plainToken([accessKeyId, sessionToken, , expiresAtMs, signature]: Fields): string {
+  const encode = (field: string) => field.replace(/[^A-Za-y0-9]/g, (character) => `z${hex(utf8(character))}`);
+  return tokenPrefix + [accessKeyId, sessionToken, String(expiresAtMs), signature].map(encode).join(separator);
+}
+
+const fieldsSchema = v.pipe(v.string(), v.parseJson(), v.tuple([v.string(), v.string(), v.string(), v.number()]));
+
+function readJsonToken(token: string) {
+  const parsed = v.safeParse(fieldsSchema, Buffer.from(token.slice(jsonPrefix.length), 'base64url').toString());
+  return parsed.success ? parsed.output : undefined;
+}
+
+function readPlainToken(token: string) {
+  const decode = (field: string) => field.replace(/z([0-9a-f]{2})/g, (_, code) => Buffer.from(code, 'hex').toString());
+  const [accessKeyId = '', sessionToken, expiry = ''] = token.slice(tokenPrefix.length).split(separator, 3).map(decode);
+  return /^\d{1,16}$/.test(expiry) ? ([accessKeyId, sessionToken, '', Number(expiry)] as const) : undefined;
+}
+
+/** Returns what a token claims, or undefined if it is malformed. `isGenuine` verifies the claim. */
+export function claimOf(token: string): TokenClaim | undefined {
+  const fields = token.startsWith(jsonPrefix) ? readJsonToken(token) : readPlainToken(token);
+  if (fields === undefined) return undefined;
+  const [accessKeyId, sessionToken, scope, expiresAtMs] = fields;
+  return {
+    accessKeyId,
+    sessionToken: sessionToken || undefined,
+    scope: scope || undefined,
+    expiresAtMs: expiresAtMs || undefined,
+  };
+}

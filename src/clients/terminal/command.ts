@@ -1,0 +1,63 @@
+/** The definition of a command. The help text and the command reference are generated from it. */
+
+import type { OptionName, Values } from '../../base/config/options.ts';
+import type { Defaults, Origins } from '../../base/config/resolve.ts';
+import type { AdminService } from '../admin/contract.ts';
+import type { S3Credentials } from '../s3/client.ts';
+import type { Output } from './print.ts';
+import type { Terminal } from './terminal.ts';
+
+/**
+ * The exit codes, which scripts can rely on. `notMet` means that the store cannot do the work now, or that a check
+ * found a problem. Only `cache get` returns `noValue`. `lock` passes on the exit code of its command.
+ */
+export const exitCodes = { ok: 0, failed: 1, badInput: 2, notMet: 3, noValue: 4 } as const;
+export type ExitCode = (typeof exitCodes)[keyof typeof exitCodes];
+
+export type CommandContext = {
+  readonly terminal: Terminal;
+  readonly output: Output;
+  /** The URLs with which the user has named a server on the network. Empty if the data directory names the store. */
+  readonly adminUrls: readonly string[];
+  /**
+   * Connects to the server at `adminUrls`, or else to the running server of the data directory. `urls` puts
+   * `adminUrls` into another order.
+   */
+  readonly connect: (directory: string, urls?: readonly string[]) => AdminService;
+  /** Reads the root key from the server's configuration file. Returns undefined if there is no such file or key. */
+  readonly configuredKey: () => Promise<S3Credentials | undefined>;
+};
+
+export type Call<Name extends OptionName> = {
+  readonly args: readonly string[];
+  readonly options: Values<Name>;
+  readonly origins: Origins<Name>;
+};
+
+export type Command<Name extends OptionName = OptionName> = {
+  /** The words that select the command, such as `volume drain`. */
+  readonly name: string;
+  readonly text: string;
+  readonly arguments: readonly { readonly name: string; readonly text: string; readonly optional?: boolean }[];
+  readonly options: readonly Name[];
+  /** For a command that runs a server: the options that its configuration file (`--config`) can set. */
+  readonly inFile?: readonly Name[];
+  /**
+   * For a command that runs no server: the options, besides `dir`, that it reads from a server's configuration file.
+   */
+  readonly fromServerFile?: readonly Name[];
+  /** Default values that override those in the option table. */
+  readonly defaults?: Defaults;
+  run(call: Call<Name>, context: CommandContext): Promise<ExitCode>;
+};
+
+/**
+ * Infers the option names, so that the values have precise types. A command with `--dir` also gets `--config`, and
+ * `--admin-url` unless it is configured like a server.
+ */
+export function defineCommand<const Name extends OptionName>(command: Command<Name>): Command {
+  const names: readonly OptionName[] = command.options;
+  const implied: readonly OptionName[] = command.inFile === undefined ? ['config', 'adminUrl'] : ['config'];
+  const missing = implied.filter((name) => !names.includes(name));
+  return { ...command, options: names.flatMap((name) => (name === 'dir' ? [name, ...missing] : name)) };
+}

@@ -1,0 +1,55 @@
+/** Describes the links and conflicts between sites, for the command line and the console. */
+
+import { counted } from '../../base/counted.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import type { Conflict } from '../admin/conflict-service.ts';
+import type { LinkStatus } from '../admin/replication-status.ts';
+import { printBytes, printDuration } from './print.ts';
+
+/** These states are in the order from the worst to the best. */
+const stateTexts = {
+  stopped: 'stopped',
+  unreachable: 'unreachable',
+  scanning: 'scanning',
+  'catching-up': 'catching up',
+  'in-sync': 'in sync',
+} as const satisfies Record<LinkStatus['state'], string>;
+
+/** Describes the states of links and what they lack, such as `catching up, 12 changes pending (38 GiB)`. */
+export function describeState(links: readonly LinkStatus[]): string {
+  const states = Object.entries(stateTexts).flatMap(([state, text]) => {
+    const { length } = links.filter((link) => link.state === state);
+    if (length === 0) return [];
+    return length === links.length ? text : `${length} ${text}`;
+  });
+  const changes = links.reduce((sum, { pendingChanges }) => sum + pendingChanges, 0);
+  const bytes = links.reduce((sum, { pendingBytes }) => sum + pendingBytes, 0);
+  const pending = changes === 0 ? [] : [`${counted(changes, 'change')} pending (${printBytes(bytes)})`];
+  return [...states, ...pending].join(', ');
+}
+
+/** Prints the local time with its zone, and the date unless it is today. Milliseconds are cut off, never rounded up. */
+export function printTime(ms: number, nowMs: number): string {
+  // The Swedish format of dates is that of ISO 8601.
+  const [date, today] = [ms, nowMs].map((each) => new Date(each).toLocaleDateString('sv-SE'));
+  const time = new Date(ms).toLocaleTimeString('en-US', { hourCycle: 'h23', timeZoneName: 'short' });
+  return date === today ? time : `${date} ${time}`;
+}
+
+/** Says how far the clock of another site is off, such as `3 s ahead`. */
+export function printSkew(skewMs: number): string {
+  if (Math.abs(skewMs) < 1_000) return 'in step';
+  return `${printDuration(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}`;
+}
+
+export const conflictAdvice = 'Unless the bucket has versioning, restoring a version deletes the winner.';
+
+export type ConflictCommands = { readonly restore: string; readonly dismiss: string };
+
+/** Returns the commands that restore or delete the version that has lost. `flags` is appended to both. */
+export function conflictCommands({ bucket, key, other }: Conflict, flags = ''): ConflictCommands {
+  const { versionId, isDeleteMarker } = other;
+  const object = shellWord(`s3://${bucket}/${key}`);
+  const restore = isDeleteMarker ? `rm ${object}` : `cp --version-id ${versionId} ${object} ${object}`;
+  return { restore: `copyset ${restore}${flags}`, dismiss: `copyset rm --version-id ${versionId} ${object}${flags}` };
+}

@@ -1,0 +1,20 @@
+/** The result of an undo in words, for the command line and the console. */
+
+import { counted } from '../../base/counted.ts';
+import type { UndoProgress } from '../admin/undo-service.ts';
+import { printBytes } from './print.ts';
+
+export function describeUndo(
+  { restored, restoredBytes, restoredEarlier, skipped, failed }: UndoProgress,
+  { dryRun }: { readonly dryRun: boolean },
+): string {
+  if (restored + restoredEarlier + skipped + failed === 0)
+    return 'There is nothing to undo under this prefix since that time.';
+  const sentences = [
+    `${dryRun ? 'Would restore' : 'Restored'} ${counted(restored, 'version')} (${printBytes(restoredBytes)}).`,
+    restoredEarlier > 0 && `An earlier undo has restored ${counted(restoredEarlier, 'object')}.`,
+    skipped > 0 && `Skipped ${counted(skipped, 'object')} with a newer version.`,
+    failed > 0 && `Could not restore ${counted(failed, 'version')}; you can run the undo again.`,
+  ];
+  return sentences.filter(Boolean).join(' ');
+}

@@ -1,0 +1,233 @@
+/**
+ * Copies one version and verifies it before it becomes visible. The target returns the MD5 of each part that it
+ * received, and these MD5s must combine to the source's ETag. If that ETag is not based on MD5, for example because the
+ * object is encrypted, the source is read a second time and both reads must return the same content.
+ *
+ * A multipart object is copied with the same part boundaries, so its ETag stays the same. Such a copy resumes after an
+ * interruption. If the source has stored a checksum, the copy includes it, so that the target verifies and stores it.
+ */
+
+import { createHash, type Hash } from 'node:crypto';
+import { type ChecksumKind, isCombinable } from '../../base/checksum.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { S3Checksum, S3Condition, S3NewObject, S3Path, S3UploadPath } from '../s3/client.ts';
+import { checksumOf, isMd5, type ObjectPart } from './checksums.ts';
+import { type Origin, type SourceVersion, type VersionSource, withOrigin } from './source.ts';
+import { type ByteRange, maxParts, maxPutBytes, type TransferContext } from './transfer.ts';
+import { withFence } from './upload-states.ts';
+import {
+  abandonUpload,
+  cutParts,
+  findUploadedParts,
+  type SendPart,
+  type UploadedParts,
+  uploadParts,
+} from './uploaded-parts.ts';
+
+export type VersionCopy = {
+  readonly source: VersionSource;
+  readonly name: string;
+  readonly version: SourceVersion;
+  readonly target: S3Path;
+  readonly origin: Origin;
+  readonly condition: S3Condition;
+};
+
+export type Copied = { readonly etag: string; readonly resumedBytes: number };
+
+export async function copyVersion(copy: VersionCopy, context: TransferContext): Promise<Copied> {
+  const { source, name, version } = copy;
+  const { checksum, ...described } = await source.describe(name, version);
+  const object = withOrigin(described, copy);
+  const whole = checksum?.parts === undefined ? checksum : undefined;
+  const needsOneRequest = whole !== undefined && !isCombinable(whole.kind) && version.bytes <= maxPutBytes;
+  const parts = needsOneRequest ? undefined : ((await source.partsOf(name, version)) ?? chooseParts(version, context));
+  if (parts !== undefined) return copyParts(copy, { object, parts, checksum }, context);
+  const etag = await context.pieces.use(1, () => putWhole(copy, { ...object, checksum: whole }, context));
+  context.onBytes(version.bytes);
+  return { etag, resumedBytes: 0 };
+}
+
+/**
+ * Splits an object that has no parts at the source. Returns undefined if the object is sent in a single request, which
+ * is the only way to preserve an ETag that is a plain MD5.
+ */
+function chooseParts({ bytes, etag }: SourceVersion, { partBytes }: TransferContext): readonly ByteRange[] | undefined {
+  if (bytes <= (isMd5(etag) ? maxPutBytes : partBytes)) return undefined;
+  return cutParts(bytes, Math.max(partBytes, Math.ceil(bytes / maxParts)));
+}
+
+type WithChecksum = { readonly checksum: S3Checksum | undefined };
+
+async function putWhole(
+  copy: VersionCopy,
+  object: S3NewObject & WithChecksum,
+  { client }: TransferContext,
+): Promise<string> {
+  const { version, target, condition } = copy;
+  let sent = '';
+  const open = () =>
+    verifiedContent(copy, (md5) => {
+      sent = md5;
+    });
+  const etag = await client.put(target, { bytes: version.bytes, open }, { ...object, ...condition });
+  if (etag !== sent) throw changedOnTheWay(copy);
+  return etag;
+}
+
+export type Content = Pick<VersionCopy, 'source' | 'name' | 'version'>;
+
+/**
+ * Yields the content of a version. Throws before the last piece if the content fails verification against the source.
+ */
+export function verifiedContent(content: Content, onMd5: (md5: string) => void): AsyncIterable<Uint8Array> {
+  const range = { from: 0, to: content.version.bytes };
+  return readAndHash(content, range, async (md5) => {
+    onMd5(md5);
+    if (md5 !== content.version.etag) await expectSameContent(content, [range], [md5]);
+  });
+}
+
+/**
+ * Yields a range of a version and computes its MD5. Calls `check` before the last piece, so that a request with wrong
+ * content never completes.
+ */
+async function* readAndHash(
+  { source, name, version }: Content,
+  range: ByteRange,
+  check: (md5: string) => Promise<void>,
+): AsyncGenerator<Uint8Array> {
+  const hash = createHash('md5');
+  let last: Uint8Array | undefined;
+  for await (const piece of source.read(name, version, range)) {
+    if (last !== undefined) yield last;
+    hash.update(piece);
+    last = piece;
+  }
+  await check(hash.digest('hex'));
+  if (last !== undefined) yield last;
+}
+
+type Parts = WithChecksum & { readonly object: S3NewObject; readonly parts: readonly ObjectPart[] };
+
+async function copyParts(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<Copied> {
+  const { client, states } = context;
+  const { upload, uploaded, checksum } = await beginOrResume(copy, wanted, context);
+  const send: SendPart<ObjectPart> = async (number, range) => {
+    const known = uploaded.get(number);
+    if (known !== undefined && isMd5(known.etag)) return { ...known, isResumed: true };
+    // The source's checksum of a part is used only if the object has a composite checksum.
+    const stored = checksum?.parts === undefined ? undefined : range.checksum;
+    return copyPart(copy, { upload, number, range, kind: checksum?.kind, stored }, context);
+  };
+  const { parts, resumedBytes } = await uploadParts(wanted.parts, send, context);
+  const etags = parts.map(({ etag }) => etag);
+  if (multipartEtag(etags) !== copy.version.etag) {
+    await expectSameContent(copy, wanted.parts, etags).catch(async (error: unknown) => {
+      await abandonUpload(upload, context);
+      throw error;
+    });
+  }
+  const whole = checksum?.parts === undefined ? checksum : undefined;
+  const etag = await client.completeUpload(upload, parts, { ...copy.condition, checksum: whole });
+  await states.forget(stateName(copy, context));
+  // Some releases of Ceph answer with an empty ETag.
+  return { etag: etag || multipartEtag(etags), resumedBytes };
+}
+
+type Part = {
+  readonly upload: S3UploadPath;
+  readonly number: number;
+  readonly range: ByteRange;
+  /** `kind` is the checksum algorithm that the part needs. `stored` is the source's checksum of the part, if any. */
+  readonly kind: ChecksumKind | undefined;
+  readonly stored: S3Checksum | undefined;
+};
+
+/**
+ * A part's checksum must be sent before its data. If the checksum has to be computed, a part up to this size is
+ * buffered in memory, and a larger part is read twice.
+ */
+const maxBufferedBytes = 32 * 2 ** 20;
+
+async function copyPart(copy: VersionCopy, { upload, number, range, kind, stored }: Part, { client }: TransferContext) {
+  const bytes = range.to - range.from;
+  let sent = '';
+  const open = () =>
+    readAndHash(copy, range, async (md5) => {
+      sent = md5;
+    });
+  const isUnknown = kind !== undefined && stored === undefined;
+  const buffered = isUnknown && bytes <= maxBufferedBytes ? await Array.fromAsync(open()) : undefined;
+  const checksum = isUnknown ? await checksumOf(kind, buffered ?? open()) : stored;
+  const etag = await client.uploadPart(upload, number, buffered ?? { bytes, open }, { checksum });
+  if (etag !== sent) throw changedOnTheWay(copy);
+  return { etag, checksum };
+}
+
+/** An upload that was started or resumed. `checksum` is undefined if the upload uses no checksum. */
+type OpenUpload = WithChecksum & { readonly upload: S3UploadPath; readonly uploaded: UploadedParts };
+
+async function beginOrResume(copy: VersionCopy, wanted: Parts, context: TransferContext): Promise<OpenUpload> {
+  const { states, partBytes } = context;
+  const name = stateName(copy, context);
+  const fence = context.client.fences?.get(copy.target.bucket);
+  const versionOf = (checksum: S3Checksum | undefined) =>
+    withFence(`${copy.origin} ${checksum?.kind ?? 'unchecked'}`, fence);
+  const state = await states.find(name);
+  if (state !== undefined) {
+    const upload = { ...copy.target, uploadId: state.uploadId };
+    const checksum = state.version === versionOf(undefined) ? undefined : wanted.checksum;
+    const isSame = state.version === versionOf(checksum);
+    const uploaded = isSame ? await findUploadedParts(upload, wanted.parts, context) : undefined;
+    if (uploaded !== undefined) return { upload, uploaded, checksum };
+    await abandonUpload(upload, context);
+  }
+  const { uploadId, checksum } = await createUpload(copy.target, wanted, context);
+  await states.keep(name, { uploadId, version: versionOf(checksum), partBytes });
+  return { upload: { ...copy.target, uploadId }, uploaded: new Map(), checksum };
+}
+
+/** Starts a multipart upload. If the target does not support the checksum algorithm, the upload uses no checksum. */
+async function createUpload(target: S3Path, { object, checksum }: Parts, { client }: TransferContext) {
+  if (checksum !== undefined) {
+    try {
+      const announced = { kind: checksum.kind, isComposite: checksum.parts !== undefined };
+      return { uploadId: await client.createUpload(target, { ...object, checksum: announced }), checksum };
+    } catch (error) {
+      if (!isCopysetError(error, 'request.invalid', 'unsupported')) throw error;
+    }
+  }
+  return { uploadId: await client.createUpload(target, object), checksum: undefined };
+}
+
+function stateName({ source, name, target }: VersionCopy, { client }: TransferContext) {
+  return { endpoint: client.endpoint, ...target, path: source.urlOf(name) };
+}
+
+/** Computes a multipart ETag as AWS does: the MD5 of the parts' MD5s, followed by the number of parts. */
+function multipartEtag(md5s: readonly string[]): string {
+  const hash = createHash('md5');
+  for (const md5 of md5s) hash.update(Buffer.from(md5, 'hex'));
+  return `${hash.digest('hex')}-${md5s.length}`;
+}
+
+/** Reads the ranges from the source a second time, and throws unless they have the given MD5s. */
+export async function expectSameContent(
+  { source, name, version }: Content,
+  ranges: readonly ByteRange[],
+  md5s: readonly string[],
+): Promise<void> {
+  if (source.verifiesReads === true) return;
+  for (const [at, range] of ranges.entries()) {
+    const hash: Hash = createHash('md5');
+    for await (const piece of source.read(name, version, range)) hash.update(piece);
+    if (hash.digest('hex') === md5s[at]) continue;
+    const message = `two reads of ${source.urlOf(name)} returned different content`;
+    throw new CopysetError('request.digest_mismatch', message);
+  }
+}
+
+function changedOnTheWay({ source, name }: VersionCopy): CopysetError {
+  return new CopysetError('request.digest_mismatch', `the target received other bytes than ${source.urlOf(name)} has`);
+}

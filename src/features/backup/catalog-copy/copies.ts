@@ -1,0 +1,164 @@
+/**
+ * Keeps a recent copy of the catalog in up to three volumes in storage engines, so that their data survives the loss of
+ * all local disks. Once per period, the coordinator does this for each of them:
+ *
+ * 1. It makes sure that the catalog is not an old one, which would displace the good copy.
+ * 2. If the catalog has a new mark, it adds a snapshot of the records and prunes the earlier ones.
+ * 3. It records the result in the catalog.
+ */
+
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { CatalogCopyStatus } from '../../../clients/admin/old-catalog.ts';
+import { readDataKey, rootKeyIdOf } from '../../../store/access/data-key.ts';
+import { readNewestMark } from '../../../store/catalog/history.ts';
+import {
+  type CatalogCopyRecord,
+  catalogCopyCodec,
+  catalogCopyKey,
+} from '../../../store/catalog/records/catalog-copy.ts';
+import type { VolumeEntry } from '../../../store/catalog/records/volume-entry.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import type { HistoryGuard } from '../../../store/object/collect/collector.ts';
+import { type VolumeRegistry, withVolumeTimeout } from '../../../store/replica/volume-registry.ts';
+import { createSnapshot } from '../create-snapshot.ts';
+import { prune } from '../prune.ts';
+import { openTarget } from '../targets/open-target.ts';
+import type { Source } from '../turn.ts';
+import { chooseHolders, copyUrl, openCopy } from './location.ts';
+
+export type CatalogCopiesOptions = {
+  readonly source: Source;
+  readonly registry: VolumeRegistry;
+  readonly history: HistoryGuard;
+  readonly isCoordinator: () => boolean;
+  readonly rootSecret: () => string;
+  /** With 0, no copies are made. */
+  readonly periodMs: number;
+  readonly workDir: string;
+  readonly clock: Clock;
+  readonly log: Log;
+};
+
+const maxPauseMs = 5_000;
+/** An unchanged catalog is copied this often, which replaces a copy that was lost. */
+const refreshMs = 60 * 60_000;
+/** A few earlier snapshots stay, in case the newest is damaged. */
+const keptPeriods = 5;
+const overduePeriods = 5;
+
+export class CatalogCopies {
+  readonly #options: CatalogCopiesOptions;
+  /** One job for each copy, so that an engine that hangs delays no other. */
+  readonly #jobs: readonly BackgroundJob[];
+  readonly #running = new Set<VolumeId>();
+
+  constructor(options: CatalogCopiesOptions) {
+    const { clock, log, periodMs } = options;
+    this.#options = options;
+    const common = { name: 'copy of the catalog', clock, log, pauseMs: Math.min(maxPauseMs, periodMs) };
+    const start = (at: number) => new BackgroundJob({ ...common, round: (signal) => this.#round(at, { signal }) });
+    this.#jobs = periodMs === 0 ? [] : [0, 1, 2].map(start);
+  }
+
+  async status(call: CallOptions = {}): Promise<CatalogCopyStatus[]> {
+    const { clock, periodMs } = this.#options;
+    const describe = async ({ id, addedAtMs }: VolumeEntry) => {
+      const { currentAtMs, failure } = (await this.#read(id, call)) ?? {};
+      const ageMs = Math.max(0, Math.floor(clock.wallMs()) - (currentAtMs ?? addedAtMs));
+      const isOverdue = failure !== undefined && ageMs > overduePeriods * periodMs;
+      return { volume: id, exists: currentAtMs !== undefined, ageMs, isOverdue, failure };
+    };
+    return Promise.all(this.#holders().map(describe));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#jobs.map((job) => job.stop()));
+  }
+
+  #holders(): VolumeEntry[] {
+    const { registry, periodMs } = this.#options;
+    return periodMs === 0 ? [] : chooseHolders(registry.all().map(({ entry }) => entry));
+  }
+
+  async #read(volume: VolumeId, call: CallOptions): Promise<CatalogCopyRecord | undefined> {
+    return (await readRecord(this.#options.source.kv, catalogCopyCodec, catalogCopyKey(volume), call))?.record;
+  }
+
+  async #round(at: number, call: CallOptions): Promise<void> {
+    const { isCoordinator, history } = this.#options;
+    const holder = this.#holders()[at];
+    if (holder === undefined || !isCoordinator() || history.isOld || this.#running.has(holder.id)) return;
+    this.#running.add(holder.id);
+    try {
+      await this.#updateIfDue(holder, call);
+    } finally {
+      this.#running.delete(holder.id);
+    }
+  }
+
+  async #updateIfDue(holder: VolumeEntry, call: CallOptions): Promise<void> {
+    const { source, clock, periodMs } = this.#options;
+    const last = await this.#read(holder.id, call);
+    const triedAtMs = Math.floor(clock.wallMs());
+    // The difference is negative if the clock was set back.
+    if (Math.abs(triedAtMs - (last?.triedAtMs ?? holder.addedAtMs)) < periodMs) return;
+    const save = (change: Partial<CatalogCopyRecord>) => {
+      const value = catalogCopyCodec.encode({ ...last, triedAtMs, ...change });
+      return source.kv.commit({ put: [{ key: catalogCopyKey(holder.id), value }], isEssential: true }, call);
+    };
+    try {
+      await save({ ...(await this.#update(holder, last, call)), currentAtMs: triedAtMs, failure: undefined });
+    } catch (error) {
+      throwIfAborted(call.signal);
+      await save({ failure: toCopysetError(error).message });
+      throw error;
+    }
+  }
+
+  /** Steps 1 and 2. Returns the fields of the record that change. */
+  async #update({ id, path }: VolumeEntry, last: CatalogCopyRecord | undefined, call: CallOptions) {
+    const { source, registry, history, clock, periodMs, workDir } = this.#options;
+    const volume = registry.isOffline(id) ? undefined : registry.volume(id);
+    if (volume === undefined) throw new CopysetError('volume.gone', 'the volume is offline');
+    // A volume issues a token only if the catalog has the volume's mark.
+    await withVolumeTimeout(clock, call, (limit) => volume.check(limit).then(() => volume.deleteToken(limit)));
+    const confirmCatalog = await history.guardPass(call);
+    const newest = await readNewestMark(source.kv, call);
+    const rootSecret = this.#options.rootSecret();
+    const [mark, rootKeyId] = [`${newest?.writer} ${newest?.count}`, rootKeyIdOf(rootSecret)];
+    const nowMs = Math.floor(clock.wallMs());
+    const isFresh = Math.abs(nowMs - (last?.writtenAtMs ?? 0)) < refreshMs;
+    if (last?.mark === mark && last.rootKeyId === rootKeyId && isFresh) return {};
+    const repository = await openCopy(path, rootSecret, workDir);
+    try {
+      await createSnapshot(repository, source, { ...call, scope: 'catalog' });
+      await confirmCatalog(call);
+      const keep = { allForMs: keptPeriods * periodMs, daily: 0, weekly: 0 };
+      await prune(repository, source, { ...call, keep, nowMs: source.stamps.nowMs() });
+    } finally {
+      await repository.close();
+    }
+    const replaced = last?.rootKeyId === rootKeyId ? undefined : last?.rootKeyId;
+    // A root key that cannot decrypt the data key may be a mistake, so the copy of the previous key stays then.
+    if (replaced !== undefined && (await readDataKey(source.kv, rootSecret, call)) !== undefined)
+      await deleteCopy(path, replaced, call);
+    return { mark, rootKeyId, writtenAtMs: nowMs };
+  }
+}
+
+/** A root key that was replaced must not open the catalog any more. */
+async function deleteCopy(volumeUrl: string, rootKeyId: string, call: CallOptions): Promise<void> {
+  const target = await openTarget(copyUrl(volumeUrl, rootKeyId));
+  try {
+    for (const folder of ['snapshots', 'catalog'])
+      for (const { name } of await Array.fromAsync(target.list(folder, call)))
+        await target.delete(`${folder}/${name}`, call);
+  } finally {
+    await target.close();
+  }
+}

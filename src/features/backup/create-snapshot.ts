@@ -1,0 +1,352 @@
+/**
+ * Backs up a store at one revision of its catalog, while clients keep writing. Copying the data can take days, and
+ * garbage collection must not wait that long. So a backup has two rounds:
+ *
+ * 1. It copies the catalog's records to a scratch file. A *base* scans all records, and then applies the changes that
+ *    were made meanwhile. An *increment* reads only the changes since the last snapshot. Then it copies the blocks that
+ *    the repository lacks. Some may have been collected by now; that does not matter yet.
+ * 2. It registers as a running write, which keeps garbage collection from deleting any block that is still in use. It
+ *    applies the changes since round 1, and copies their blocks. The scratch file now has the state at one revision.
+ *
+ * Finally it writes the records as segments, checks that the target still has all files, and writes the snapshot's
+ * document.
+ */
+import { present } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { successor } from '../../base/bytes.ts';
+import { afterTurn } from '../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { KiB, MiB } from '../../base/units.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { keyPrefixes, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { isCopied } from '../../store/catalog/copy-catalog.ts';
+import { openCursor, removeCursor } from '../../store/catalog/cursors.ts';
+import { allVersions, contentDecoder, versionCodec } from '../../store/catalog/records/version.ts';
+import { type KeyRange, scanRecords } from '../../store/catalog/stored.ts';
+import type { Kv, Put, Revision } from '../../store/kv/kv.ts';
+import { NeededKeys } from './needed-keys.ts';
+import { blocksOf, DamageList, everything, type NeededBlock, Records } from './records.ts';
+import type { PackWriter } from './repository/packs.ts';
+import type { Repository, WorkOptions } from './repository.ts';
+import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, snapshotCodec } from './snapshot.ts';
+import { type Dates, datesAfter } from './snapshot-dates.ts';
+import { type Source, type Turn, type TurnOptions, takeTurn } from './turn.ts';
+
+export type CreateOptions = WorkOptions &
+  TurnOptions & {
+    readonly scope: Snapshot['scope'];
+  };
+
+/** A restore applies all increments since the base, so a new base is made at these limits. */
+const maxIncrements = 200;
+const maxBaseAgeMs = 7 * 24 * 60 * 60_000;
+const recordsPerPage = 1_000;
+const segmentBytes = MiB;
+const copyBounds = { atOnce: 32, maxBytes: 48 * MiB };
+/** If a block of this size is in the page cache, reading it at once costs far less than using the thread pool. */
+const maxSyncReadBytes = 32 * KiB;
+const cursorName = 'backup';
+const storeKinds = ['bucket', 'accessKey', 'object'] as const;
+const sizeDecoder = versionCodec.only('bytes');
+
+/** A state of the catalog. It has everything that was committed before the time of `dates`. */
+type Moment = { readonly revision: Revision; readonly incarnation: string; readonly dates: Dates };
+const undated: Dates = { laterMs: 0, earlierMs: 0 };
+
+/**
+ * Resolves with the snapshot, the earlier ones, and the versions whose data the store cannot read; everything else is
+ * backed up.
+ * Rejects as `takeTurn` does, and with the target's error if that fails. Earlier snapshots are never harmed.
+ */
+export async function createSnapshot(
+  repository: Repository,
+  source: Source,
+  options: CreateOptions,
+): Promise<{
+  readonly snapshot: Snapshot;
+  readonly earlier: readonly Snapshot[];
+  readonly unreadable: readonly Damage[];
+}> {
+  const call = { signal: options.signal };
+  const turn = await takeTurn(repository, source, options);
+  if (options.scope === 'store') await repository.keepReserve(call);
+  using run = new Run(repository, source, options);
+  try {
+    await run.begin(turn);
+    await run.copyBlocks();
+    await run.surveyCatalog();
+    const endWrite = source.writes.begin();
+    try {
+      run.records.round += 1;
+      await run.advance();
+      await run.copyBlocks();
+    } finally {
+      endWrite();
+    }
+  } finally {
+    await run.writer.settled();
+  }
+  const { snapshot, moment, unreadable } = await run.describe(turn);
+  const name = `snapshots/${snapshot.id}`;
+  await requireFiles(repository, snapshot, call);
+  await turn.commit();
+  await repository.documents.write(name, snapshotCodec.encode(snapshot), call);
+  await turn
+    .commit({ ...moment, snapshot: snapshot.id, packs: repository.packs.digest() })
+    .catch(async (error: unknown) => {
+      // The other job may have pruned packs that this snapshot needs.
+      if (isCopysetError(error, 'conflict')) await repository.documents.delete(name, call);
+      throw error;
+    });
+  return { snapshot, earlier: turn.snapshots, unreadable };
+}
+
+/** Rejects with `format.damaged` if something that ignores turns has deleted files while the backup was running. */
+async function requireFiles({ target, packs, documents }: Repository, { segments }: Snapshot, options: CallOptions) {
+  const stored = await documents.list('catalog', options);
+  const lost = [
+    ...segments.map((id) => `catalog/${id}`).filter((name) => !stored.has(name)),
+    ...(await packs.findVanished(options)),
+  ];
+  if (lost.length === 0) return;
+  throw new CopysetError('format.damaged', `${lost[0]} disappeared from ${target.url} during the backup`, {
+    details: { hint: 'check that no other store and no lifecycle rule deletes files there' },
+  });
+}
+
+class Run {
+  readonly records: Records;
+  readonly writer: PackWriter;
+  readonly #repository: Repository;
+  readonly #source: Source;
+  readonly #options: CreateOptions;
+  readonly #call: CallOptions;
+  readonly #progress = { done: 0, total: 0 };
+  /** The snapshot to which the records are an increment. */
+  #parent: Snapshot | undefined;
+  /** What `surveyCatalog` has found. */
+  #surveyed: Survey | undefined;
+  #moment: Moment = { revision: 0, incarnation: '', dates: undated };
+
+  constructor(repository: Repository, source: Source, options: CreateOptions) {
+    this.#repository = repository;
+    this.#source = source;
+    this.#options = options;
+    this.#call = { signal: options.signal };
+    this.records = new Records(repository);
+    this.writer = repository.packs.writer(this.#call);
+  }
+
+  async begin({ snapshots, last }: Turn): Promise<void> {
+    const parent = snapshots.find(({ id }) => id === last.snapshot);
+    const { revision = 0, incarnation = '' } = last;
+    const hasSamePacks = last.packs === this.#repository.packs.digest();
+    if (parent === undefined || !hasSamePacks || !(await this.#canBuildOn(parent))) return await this.#scan();
+    [this.#parent, this.#moment] = [parent, { revision, incarnation, dates: undated }];
+    await this.advance();
+  }
+
+  /** An increment trusts that the repository has everything that its parent needs. */
+  async #canBuildOn({ scope, unreadable, increments, baseAtMs, segments }: Snapshot): Promise<boolean> {
+    const { documents } = this.#repository;
+    if (scope !== this.#options.scope || unreadable > 0) return false;
+    if (increments >= maxIncrements || Math.abs(this.#source.stamps.nowMs() - baseAtMs) > maxBaseAgeMs) return false;
+    const stored = await documents.list('catalog', this.#call);
+    if (!segments.every((id) => stored.has(`catalog/${id}`))) return false;
+    // A copy of the catalog is made every minute, which is too often to read the previous one.
+    for (const id of scope === 'store' ? segments : [])
+      if ((await documents.read(`catalog/${id}`, this.#call)).content === undefined) return false;
+    return true;
+  }
+
+  /** Brings the records to the present, and makes them a base if the change log does not reach back. */
+  async advance(): Promise<void> {
+    try {
+      if (await this.#applyChanges()) return;
+    } catch (error) {
+      if (!isCopysetError(error, 'kv.compacted')) throw error;
+    }
+    await this.#scan();
+  }
+
+  async #scan(): Promise<void> {
+    const { kv } = this.#source;
+    const ranges = this.#options.scope === 'store' ? storeKinds.map((kind) => rangeOf(kind)) : [everything];
+    const reader = `${cursorName} ${this.#repository.target.url}`;
+    try {
+      do {
+        this.records.clear();
+        this.#parent = undefined;
+        const { incarnation } = await kv.status(this.#call);
+        this.#moment = { revision: await openCursor(kv, reader, this.#call), incarnation, dates: undated };
+        for (const range of ranges) for await (const page of pagesOf(kv, range, this.#call)) this.#apply(page);
+      } while (!(await this.#applyChanges()));
+    } finally {
+      await removeCursor(kv, reader).catch(throwIfBug);
+    }
+  }
+
+  /** Resolves with false if the catalog may have lost revisions. */
+  async #applyChanges(): Promise<boolean> {
+    const { kv, stamps } = this.#source;
+    const dates = { laterMs: stamps.nowMs(), earlierMs: stamps.passedMs() };
+    const { revision: end, incarnation } = await kv.status(this.#call);
+    let { revision } = this.#moment;
+    if (incarnation !== this.#moment.incarnation || end < revision) return false;
+    while (revision < end) {
+      const changes = await kv.changes(revision, recordsPerPage, this.#call);
+      this.#apply(changes.flatMap(({ puts, deletes }) => [...puts, ...deletes.map((key) => ({ key }))]));
+      revision = changes.at(-1)?.revision ?? end;
+    }
+    this.#moment = { revision, incarnation, dates };
+    return (await kv.status(this.#call)).incarnation === incarnation;
+  }
+
+  #apply(records: readonly ChangedRecord[]): void {
+    this.records.apply(records.filter(({ key }) => isInScope(key, this.#options.scope)));
+  }
+
+  /** Copies the blocks of this round's versions. A version that cannot be read moves to the next round. */
+  async copyBlocks(): Promise<void> {
+    if (this.#options.scope !== 'store') return;
+    const { packs } = this.#repository;
+    const inRound = { ...this.#call, round: this.records.round };
+    for await (const { value } of this.records.existing(allVersions, inRound))
+      this.#progress.total += sizeDecoder.decode(value).bytes;
+    const copy = async ({ version, classId, block }: Needed) => {
+      const { name, bytes } = block;
+      if (block.isManifest && block.content === undefined) this.records.postpone(version.key);
+      else if (!this.writer.isWriting(name) && !packs.has(name)) {
+        const content = block.isManifest ? block.content : await this.#read({ name, classId, bytes });
+        if (content === undefined) this.records.postpone(version.key);
+        else await this.writer.add(name, content);
+        if (content !== undefined && !block.isManifest) this.#source.readMemory?.give(content);
+      }
+      this.#progress.done += bytes;
+      this.#options.onProgress?.({ ...this.#progress });
+    };
+    const bounds = { ...copyBounds, bytesOf: ({ block }: Needed) => block.bytes };
+    await eachBounded(this.#neededBy(this.records.existing(allVersions, inRound)), bounds, copy, this.#call);
+    await this.writer.flush();
+  }
+
+  async *#neededBy(versions: AsyncIterable<Put>): AsyncGenerator<Needed> {
+    for await (const version of versions) {
+      const content = contentDecoder.decode(version.value);
+      const { classId } = content;
+      for await (const block of blocksOf(content, (name) => this.#read({ name, classId })))
+        yield { version, classId, block };
+    }
+  }
+
+  /** A backup reads each block once, so it bypasses the cache tiers. */
+  async #read(block: Parameters<Source['blocks']['read']>[0]): Promise<Uint8Array | undefined> {
+    const { bytes = 0 } = block;
+    if (bytes > 0 && bytes <= maxSyncReadBytes) {
+      // Without this wait, a long run of synchronous reads would hold up clients and the reads that need the disk.
+      await new Promise<void>(afterTurn);
+      const resident = this.#source.blocks.readNow(block, { from: 0, to: bytes, of: bytes });
+      if (resident !== undefined) return resident;
+    }
+    return await this.#source.blocks.read(block, { ...this.#call, skipsTiers: true }).catch((error: unknown) => {
+      if (!isCopysetError(error, 'block.unavailable')) throw error;
+      return undefined;
+    });
+  }
+
+  /** Writes the segments, and returns the snapshot that names them. */
+  async describe({ snapshots }: Turn) {
+    const { storeId, account, kv } = this.#source;
+    const { scope } = this.#options;
+    const parent = this.#parent;
+    const damage = new DamageList();
+    const names = new Map((await listBuckets(kv, this.#call)).map(({ id, name }) => [id, name]));
+    for await (const version of this.records.existing(allVersions, { ...this.#call, round: this.records.round + 1 }))
+      damage.add(version, names, 'the store cannot read its data');
+    const { segments, bytes } = await this.#writeSegments();
+    const { revision, incarnation } = this.#moment;
+    const dates = datesAfter(snapshots.at(-1), this.#moment.dates);
+    const snapshot: Snapshot = {
+      ...{ id: this.#repository.newId(), ...dates, storeId, scope, account },
+      ...(await this.#measure()),
+      segments: [...(parent?.segments ?? []), ...segments],
+      baseAtMs: parent?.baseAtMs ?? dates.atMs,
+      increments: parent === undefined ? 0 : parent.increments + 1,
+      addedBytes: this.writer.writtenBytes + bytes,
+      unreadable: damage.count,
+    };
+    return { snapshot, moment: { revision, incarnation }, unreadable: damage.named };
+  }
+
+  async #writeSegments(): Promise<{ segments: string[]; bytes: number }> {
+    const repository = this.#repository;
+    const written = { segments: [] as string[], bytes: 0 };
+    let [records, bytes] = [[] as ChangedRecord[], 0];
+    const write = async () => {
+      const id = repository.newId();
+      written.bytes += await repository.documents.write(`catalog/${id}`, segmentCodec.encode({ records }), this.#call);
+      written.segments.push(id);
+      [records, bytes] = [[], 0];
+    };
+    for await (const record of this.records.changes(everything, this.#call)) {
+      if (record.value === undefined && this.#parent === undefined) continue;
+      records.push(record);
+      bytes += record.key.byteLength + (record.value?.byteLength ?? 0);
+      if (bytes >= segmentBytes) await write();
+    }
+    if (records.length > 0) await write();
+    return written;
+  }
+
+  /**
+   * An increment has only the records that have changed, so it learns about the others from the catalog. That must
+   * happen before round 2: a version that changes afterwards is among the records, so no needed key is missed.
+   */
+  async surveyCatalog(): Promise<void> {
+    if (this.#options.scope !== 'store' || this.#parent === undefined) return;
+    this.#surveyed = await survey(scanRecords(this.#source.kv, { decode: () => ({}) }, allVersions, this.#call));
+  }
+
+  async #measure(): Promise<Pick<Snapshot, 'versions' | 'bytes' | 'neededKeys'>> {
+    if (this.#options.scope !== 'store') return { versions: 0, bytes: 0 };
+    const own = await survey(this.records.existing(allVersions, this.#call));
+    const { versions, bytes, keys } = this.#parent === undefined ? own : present(this.#surveyed, 'the survey');
+    return { versions, bytes, neededKeys: new NeededKeys([...keys.list, ...own.keys.list]).list };
+  }
+
+  [Symbol.dispose](): void {
+    this.records[Symbol.dispose]();
+  }
+}
+
+type Survey = { versions: number; bytes: number; readonly keys: NeededKeys };
+
+async function survey(versions: AsyncIterable<{ readonly value: Uint8Array }>): Promise<Survey> {
+  const found = { versions: 0, bytes: 0, keys: new NeededKeys() };
+  for await (const { value } of versions) {
+    found.versions += 1;
+    found.bytes += sizeDecoder.decode(value).bytes;
+    found.keys.addVersion(value);
+  }
+  return found;
+}
+
+type Needed = { readonly version: Put; readonly classId: number; readonly block: NeededBlock };
+
+/** Cursors and the records of repositories contain revisions, which mean nothing in another catalog. */
+function isInScope(key: Uint8Array, scope: Snapshot['scope']): boolean {
+  const prefix = String.fromCharCode(key[0] ?? 0);
+  if (scope === 'store') return storeKinds.some((kind) => keyPrefixes[kind] === prefix);
+  return isCopied({ key }) && prefix !== keyPrefixes.cursor && prefix !== keyPrefixes.repository;
+}
+
+async function* pagesOf(kv: Kv, { from, to }: KeyRange, options: CallOptions): AsyncGenerator<readonly Put[]> {
+  for (let start = from; ; ) {
+    const { entries, more } = await kv.range({ from: start, to, limit: recordsPerPage }, options);
+    yield entries;
+    const last = entries.at(-1);
+    if (!more || last === undefined) return;
+    start = successor(last.key);
+  }
+}

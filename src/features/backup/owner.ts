@@ -1,0 +1,75 @@
+/**
+ * Keeps two stores from changing one repository. They share no catalog, and a target has no locks, so each job leaves
+ * an *owner file* in the target, named `owner/STORE-PLACE-NUMBER-TOKEN`. The *place* is a digest of the URL.
+ *
+ * 1. The job lists the owner files, and stops if one of them is foreign.
+ * 2. It takes the next number from its store's catalog, and writes its own file.
+ * 3. It lists the files again. Of two stores that begin together, at least one now sees the other and withdraws.
+ * 4. It deletes the files of earlier jobs. Its own file stays, also after the job has ended.
+ *
+ * A file is foreign if it has another store's id, or a number that this catalog has not reached in the file's place.
+ * The latter comes from a copy of the store, such as a cloned machine. A store that *adopts* the repository deletes
+ * foreign files, too. A job whose file is gone must neither publish nor delete anything.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { hex, utf8 } from '../../base/bytes.ts';
+import { sha256 } from '../../base/hash.ts';
+import { backupJobsCodec, backupJobsKey, backupJobsKeyOf } from '../../store/catalog/records/backup-run.ts';
+import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import type { Repository } from './repository.ts';
+
+type Store = { readonly kv: Kv; readonly storeId: string };
+export type OwnerFile = {
+  readonly name: string;
+  readonly storeId: string;
+  readonly place: string;
+  readonly number: number;
+};
+
+async function listOwners({ target }: Repository, options: CallOptions): Promise<OwnerFile[]> {
+  return (await Array.fromAsync(target.list('owner', options))).flatMap(({ name }) => {
+    const [, storeId, place = '', number] = /^(\w+)-([0-9a-f]{16})-(\d{1,15})-[0-9a-f]{32}$/.exec(name) ?? [];
+    return storeId === undefined ? [] : { name: `owner/${name}`, storeId, place, number: Number(number) };
+  });
+}
+
+/** Step 1. Resolves with the id of the store that has left a foreign file, which is the own id if it was a copy. */
+export async function findOtherOwner(repository: Repository, { kv, storeId }: Store, options: CallOptions) {
+  for (const file of await listOwners(repository, options)) {
+    // The count is read after the listing, so that it covers the file of a job that another node has just begun.
+    const count = (await readRecord(kv, backupJobsCodec, backupJobsKeyOf(file.place), options))?.record.count ?? 0;
+    if (file.storeId !== storeId || file.number > count) return file.storeId;
+  }
+  return undefined;
+}
+
+/** Steps 2 to 4. Resolves with the job's file, or with undefined if the job has withdrawn. */
+export async function becomeOwner(
+  repository: Repository,
+  { kv, storeId }: Store,
+  { adopts, ...options }: CallOptions & { readonly adopts: boolean },
+): Promise<OwnerFile | undefined> {
+  const { target } = repository;
+  const place = hex(sha256(utf8(target.url))).slice(0, 16);
+  // A copy of this store must find the new number too high, so an adoption continues after the copy's numbers.
+  const adopted = adopts ? await listOwners(repository, options) : [];
+  const takeNumber = async () => {
+    const stored = await readRecord(kv, backupJobsCodec, backupJobsKey, options);
+    const count = Math.max(stored?.record.count ?? 0, ...adopted.map(({ number }) => number)) + 1;
+    const value = backupJobsCodec.encode({ ...stored?.record, count });
+    const put = [backupJobsKey, backupJobsKeyOf(place)].map((key) => ({ key, value }));
+    return { commit: { expect: [asRead(backupJobsKey, stored)], put, isEssential: true }, value: count };
+  };
+  const number = await transact(kv, takeNumber, options);
+  const own = { name: `owner/${storeId}-${place}-${number}-${repository.newId()}`, storeId, place, number };
+  await repository.usingReserve(() => target.put(own.name, [utf8('\n')], options), options);
+  const others = (await listOwners(repository, options)).filter(({ name }) => name !== own.name);
+  const withdraws = !adopts && others.some((file) => file.storeId !== storeId || file.number >= number);
+  for (const { name } of withdraws ? [own] : others) await target.delete(name, options);
+  return withdraws ? undefined : own;
+}
+
+export async function isStillOwner({ target }: Repository, { name }: OwnerFile, options: CallOptions) {
+  return (await target.get(name, undefined, options)) !== undefined;
+}

@@ -1,0 +1,164 @@
+/** Holds catalog records in a scratch file, while a snapshot is made or read. */
+import type { DatabaseSync } from 'node:sqlite';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockName } from '../../base/block-name.ts';
+import { successor } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
+import { type RecordKind, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
+import { bucketOfVersion, type Content, versionCodec } from '../../store/catalog/records/version.ts';
+import { versionIdOf } from '../../store/catalog/stamps.ts';
+import type { KeyRange } from '../../store/catalog/stored.ts';
+import type { Put } from '../../store/kv/kv.ts';
+import { decodeNode } from '../../store/object/content/manifest.ts';
+import { inTransaction, openScratch } from './repository/local-database.ts';
+import type { Repository } from './repository.ts';
+import { type ChangedRecord, type Damage, type Snapshot, segmentCodec, shortId } from './snapshot.ts';
+
+/** Later rounds have few records, and the index finds them without a pass over all others. */
+const schema = `
+  CREATE TABLE records (key BLOB PRIMARY KEY, value BLOB, round INT) WITHOUT ROWID;
+  CREATE INDEX later ON records (round, key) WHERE round > 0;
+`;
+const recordsPerPage = 500;
+export const everything: KeyRange = { from: Uint8Array.of(0), to: Uint8Array.of(0xff) };
+
+export class Records {
+  /** Each record remembers in which round it last changed. The owner starts a round by raising this number. */
+  round = 0;
+  readonly #repository: Repository;
+  readonly #database: DatabaseSync;
+
+  constructor(repository: Repository) {
+    this.#repository = repository;
+    this.#database = openScratch(repository.workDir, schema);
+  }
+
+  apply(records: readonly ChangedRecord[]): void {
+    const put = this.#database.prepare('INSERT OR REPLACE INTO records VALUES (?, ?, ?)');
+    inTransaction(this.#database, () => {
+      for (const { key, value } of records) put.run(key, value ?? null, this.round);
+    });
+  }
+
+  /** Moves the record to the next round. */
+  postpone(key: Uint8Array): void {
+    this.#database.prepare('UPDATE records SET round = ? WHERE key = ?').run(this.round + 1, key);
+  }
+
+  clear(): void {
+    this.#database.exec('DELETE FROM records');
+  }
+
+  /** Yields the records of the range in key order, including deleted ones. With `round`, only those of that round. */
+  async *changes(range: KeyRange, options: CallOptions & { readonly round?: number }): AsyncGenerator<ChangedRecord> {
+    const { round: wanted = 0 } = options;
+    const source = wanted > 0 ? `records INDEXED BY later WHERE round > 0 AND round = ${wanted} AND` : 'records WHERE';
+    const page = this.#database.prepare(
+      `SELECT key, value, round FROM ${source} key >= ? AND key < ? ORDER BY key LIMIT ?`,
+    );
+    page.setReturnArrays(true);
+    for (let { from } = range; ; await this.#repository.pause(options)) {
+      const rows = page.all(from, range.to, recordsPerPage) as unknown as [Uint8Array, Uint8Array | null, number][];
+      for (const [key, value, round] of rows)
+        if (round === (options.round ?? round)) yield { key, value: value ?? undefined };
+      const last = rows[recordsPerPage - 1];
+      if (last === undefined) return;
+      from = successor(last[0]);
+    }
+  }
+
+  /** Works like `changes`, without the deleted records. */
+  async *existing(range: KeyRange, options: CallOptions & { readonly round?: number }): AsyncGenerator<Put> {
+    for await (const { key, value } of this.changes(range, options)) if (value !== undefined) yield { key, value };
+  }
+
+  /** Reads and applies segments. Resolves with the copies that are damaged. Rejects if a segment has no intact one. */
+  async load(
+    { id: snapshot, segments }: Pick<Snapshot, 'id' | 'segments'>,
+    options: CallOptions & { readonly checksAll?: boolean },
+  ): Promise<string[]> {
+    const { documents, target } = this.#repository;
+    const damagedFiles: string[] = [];
+    for (const id of segments) {
+      const { content, damaged } = await documents.read(`catalog/${id}`, options);
+      damagedFiles.push(...damaged);
+      if (content === undefined) {
+        const cause = `both copies of catalog/${id} in ${target.url} are damaged or missing`;
+        throw new CopysetError('format.damaged', `Snapshot ${shortId(snapshot)} cannot be restored: ${cause}`, {
+          details: { hint: 'other snapshots may be intact; `copyset backup ls` lists them, and --at chooses one' },
+        });
+      }
+      this.apply(segmentCodec.decode(content).records);
+    }
+    return damagedFiles;
+  }
+
+  async bucketNames(options: CallOptions): Promise<Map<BucketId, string>> {
+    const buckets = await Array.fromAsync(this.existing(bucketRange, options), ({ value }) =>
+      bucketCodec.decode(value),
+    );
+    return new Map(buckets.map(({ id, name }) => [id, name]));
+  }
+
+  [Symbol.dispose](): void {
+    this.#database.close();
+  }
+}
+
+/** Yields the snapshot's records in key order, or only those of some kinds. */
+export async function* readRecords(
+  repository: Repository,
+  snapshot: Snapshot,
+  kinds?: readonly RecordKind[],
+  options: CallOptions = {},
+): AsyncGenerator<Put> {
+  using records = new Records(repository);
+  await records.load(snapshot, options);
+  for (const range of kinds?.map((kind) => rangeOf(kind)) ?? [everything]) yield* records.existing(range, options);
+}
+
+/** A block of a version. A block of its manifest comes with its content, which is undefined if it cannot be read. */
+export type NeededBlock =
+  | { readonly name: BlockName; readonly bytes: number; readonly isManifest?: undefined }
+  | {
+      readonly name: BlockName;
+      readonly bytes: 0;
+      readonly isManifest: true;
+      readonly content: Uint8Array | undefined;
+    };
+
+export type ReadBlock = (name: BlockName) => Promise<Uint8Array | undefined>;
+
+/** Yields all blocks that the content needs, as far as its manifest can be read. */
+export function blocksOf(
+  { blocks, manifest }: Content,
+  read: ReadBlock,
+): Iterable<NeededBlock> | AsyncIterable<NeededBlock> {
+  return manifest === undefined ? blocks : blocksBelow(manifest.name, read);
+}
+
+async function* blocksBelow(name: BlockName, read: ReadBlock): AsyncGenerator<NeededBlock> {
+  const content = await read(name);
+  yield { name, bytes: 0, isManifest: true, content };
+  if (content === undefined) return;
+  const { level, entries } = decodeNode(content);
+  if (level === 1) yield* entries;
+  else for (const entry of entries) yield* blocksBelow(entry.name, read);
+}
+
+/** Reports name at most this many versions. They count all. */
+const maxNamedVersions = 10_000;
+
+export class DamageList {
+  readonly named: Damage[] = [];
+  count = 0;
+
+  add({ key, value }: Put, bucketNames: ReadonlyMap<BucketId, string>, problem: string): void {
+    if (++this.count > maxNamedVersions) return;
+    const version = versionCodec.decode(value);
+    const bucket = bucketNames.get(bucketOfVersion(key)) ?? bucketOfVersion(key);
+    this.named.push({ bucket, key: version.key, versionId: versionIdOf(version), problem });
+  }
+}

@@ -1,0 +1,117 @@
+/**
+ * Stores the small files of a repository. Without them, nothing could be restored and no damage could be named, so each
+ * is stored twice, as `NAME.1` and `NAME.2`. A file has these fields:
+ *
+ *     magic     3 bytes, "CSB"
+ *     version   1 byte
+ *     key id    8 bytes
+ *     content   compressed with DEFLATE, and then sealed
+ */
+import { promisify } from 'node:util';
+import { deflateRaw, inflateRaw } from 'node:zlib';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { concatBytes, equalBytes, totalBytes, utf8 } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { Target } from '../target.ts';
+import type { Keys } from './seal.ts';
+
+const magic = utf8('CSB');
+const version = 1;
+const headerBytes = 12;
+const suffixes = ['.1', '.2'];
+
+export type Folder = 'snapshots' | 'catalog' | 'retired';
+
+/** `content` is undefined if no copy is intact. `isForeign` means that the file was written with another key. */
+export type Reading = { readonly content?: Uint8Array; readonly damaged: string[]; readonly isForeign?: boolean };
+
+export class Documents {
+  readonly #target: Target;
+  readonly #keys: Keys;
+  readonly #header: Uint8Array;
+
+  constructor(target: Target, keys: Keys) {
+    this.#target = target;
+    this.#keys = keys;
+    this.#header = concatBytes(magic, Uint8Array.of(version), keys.id);
+  }
+
+  /** `name` includes the folder, and must be new. Resolves with the number of bytes that were written. */
+  async write(name: string, content: Uint8Array, options: CallOptions): Promise<number> {
+    const compressed = await promisify(deflateRaw)(content, { level: 1 });
+    const pieces = [this.#header, ...this.#keys.of(name).seal(compressed, 0, this.#header)];
+    for (const suffix of suffixes) await this.#target.put(name + suffix, pieces, options);
+    return suffixes.length * totalBytes(pieces);
+  }
+
+  /** Reads the second copy only if the first is damaged, or with `checksAll`. Rejects if a read error hides it. */
+  async read(
+    name: string,
+    { checksAll, ...options }: CallOptions & { readonly checksAll?: boolean },
+  ): Promise<Reading> {
+    let compressed: Uint8Array | undefined;
+    const damaged: string[] = [];
+    const headers: Uint8Array[] = [];
+    const errors: unknown[] = [];
+    for (const suffix of suffixes) {
+      const file = await this.#get(name + suffix, errors, options);
+      const opened = file && this.#open(name, file);
+      compressed ??= opened;
+      if (opened === undefined) damaged.push(name + suffix);
+      if (file !== undefined) headers.push(file.subarray(0, headerBytes));
+      if (compressed !== undefined && checksAll !== true) break;
+    }
+    if (compressed === undefined && errors.length > 0) throw errors[0];
+    if (compressed === undefined) return { damaged, isForeign: this.#isForeign(name, headers) };
+    const content = await promisify(inflateRaw)(compressed);
+    return { content: new Uint8Array(content.buffer, content.byteOffset, content.byteLength), damaged };
+  }
+
+  /** A copy that the target cannot read counts as missing, and its error is added to `errors`. */
+  #get(file: string, errors: unknown[], options: CallOptions): Promise<Uint8Array | undefined> {
+    return this.#target.get(file, undefined, options).catch((error: unknown) => {
+      if (!isCopysetError(error, 'disk.io')) throw error;
+      return void errors.push(error);
+    });
+  }
+
+  #open(name: string, file: Uint8Array): Uint8Array | undefined {
+    return this.#keys.of(name).open(file.subarray(headerBytes), 0, file.subarray(0, headerBytes));
+  }
+
+  #isForeign(name: string, headers: readonly Uint8Array[]): boolean {
+    const [first] = headers;
+    if (first?.byteLength !== headerBytes || !headers.every((header) => equalBytes(header, first))) return false;
+    if (!equalBytes(first.subarray(0, magic.byteLength), magic)) return false;
+    if ((first[magic.byteLength] ?? 0) <= version) return !equalBytes(first, this.#header);
+    throw new CopysetError('format.unknown_version', `The file ${name} in ${this.#target.url} has a newer format`);
+  }
+
+  /** Returns the number of copies of each document in the folder, by its name with the folder. */
+  async list(folder: Folder, options: CallOptions): Promise<Map<string, number>> {
+    const copies = new Map<string, number>();
+    for await (const file of this.#target.list(folder, options)) {
+      const name = documentOf(`${folder}/${file.name}`);
+      if (name !== undefined) copies.set(name, (copies.get(name) ?? 0) + 1);
+    }
+    return copies;
+  }
+
+  /** Replaces a missing or damaged copy with the other one. */
+  async repair(name: string, options: CallOptions): Promise<void> {
+    const files = await Promise.all(suffixes.map((suffix) => this.#get(name + suffix, [], options)));
+    const good = files.find((file) => file !== undefined && this.#open(name, file) !== undefined);
+    if (good === undefined) return;
+    for (const [at, file] of files.entries())
+      if (file === undefined || !equalBytes(file, good)) await this.#target.put(name + suffixes[at], [good], options);
+  }
+
+  async delete(name: string, options: CallOptions): Promise<void> {
+    for (const suffix of suffixes) await this.#target.delete(name + suffix, options);
+  }
+}
+
+/** Returns the name of the document of which the file is a copy, or undefined if it is none. */
+export function documentOf(file: string): string | undefined {
+  return /^([a-z]+\/[0-9a-f]{32})\.[12]$/.exec(file)?.[1];
+}

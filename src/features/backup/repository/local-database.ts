@@ -1,0 +1,53 @@
+/** Opens the SQLite files in which backups keep what does not fit into memory. */
+import { mkdirSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import type { DatabaseSync } from 'node:sqlite';
+import { hex } from '../../../base/bytes.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { openPrivateDatabase } from '../../../store/disk/os/private-database.ts';
+
+const cacheKiB = 16 * 1024;
+
+/** The file is unlinked at once, so that nothing is left after a crash. */
+export function openScratch(directory: string, schema: string): DatabaseSync {
+  const path = pathIn(directory, `scratch-${hex(systemRandom.bytes(8))}.db`);
+  const database = openPrivateDatabase(path);
+  database.exec('PRAGMA journal_mode = MEMORY; PRAGMA synchronous = OFF; PRAGMA locking_mode = EXCLUSIVE');
+  database.exec(`PRAGMA cache_size = -${cacheKiB}; ${schema}`);
+  rmSync(path);
+  return database;
+}
+
+/** A cache survives restarts. If its file cannot be opened, it begins empty. */
+export function openCache(directory: string, name: string, schema: string): DatabaseSync {
+  const path = pathIn(directory, name);
+  const open = () => {
+    const database = openPrivateDatabase(path, { timeout: 5_000 });
+    database.exec(
+      `PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA cache_size = -${cacheKiB}; ${schema}`,
+    );
+    return database;
+  };
+  try {
+    return open();
+  } catch {
+    // The second attempt reports the error if the file was not its cause.
+    for (const suffix of ['', '-wal', '-shm']) rmSync(path + suffix, { force: true });
+    return open();
+  }
+}
+
+export function inTransaction(database: DatabaseSync, work: () => void): void {
+  database.exec('BEGIN');
+  try {
+    work();
+    database.exec('COMMIT');
+  } finally {
+    if (database.isTransaction) database.exec('ROLLBACK');
+  }
+}
+
+function pathIn(directory: string, name: string): string {
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  return join(directory, name);
+}

@@ -1,0 +1,128 @@
+/**
+ * Begins and ends the restore of one bucket. In between, the bucket's record names the snapshot. `status` can then show
+ * an interrupted restore, and a second attempt continues with the same snapshot even if there are newer ones.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type BucketId, newId } from '../../base/ids.ts';
+import { shellWord } from '../../base/shell-word.ts';
+import { addBucket, changeBucket, findBucket } from '../../store/catalog/buckets.ts';
+import { allowFeatures } from '../../store/catalog/format-level.ts';
+import { withRulesDisabled } from '../../store/catalog/lifecycle/rules.ts';
+import { setQuota } from '../../store/catalog/quotas.ts';
+import { type BucketRecord, type BucketRestore, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
+import { requireWriter, sharedSettings } from '../../store/catalog/replicated.ts';
+import { readRecord, type Stored } from '../../store/catalog/stored.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { checkBucketName, refuseReservedName } from '../../store/object/names.ts';
+
+/** `saved` is the bucket in the snapshot, and `name` is its name in the store. */
+export type BucketTask = {
+  readonly saved: BucketRecord;
+  readonly name: string;
+  readonly snapshot: string;
+  readonly prefix: string;
+};
+
+/**
+ * - `created`: this call has created the bucket.
+ * - `resumed`: an earlier attempt has created it.
+ * - `partial`: an earlier restore has created it from the same snapshot, but has left out some versions.
+ * - `existing`: any other bucket.
+ */
+export type OpenedBucket = {
+  readonly bucket: Stored<BucketRecord>;
+  readonly state: 'created' | 'resumed' | 'partial' | 'existing';
+};
+
+/** Returns the arguments of `copyset backup restore` that continue the restore into the bucket `name`. */
+export function argumentsOf(name: string, { snapshot, bucket, prefix }: BucketRestore, url = 'URL'): string {
+  const source = shellWord(`s3://${bucket}/${prefix}`);
+  return `${shellWord(url)} ${source} --at ${snapshot.slice(0, 8)}${name === bucket ? '' : ` --into ${name}`}`;
+}
+
+/** Rejects with `precondition_failed` if another restore has created the bucket and has not ended. */
+export async function openBucket(
+  context: ObjectContext,
+  task: BucketTask,
+  options: CallOptions,
+): Promise<OpenedBucket> {
+  const { kv } = context;
+  const { saved, name, snapshot, prefix } = task;
+  checkBucketName(name);
+  const restore = { snapshot, bucket: saved.name, prefix };
+  const found = (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+  const open = async (state: OpenedBucket['state']) => ({ bucket: await findBucket(kv, name, options), state });
+  if (found === undefined) {
+    if (name !== saved.name) refuseReservedName(name);
+    if ((saved.objectLock ?? saved.encryption ?? saved.notifications) !== undefined) await allowFeatures(kv, options);
+    await addBucket(kv, { ...newBucket(context, task), restore: { ...restore, isNew: true } }, options);
+    return open('created');
+  }
+  const begun = found.restore;
+  if (begun?.isNew === true && (begun.snapshot !== snapshot || !covers(task, begun))) {
+    const hint = `first run \`copyset backup restore ${argumentsOf(name, begun)}\`, or delete it with its versions`;
+    throw new CopysetError('precondition_failed', `Bucket ${name} is in the middle of a restore`, {
+      details: { hint },
+    });
+  }
+  requireWriter(found);
+  if (begun === undefined || covers(task, begun))
+    await changeBucket(kv, name, (bucket) => ({ ...bucket, restore: { ...restore, isNew: begun?.isNew } }), options);
+  if (begun?.isNew === true) return open('resumed');
+  // In a bucket that has had replicas since, the id of a version may have a tombstone.
+  const isPartial = found.partlyRestoredFrom === originOf(task) && (found.sites?.changeCount ?? 0) === 0;
+  return open(isPartial ? 'partial' : 'existing');
+}
+
+/** Ends the restore of a bucket. `isDamaged` is true if the backup lacked some of the versions. */
+export async function closeBucket(
+  { kv, stamps }: ObjectContext,
+  task: BucketTask & Pick<OpenedBucket, 'state'> & { readonly isDamaged: boolean },
+  options: CallOptions,
+): Promise<void> {
+  const { saved, name, prefix, state, isDamaged } = task;
+  const isNew = state === 'created' || state === 'resumed';
+  const clock = { wallMs: () => stamps.nowMs() };
+  if (isNew && saved.quotaBytes !== undefined) await setQuota(kv, name, saved.quotaBytes, { clock, ...options });
+  const partlyRestoredFrom = isDamaged || prefix !== '' ? originOf(task) : undefined;
+  const close = (bucket: BucketRecord) => ({
+    ...bucket,
+    ...(bucket.restore !== undefined && covers(task, bucket.restore) && { restore: undefined }),
+    ...(state !== 'existing' && { partlyRestoredFrom }),
+  });
+  await changeBucket(kv, name, close, options);
+}
+
+function covers({ saved, prefix }: BucketTask, begun: BucketRestore): boolean {
+  return saved.name === begun.bucket && begun.prefix.startsWith(prefix);
+}
+
+function originOf({ snapshot, saved }: BucketTask): string {
+  return `${snapshot} ${saved.name}`;
+}
+
+/** A new bucket gets this store's default number of copies, because its disks may be different. */
+function newBucket({ random, bucketDefaults }: ObjectContext, { saved, name }: BucketTask): BucketRecord {
+  const { createdAtMs, blockBytes, isRootOnly, sites } = saved;
+  const privately =
+    name !== saved.name &&
+    ({ policy: undefined, acl: undefined, notifications: undefined, ownership: 'BucketOwnerEnforced' } as const);
+  // A replicated bucket returns as an independent one. Its versions still have epochs, and a key may have conflicts.
+  const independent = sites && {
+    ...{ self: sites.self, selfNumber: sites.selfNumber, home: sites.self, replicas: [] },
+    ...{ epoch: sites.epoch, changeCount: 0, lineage: newId<string>(random) },
+  };
+  const settings = {
+    ...sharedSettings(saved),
+    createdAtMs,
+    blockBytes,
+    isRootOnly,
+    // The versions keep their dates, so lifecycle rules could at once delete what was restored.
+    lifecycle: saved.lifecycle && withRulesDisabled(saved.lifecycle),
+    lockPreparedAt: undefined,
+    ...privately,
+  };
+  return { ...bucketDefaults, ...settings, id: newId<BucketId>(random), name, sites: independent };
+}

@@ -1,0 +1,120 @@
+import { CopysetError } from '../../base/errors.ts';
+import { type BucketRecord, bucketCodec, bucketRange } from '../../store/catalog/records/bucket.ts';
+import { versionCodec, versionsIn } from '../../store/catalog/records/version.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { type BucketPair, describeLostSettings } from './lost-settings.ts';
+import { Records } from './records.ts';
+import type { Repository } from './repository.ts';
+import { closeBucket, openBucket } from './restore-bucket.ts';
+import { Restore, type Saved, type WriteOptions } from './restore-versions.ts';
+import type { Damage, Snapshot } from './snapshot.ts';
+
+export type RestoreOptions = WriteOptions & {
+  /** The default is all buckets. */
+  readonly bucket?: string | undefined;
+  readonly prefix?: string | undefined;
+  /** Another name for `bucket`. The objects then lose their ACLs, and a new bucket gets no policy. */
+  readonly into?: string | undefined;
+};
+
+/** The lists name at most 10,000 versions each. */
+export type RestoreReport = {
+  readonly buckets: readonly string[];
+  /** The buckets that were themselves in the middle of a restore when the snapshot was taken. */
+  readonly unfinished: readonly string[];
+  /** The number of versions that were written, and their size. */
+  readonly restored: number;
+  readonly bytes: number;
+  /** The number of versions that the store already had. */
+  readonly unchanged: number;
+  /** The objects that differ from the snapshot and were not overwritten. */
+  readonly kept: readonly Damage[];
+  readonly keptVersions: number;
+  /** The objects that were not overwritten, because this server cannot decrypt their saved versions. */
+  readonly spared: readonly Damage[];
+  readonly sparedVersions: number;
+  /** The number of versions that the store now has but cannot decrypt. */
+  readonly undecryptable: number;
+  /** Names the keys that these versions and the spared ones need. */
+  readonly missingKeys: string | undefined;
+  /** Sentences about the settings that the buckets had in the snapshot, and do not have now. */
+  readonly lostSettings: readonly string[];
+  readonly damage: readonly Damage[];
+  readonly damagedVersions: number;
+};
+
+/**
+ * Rejects with `not_found` if the snapshot has no such bucket. Damage does not end the restore; the report lists it.
+ */
+export async function restoreObjects(
+  repository: Repository,
+  snapshot: Snapshot,
+  context: ObjectContext,
+  options: RestoreOptions,
+): Promise<RestoreReport> {
+  const { prefix = '', into } = options;
+  const call = { signal: options.signal };
+  if (snapshot.scope !== 'store')
+    throw new CopysetError('request.invalid', 'This is a copy of a catalog, not a backup');
+  if (into !== undefined && options.bucket === undefined)
+    throw new CopysetError('request.invalid', 'Only a single bucket can be restored under another name');
+  await repository.packs.refresh(call);
+  using records = new Records(repository);
+  await records.load(snapshot, call);
+  const buckets = await chooseBuckets(records, options);
+  const restore = new Restore(context, repository.packs.reader(call), await records.bucketNames(call), options);
+  const versionsOf = async function* ({ id, name }: BucketRecord): AsyncGenerator<Saved> {
+    const isPrivate = (into ?? name) !== name;
+    for await (const { key, value } of records.existing(versionsIn(id, prefix), call))
+      yield { key, value, version: { ...versionCodec.decode(value), ...(isPrivate && { acl: undefined }) } };
+  };
+  const sizeDecoder = versionCodec.only('bytes');
+  let hasVersions = false;
+  for (const { id } of buckets)
+    for await (const { value } of records.existing(versionsIn(id, prefix), call)) {
+      hasVersions = true;
+      restore.progress.total += sizeDecoder.decode(value).bytes;
+    }
+  if (prefix !== '' && !hasVersions)
+    throw new CopysetError('not_found', `This backup has no object whose key begins with "${prefix}"`, {
+      details: { hint: 'check the prefix, or choose another backup with --at' },
+    });
+  const pairs: BucketPair[] = [];
+  for (const saved of buckets) {
+    const task = { saved, name: into ?? saved.name, snapshot: snapshot.id, prefix };
+    const { bucket, state } = await openBucket(context, task, call);
+    pairs.push({ saved, restored: bucket.record });
+    const damagedBefore = restore.damage.count;
+    if (state === 'existing') await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: false });
+    else if (state === 'partial') {
+      // Clients may have written since. A version with an id cannot collide with theirs, but a null version can.
+      await restore.addAll(bucket, withIds(versionsOf(saved)), { mayExist: true });
+      await restore.writeCurrent(bucket, versionsOf(saved), { hasIds: true });
+    } else await restore.addAll(bucket, versionsOf(saved), { mayExist: state === 'resumed' });
+    await closeBucket(context, { ...task, state, isDamaged: restore.damage.count > damagedBefore }, call);
+  }
+  const unfinished = buckets.filter((saved) => saved.restore?.isNew === true).map(({ name }) => name);
+  const { counts, kept, spared, damage, keys } = restore;
+  return {
+    ...{ ...counts, unfinished, buckets: buckets.map(({ name }) => into ?? name) },
+    ...{ kept: kept.named, keptVersions: kept.count, damage: damage.named, damagedVersions: damage.count },
+    ...{ spared: spared.named, sparedVersions: spared.count, lostSettings: describeLostSettings(pairs) },
+    missingKeys: keys.missing.size === 0 ? undefined : keys.describeMissing(),
+  };
+}
+
+async function chooseBuckets(records: Records, { bucket, signal }: RestoreOptions): Promise<BucketRecord[]> {
+  const all = await Array.fromAsync(records.existing(bucketRange, { signal }), ({ value }) =>
+    bucketCodec.decode(value),
+  );
+  const chosen = all.filter(({ name }) => name === (bucket ?? name));
+  if (chosen.length > 0 || bucket === undefined) return chosen;
+  const names = all.map(({ name }) => name).join(', ');
+  throw new CopysetError('not_found', `This backup has no bucket ${bucket}. It has: ${names || 'none'}`, {
+    details: { hint: '`copyset backup ls` lists the other backups' },
+  });
+}
+
+async function* withIds(versions: AsyncIterable<Saved>): AsyncGenerator<Saved> {
+  for await (const saved of versions) if (!saved.version.isNull) yield saved;
+}

@@ -1,0 +1,351 @@
+/** Writes the versions of a snapshot, with their blocks, into the buckets of a running store. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
+import { KiB, MiB } from '../../base/units.ts';
+import { describeKeys } from '../../clients/admin/backup-service.ts';
+import { findNullVersions, findReplaceable, stillCurrent } from '../../store/catalog/find-version.ts';
+import { bindingRetention } from '../../store/catalog/object-lock.ts';
+import { planUsage } from '../../store/catalog/quotas.ts';
+import { type BucketRecord, classOf } from '../../store/catalog/records/bucket.ts';
+import { epochKey } from '../../store/catalog/records/layout-entry.ts';
+import { type VersionRecord, versionCodec, versionKey } from '../../store/catalog/records/version.ts';
+import { requireWriter } from '../../store/catalog/replicated.ts';
+import { absent, maxAttempts, readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
+import { recordKeyUse } from '../../store/catalog/used-keys.ts';
+import { reloadBucket } from '../../store/catalog/versions.ts';
+import type { Put } from '../../store/kv/kv.ts';
+import { walkContent } from '../../store/object/content/manifest.ts';
+import { WriteSession } from '../../store/object/content/write-session.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { encryptionInfo } from '../../store/object/encryption/encryption.ts';
+import { headersOf } from '../../store/object/info.ts';
+import { tryCommitVersion } from '../../store/object/objects.ts';
+import { KeyCheck } from './needed-keys.ts';
+import { blocksOf, DamageList, type NeededBlock, type ReadBlock } from './records.ts';
+import type { BlockReader } from './repository/packs.ts';
+import type { WorkOptions } from './repository.ts';
+import { needsEncryption, storeEncrypted } from './restore-encrypted.ts';
+import { lostInBackup } from './verify.ts';
+
+/** A batch of versions shares one commit. */
+const batchLimits = { versions: 30, recordBytes: 256 * KiB, contentBytes: 4 * MiB };
+const batchesAtOnce = 8;
+const objectsAtOnce = 32;
+const blocksAtOnce = 8;
+const maxHeldBytes = 48 * MiB;
+
+/** A version with its key and its value in the snapshot. */
+export type Saved = Put & { readonly version: VersionRecord };
+
+export type WriteOptions = WorkOptions & {
+  readonly overwrites?: boolean | undefined;
+  /** Lets `overwrites` replace objects with versions that this server cannot decrypt. */
+  readonly force?: boolean | undefined;
+};
+
+export class Restore {
+  readonly progress = { done: 0, total: 0 };
+  readonly counts = { restored: 0, bytes: 0, unchanged: 0, undecryptable: 0 };
+  readonly kept = new DamageList();
+  /** The objects that were not overwritten, because their saved versions cannot be decrypted. */
+  readonly spared = new DamageList();
+  readonly damage = new DamageList();
+  /** The first check tries the keys of saved versions, and the second those of the store's own. */
+  readonly keys: KeyCheck;
+  readonly #keysInStore: KeyCheck;
+  readonly #context: ObjectContext;
+  readonly #reader: BlockReader;
+  readonly #names: ReadonlyMap<BucketId, string>;
+  readonly #options: WriteOptions;
+  readonly #call: CallOptions;
+  readonly #memory = new Semaphore('blocks of a restore', maxHeldBytes, Number.POSITIVE_INFINITY);
+
+  constructor(
+    context: ObjectContext,
+    reader: BlockReader,
+    names: ReadonlyMap<BucketId, string>,
+    options: WriteOptions,
+  ) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#names = names;
+    this.#options = options;
+    this.#call = { signal: options.signal };
+    this.keys = new KeyCheck(context.keys, this.#call);
+    this.#keysInStore = new KeyCheck(context.keys, this.#call);
+  }
+
+  /** Fills a new bucket. */
+  addAll(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { mayExist }: { readonly mayExist: boolean }) {
+    const add = (batch: readonly Saved[]) =>
+      this.#inSession(bucket, async (session) => {
+        for (const { version } of batch) if (await this.keys.findMissing(version)) this.counts.undecryptable += 1;
+        const missing = mayExist ? await this.#withoutExisting(bucket, batch) : batch;
+        for (const saved of batch) if (!missing.includes(saved)) this.#skip(saved, 'unchanged');
+        const copies = await Promise.allSettled(missing.map((saved) => this.#copyBlocks(session, saved)));
+        for (const copy of copies) if (copy.status === 'rejected') throw copy.reason;
+        const whole = missing.filter((_, at) => copies[at]?.status === 'fulfilled' && copies[at].value);
+        await recordKeyUse(
+          this.#context.kv,
+          whole.map(({ version }) => version),
+          this.#call,
+        );
+        await this.#commitBatch(session, bucket, whole);
+        for (const saved of whole) this.#count(saved);
+      });
+    return eachBounded(batchesOf(versions), inParallel(batchesAtOnce), add, this.#call);
+  }
+
+  async #withoutExisting({ record }: Stored<BucketRecord>, batch: readonly Saved[]): Promise<Saved[]> {
+    const { kv } = this.#context;
+    const found = await Promise.all(batch.map(({ version }) => kv.get(versionKey(record.id, version), this.#call)));
+    return batch.filter((_, at) => found[at] === undefined);
+  }
+
+  #commitBatch(session: WriteSession, opened: Stored<BucketRecord>, batch: readonly Saved[]): Promise<void> {
+    const { kv } = this.#context;
+    return session.commit(async (guard) => {
+      let [bucket, left] = [opened, batch];
+      for (let tries = 0; tries < maxAttempts; tries++) {
+        requireSameRestore(opened.record, bucket.record);
+        const added = left.map(({ version }) =>
+          version.isDeleteMarker ? version : { ...version, classId: guard.classId },
+        );
+        const usage = await planUsage(kv, bucket.record, { added, isReceived: true }, this.#call);
+        const put = added.map((each) => ({
+          key: versionKey(bucket.record.id, each),
+          value: versionCodec.encode(each),
+        }));
+        const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
+        const expect = [epoch, unchanged(bucket), ...put.map(({ key }) => absent(key)), ...usage.expect];
+        const result = await kv.commit({ expect, put: [...put, ...usage.put] }, this.#call);
+        if (result.committed) return undefined;
+        if (result.failed === 0) return 'layout-moved';
+        [bucket, left] = [await reloadBucket(kv, bucket, this.#call), await this.#withoutExisting(bucket, left)];
+      }
+      throw new CopysetError('conflict', `bucket ${opened.record.name} keeps changing during the restore`);
+    }, this.#call);
+  }
+
+  /** Writes to an existing bucket. `hasIds` says that `addAll` has already dealt with the versions that have ids. */
+  writeCurrent(bucket: Stored<BucketRecord>, versions: AsyncIterable<Saved>, { hasIds }: { readonly hasIds: boolean }) {
+    let lastKey: string | undefined;
+    const write = async (saved: Saved) => {
+      const { key, isDeleteMarker, isNull } = saved.version;
+      const isCurrent = key !== lastKey;
+      lastKey = key;
+      if (isDeleteMarker) return;
+      const own = await readRecord(
+        this.#context.kv,
+        versionCodec,
+        versionKey(bucket.record.id, saved.version),
+        this.#call,
+      );
+      const wasAdded = hasIds && !isNull;
+      // `addAll` has reported that the backup lacks this version.
+      if (wasAdded && own === undefined) return;
+      const isLost = own !== undefined && !(await this.#isReadable(own.record));
+      if (isLost) await this.#heal(bucket, own.record, saved);
+      const isCounted = wasAdded || isLost;
+      if (isCurrent) await this.#writeObject(bucket, saved, { checked: own?.record, isCounted });
+      else if (!isCounted) this.#advance(saved.version.bytes);
+    };
+    return eachBounded(versions, inParallel(objectsAtOnce), write, this.#call);
+  }
+
+  /** `checked` is a version whose blocks need no further check. */
+  async #writeObject(
+    bucket: Stored<BucketRecord>,
+    saved: Saved,
+    { checked, isCounted }: { readonly checked: VersionRecord | undefined; readonly isCounted: boolean },
+  ): Promise<void> {
+    const { overwrites = false, force = false } = this.#options;
+    const { kv } = this.#context;
+    const found = await findReplaceable(kv, bucket.record, saved.version.key, this.#call);
+    const current = found.current?.record;
+    const encrypts = needsEncryption(bucket.record, saved.version);
+    const isSame =
+      current !== undefined && isSameObject(encrypts ? { ...current, encryption: undefined } : current, saved.version);
+    const isIntact = isSame && (current.stamp === checked?.stamp || (await this.#isReadable(current)));
+    const skipUnchanged = () => (isCounted ? undefined : this.#skip(saved, 'unchanged'));
+    // After a rewrap, the store's version and the saved one need different keys, and either key can be the lost one.
+    if (isIntact && (await this.#keysInStore.findMissing(current)) === undefined) return skipUnchanged();
+    const missingKey = await (overwrites
+      ? this.keys.findMissingExactly(saved.version)
+      : this.keys.findMissing(saved.version));
+    if (isIntact && missingKey !== undefined) {
+      if (!isCounted) this.counts.undecryptable += 1;
+      return skipUnchanged();
+    }
+    // While versioning is suspended, a write also replaces a null version that a delete marker hides.
+    const replaced =
+      bucket.record.versioning === 'enabled' ? [] : await findNullVersions(kv, bucket.record, found, this.#call);
+    const isInTheWay = [current, ...replaced.map(({ record }) => record)].some(
+      (version) => version?.isDeleteMarker === false && !(isSame && version.stamp === current.stamp),
+    );
+    if (isInTheWay && !overwrites) return this.#skip(saved, 'kept');
+    if (isInTheWay && missingKey !== undefined && !force) {
+      this.spared.add(saved, this.#names, `it was kept, because its backup needs ${describeKeys([missingKey])}`);
+      return this.#advance(saved.version.bytes);
+    }
+    if (missingKey !== undefined) this.counts.undecryptable += 1;
+    await this.#inSession(bucket, async (session) => {
+      const stored = encrypts
+        ? await this.#encryptBlocks(session, bucket.record, saved)
+        : (await this.#copyBlocks(session, saved)) && saved.version;
+      if (!stored) return;
+      const unrelated = { homeEpoch: 0, changeCount: undefined, parentStamp: undefined, parentSite: undefined };
+      const lock = remainingLock(bucket.record, saved.version, this.#context.stamps.passedMs());
+      const version = { ...stored, ...unrelated, lock, classId: session.classId };
+      await recordKeyUse(kv, [version], this.#call);
+      const expect = overwrites && (force || missingKey === undefined) ? [] : stillCurrent(bucket.record, found);
+      const outcome = await tryCommitVersion(this.#context, { session, bucket, version, expect }, this.#call);
+      if (outcome === 'lost-race') this.kept.add(saved, this.#names, differsInStore);
+      else this.#count(saved);
+    });
+  }
+
+  /** Reads every block, because only that reveals a damaged copy. */
+  async #isReadable(version: VersionRecord): Promise<boolean> {
+    const { blocks } = this.#context;
+    const { classId } = version;
+    try {
+      for await (const { ref } of walkContent(blocks, version, this.#call)) {
+        using _ = await this.#reserveMemory(ref.bytes);
+        await blocks.read({ name: ref.name, classId }, { ...this.#call, skipsTiers: true });
+      }
+      return true;
+    } catch (error) {
+      if (isCopysetError(error, 'block.unavailable')) return false;
+      throw error;
+    }
+  }
+
+  /** Stores the blocks of a version again. The version itself stays as it is. */
+  #heal({ record }: Stored<BucketRecord>, { classId }: VersionRecord, saved: Saved): Promise<void> {
+    const session = new WriteSession(this.#context, { classId, quorum: record.writeQuorum });
+    const heal = async () => {
+      if (!(await this.#copyBlocks(session, saved))) return;
+      // No record changes, but the session queues the copies that it could not write.
+      await session.commit(async () => undefined, this.#call);
+      this.#count(saved);
+    };
+    return heal().finally(session.end);
+  }
+
+  async #inSession({ record }: Stored<BucketRecord>, work: (session: WriteSession) => Promise<void>): Promise<void> {
+    const session = new WriteSession(this.#context, { classId: classOf(record), quorum: record.writeQuorum });
+    await work(session).finally(session.end);
+  }
+
+  /** Resolves with false if the backup lacks a block of the version. */
+  async #copyBlocks(session: WriteSession, saved: Saved): Promise<boolean> {
+    let isWhole = true;
+    const store = async (block: NeededBlock) => {
+      using _ = await this.#reserveMemory(block.bytes);
+      const content = block.isManifest ? block.content : await this.#reader.read(block.name);
+      if (content === undefined) isWhole = false;
+      else if ((await session.write([content], this.#call)).ref.name !== block.name)
+        throw new CopysetError('precondition_failed', 'This store names blocks with another hash than the backup');
+      this.#advance(block.bytes);
+    };
+    const { blocks, manifest } = saved.version;
+    if (manifest === undefined && blocks[0] !== undefined && blocks.length === 1) await store(blocks[0]);
+    else
+      await eachBounded(
+        blocksOf(saved.version, (name) => this.#reader.read(name)),
+        inParallel(blocksAtOnce),
+        store,
+        this.#call,
+      );
+    if (!isWhole) this.damage.add(saved, this.#names, lostInBackup);
+    return isWhole;
+  }
+
+  /** Resolves with undefined if the backup lacks a block of the version. */
+  async #encryptBlocks(session: WriteSession, bucket: BucketRecord, saved: Saved): Promise<VersionRecord | undefined> {
+    const { version } = saved;
+    using _ = await this.#reserveMemory(version.bytes);
+    const read: ReadBlock = (name) => this.#reader.read(name);
+    const task = { session, bucket, version, read, onBytes: (bytes: number) => this.#advance(bytes) };
+    const stored = await storeEncrypted(this.#context, task, this.#call);
+    if (stored === undefined) this.damage.add(saved, this.#names, lostInBackup);
+    return stored;
+  }
+
+  /** A request for more than the limit takes all of it, so that it can still run. */
+  #reserveMemory(bytes: number) {
+    return this.#memory.acquire(Math.min(maxHeldBytes, Math.max(1, bytes)), this.#call);
+  }
+
+  #count({ version }: Saved): void {
+    this.counts.restored += 1;
+    this.counts.bytes += version.bytes;
+  }
+
+  #skip(saved: Saved, why: 'unchanged' | 'kept'): void {
+    if (why === 'kept') this.kept.add(saved, this.#names, differsInStore);
+    else this.counts.unchanged += 1;
+    this.#advance(saved.version.bytes);
+  }
+
+  #advance(bytes: number): void {
+    this.progress.done += bytes;
+    this.#options.onProgress?.({ ...this.progress });
+  }
+}
+
+const differsInStore = 'the store has another object with this name';
+
+/** A new version gets what is left of the saved one's lock, if its bucket has object lock. */
+function remainingLock({ objectLock }: BucketRecord, { lock }: VersionRecord, nowMs: number) {
+  if (objectLock === undefined || lock === undefined) return undefined;
+  return { retention: bindingRetention(lock, { nowMs }), hasLegalHold: lock.hasLegalHold };
+}
+
+function inParallel(atOnce: number) {
+  return { atOnce, maxBytes: atOnce, bytesOf: () => 1 };
+}
+
+function requireSameRestore(opened: BucketRecord, now: BucketRecord): void {
+  requireWriter(now);
+  const isSame = now.restore?.snapshot === opened.restore?.snapshot;
+  if (isSame && classOf(now) === classOf(opened) && !now.pausedUntilMs) return;
+  throw new CopysetError('conflict', `Bucket ${now.name} was changed during the restore; run the restore again`);
+}
+
+function isSameObject(left: VersionRecord, right: VersionRecord): boolean {
+  const describe = (version: VersionRecord) => {
+    const { isDeleteMarker, etag, bytes, tags = {}, acl } = version;
+    return JSON.stringify([
+      isDeleteMarker,
+      etag,
+      bytes,
+      headersOf(version),
+      tags,
+      acl,
+      encryptionInfo(version.encryption),
+    ]);
+  };
+  return describe(left) === describe(right);
+}
+
+async function* batchesOf(versions: AsyncIterable<Saved>): AsyncGenerator<Saved[]> {
+  let [batch, recordBytes, contentBytes] = [[] as Saved[], 0, 0];
+  for await (const saved of versions) {
+    batch.push(saved);
+    recordBytes += saved.value.byteLength;
+    contentBytes += saved.version.bytes;
+    const { versions: maxVersions, ...max } = batchLimits;
+    // With a quota, a version that shares its content needs twice as many operations.
+    const weight = batch.length + batch.filter(({ version }) => version.contentId !== undefined).length;
+    if (weight < maxVersions && recordBytes < max.recordBytes && contentBytes < max.contentBytes) continue;
+    yield batch;
+    [batch, recordBytes, contentBytes] = [[], 0, 0];
+  }
+  if (batch.length > 0) yield batch;
+}

@@ -1,0 +1,33 @@
+/** Decides which snapshots are kept. Days and weeks are those of UTC, and weeks begin on Monday. */
+import { dayMs } from '../../base/units.ts';
+
+export type Retention = {
+  /** Every snapshot is kept for this long. */
+  readonly allForMs: number;
+  /** The last snapshot of each of this many days is kept. Days without a snapshot do not count. */
+  readonly daily: number;
+  readonly weekly: number;
+};
+
+type Dated = { readonly atMs: number; readonly unreadable: number };
+
+/** The first day of 1970 was a Thursday. */
+const daysSinceMonday = 3;
+
+/**
+ * `snapshots` must be in the order in which they were made; after a wrong clock, their dates need not ascend. The
+ * newest is always kept, and so is the newest that lacks nothing.
+ */
+export function chooseKept<S extends Dated>(snapshots: readonly S[], keep: Retention, nowMs: number): Set<S> {
+  const lastOfEach = (count: number, periodOf: (day: number) => number) => {
+    const periods = snapshots.map(({ atMs }) => periodOf(Math.floor(atMs / dayMs)));
+    return count === 0 ? [] : snapshots.filter((_, at) => periods[at] !== periods[at + 1]).slice(-count);
+  };
+  return new Set([
+    ...snapshots.slice(-1),
+    ...snapshots.filter(({ unreadable }) => unreadable === 0).slice(-1),
+    ...snapshots.filter(({ atMs }) => nowMs - atMs < keep.allForMs),
+    ...lastOfEach(keep.daily, (day) => day),
+    ...lastOfEach(keep.weekly, (day) => Math.floor((day + daysSinceMonday) / 7)),
+  ]);
+}

@@ -1,0 +1,165 @@
+/**
+ * The backups of a running server: the operations of the admin API, and the schedule that calls them.
+ *
+ * A site runs one backup, pruning or drill at a time. That only avoids wasted work, because the writers of a repository
+ * also fence each other. A restore can run beside a backup, but nothing is pruned meanwhile.
+ */
+
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { BackupLocation, BackupProgress, BackupService } from '../../../clients/admin/backup-service.ts';
+import type { JobKind } from '../../../clients/admin/contract.ts';
+import { type BackupJob, type StartedJob, startJob } from './backup-job.ts';
+import { backUp, drill, pruneBackups, removeBackups } from './operations.ts';
+import type { BackupParts } from './parts.ts';
+import type { Location } from './repositories.ts';
+import { restore } from './restore.ts';
+import { readUnfinishedRestore } from './restore-store.ts';
+import { type BackupReport, changeRun, readRun, reportBackups } from './runs.ts';
+import { backupDueMs, drillDueMs, withoutFutureDates } from './schedule.ts';
+import { listSnapshots } from './snapshots.ts';
+
+/** For each kind of job, the kinds that it cannot run beside. */
+const exclusions = {
+  backup: ['backup', 'prune', 'drill'],
+  drill: ['backup', 'prune', 'drill'],
+  prune: ['backup', 'prune', 'drill', 'restore'],
+  restore: ['prune', 'restore'],
+} as const satisfies Partial<Record<JobKind, readonly JobKind[]>>;
+
+type Kind = keyof typeof exclusions;
+type Work<Request> = (parts: BackupParts, request: Request, job: BackupJob) => Promise<void>;
+
+/** A scheduled job does not wait for another one. The schedule tries again later. */
+type FollowOptions = CallOptions & { readonly isScheduled?: boolean };
+
+const checkScheduleEveryMs = 1_000;
+const waitForOtherJobMs = 500;
+
+export class Backups {
+  readonly service: BackupService;
+  readonly #parts: BackupParts;
+  readonly #running = new Map<Kind, StartedJob & { readonly request: string }>();
+  readonly #stopping = new AbortController();
+  readonly #scheduler: BackgroundJob | undefined;
+
+  constructor(parts: BackupParts) {
+    const { settings, clock, log } = parts;
+    this.#parts = parts;
+    this.service = {
+      createBackup: ({ adopt = false, force = false, ...given }, options) =>
+        this.#follow('backup', backUp, { ...this.#locate(given), adopt, force }, options),
+      listBackups: async (given, options = {}) =>
+        parts.repositories.read(this.#locate(given), (repository) => listSnapshots(repository, options)),
+      verifyBackup: ({ percent = 100, ...choice }, options) =>
+        this.#follow('drill', drill, { ...this.#locate({}), ...choice, percent }, options),
+      pruneBackups: ({ dryRun = false, ...given }, options) =>
+        this.#follow('prune', pruneBackups, { ...this.#locate(given), dryRun }, options),
+      removeBackups: ({ snapshots, force = false, ...given }, options) =>
+        this.#follow('prune', removeBackups, { ...this.#locate(given), snapshots, force }, options),
+      restoreBackup: (request, options) =>
+        this.#follow('restore', restore, { ...request, ...this.#locate(request) }, options),
+    };
+    const round = (signal: AbortSignal) => this.#runWhatIsDue({ signal, isScheduled: true });
+    if (settings.backupUrl !== undefined)
+      this.#scheduler = new BackgroundJob({ name: 'backup', clock, log, pauseMs: checkScheduleEveryMs, round });
+  }
+
+  report(options: CallOptions): Promise<BackupReport> {
+    return reportBackups(this.#parts, options);
+  }
+
+  /** Ends the schedule and the running jobs. */
+  async stop(): Promise<void> {
+    await this.#scheduler?.stop();
+    this.#stopping.abort(new CopysetError('closed', 'the server is stopping'));
+    await Promise.allSettled([...this.#running.values()].map(({ id }) => this.#parts.jobs.finished(id)));
+    await this.#parts.repositories.close();
+  }
+
+  #locate(given: BackupLocation): Location {
+    const { backupUrl, backupSecret } = this.#parts.settings;
+    const { url = backupUrl, secret = backupSecret } = given;
+    if (url !== undefined && secret !== undefined) return { url, secret };
+    const problem = url === undefined ? 'this store has no backup-url; name a URL' : 'the key is missing';
+    throw new CopysetError('request.invalid', `${problem}, and give its key file with --backup-key-file`);
+  }
+
+  /**
+   * Starts a job, or joins the running one if it has the same request. A backup is never joined, because it must have
+   * everything that was written before this call. While another job is in the way, this reports that job's progress.
+   */
+  async *#follow<Request>(
+    kind: Kind,
+    work: Work<Request>,
+    given: Request,
+    { isScheduled = false, ...options }: FollowOptions = {},
+  ): AsyncGenerator<BackupProgress> {
+    const { jobs, jobsElsewhere, clock } = this.#parts;
+    const request = JSON.stringify(given);
+    const excluded: readonly JobKind[] = exclusions[kind];
+    for (; ; await clock.sleep(waitForOtherJobMs, options)) {
+      const elsewhere = await jobsElsewhere(options);
+      throwIfAborted(this.#stopping.signal);
+      const same = this.#running.get(kind);
+      if (kind !== 'backup' && same?.request === request) return yield* same.follow(options);
+      const other = [...jobs.running(), ...elsewhere].find((each) => excluded.includes(each.kind));
+      if (other === undefined) break;
+      if (isScheduled) return;
+      yield other;
+    }
+    const started = startJob(jobs, { kind, unit: kind === 'prune' ? 'packs' : 'bytes' }, (job) =>
+      work(this.#parts, given, { ...job, signal: this.#stopping.signal }).finally(() => this.#running.delete(kind)),
+    );
+    this.#running.set(kind, { ...started, request });
+    yield* started.follow(options);
+  }
+
+  async #runWhatIsDue(options: FollowOptions): Promise<void> {
+    const parts = this.#parts;
+    const { settings, context } = parts;
+    const isDue = (dueMs: number | undefined) => dueMs !== undefined && dueMs <= context.stamps.nowMs();
+    const [backup, lastDrill] = [await this.#readRun('backup', options), await this.#readRun('drill', options)];
+    if (backup === undefined || lastDrill === undefined || !parts.isCoordinator()) return;
+    const isDrillDue = isDue(drillDueMs(settings.drillSchedule, lastDrill, backup));
+    if (!isDrillDue && !isDue(backupDueMs(settings.backupSchedule, backup))) return;
+    // An outdated or incomplete state must not become the newest snapshot by itself.
+    if (parts.isCatalogOld() || (await readUnfinishedRestore(parts.context.kv, options)) !== undefined) return;
+    // A drill goes first, because a backup that takes longer than its period would otherwise leave no time for it.
+    if (isDrillDue) {
+      await this.#logged(this.service.verifyBackup({ percent: settings.drillPercent }, options));
+      return;
+    }
+    const { result, error } = (await this.#logged(this.service.createBackup({}, options))) ?? {};
+    // After any other failure, the packs of the failed backup are kept for the next attempt.
+    if (result !== undefined || /ENOSPC|EDQUOT|is full|quota/i.test(error ?? ''))
+      await this.#logged(this.service.pruneBackups({}, options));
+  }
+
+  /**
+   * Every node creates a missing record, so that backups become overdue even if the coordinator has no schedule. Only
+   * the coordinator removes dates in the future, because its clock is not wrong. Resolves with undefined after a
+   * change.
+   */
+  async #readRun(kind: 'backup' | 'drill', options: CallOptions) {
+    const run = await readRun(this.#parts, kind, options);
+    const { context, isCoordinator } = this.#parts;
+    if (run !== undefined && (!isCoordinator() || withoutFutureDates(run, context.stamps.nowMs()) === run)) return run;
+    await changeRun(this.#parts, { kind, ...this.#locate({}), change: (same) => same }, options);
+    return undefined;
+  }
+
+  /** Waits for the job, and resolves with its last report. */
+  async #logged(job: AsyncIterable<BackupProgress>): Promise<BackupProgress | undefined> {
+    const { log } = this.#parts;
+    for await (const report of job) {
+      const { kind, state, error, result } = report;
+      if (state === 'running') continue;
+      if (state === 'done') log.info('Scheduled job is done.', { job: kind, result: result?.summary });
+      else log.warn('Scheduled job has failed.', { job: kind, reason: error });
+      return report;
+    }
+    return undefined;
+  }
+}

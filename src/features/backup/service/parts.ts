@@ -1,0 +1,44 @@
+/** What the backup jobs of a server need from it. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { Clock } from '../../../base/clock.ts';
+import type { StoreId } from '../../../base/ids.ts';
+import type { Jobs } from '../../../base/jobs/jobs.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { JobProgress } from '../../../clients/admin/contract.ts';
+import type { AccessKey, Account } from '../../../store/access/credentials.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
+import type { Repositories } from './repositories.ts';
+
+/** The options of the same names, which config/backup-options.ts explains. */
+export type BackupSettings = {
+  readonly backupUrl?: string | undefined;
+  /** The content of the key file. */
+  readonly backupSecret?: string | undefined;
+  readonly backupSchedule: string;
+  readonly backupKeepAllMs: number;
+  readonly backupKeepDaily: number;
+  readonly backupKeepWeekly: number;
+  readonly drillSchedule: string;
+  readonly drillPercent: number;
+};
+
+export type BackupParts = {
+  readonly settings: BackupSettings;
+  readonly context: ObjectContext;
+  readonly storeId: StoreId;
+  readonly account: { readonly current: Account; switchTo(account: Account): void };
+  /** Replaces the file with the root key. Undefined if a restore must keep the key, because it is configured. */
+  readonly saveRootKey: ((key: AccessKey) => Promise<void>) | undefined;
+  readonly dataKey: Uint8Array | undefined;
+  readonly repositories: Repositories;
+  readonly jobs: Jobs;
+  /** The jobs that the other nodes of the site are running. */
+  readonly jobsElsewhere: (options: CallOptions) => Promise<readonly JobProgress[]>;
+  /** Whether the catalog was restored from an old copy, and the operator has not accepted that. */
+  readonly isCatalogOld: () => boolean;
+  readonly isCoordinator: () => boolean;
+  /** Its wall clock follows the system time. */
+  readonly clock: Clock;
+  readonly log: Log;
+};

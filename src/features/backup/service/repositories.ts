@@ -1,0 +1,62 @@
+/** Opens repositories, each with a local directory for its scratch files and its index. */
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { systemClock } from '../../../base/clock.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { Repository } from '../repository.ts';
+import { openTarget } from '../targets/open-target.ts';
+
+export type Location = { readonly url: string; readonly secret: string };
+
+type Work<T> = (repository: Repository) => Promise<T>;
+
+async function openRepository({ url, secret }: Location, workDir: string): Promise<Repository> {
+  const target = await openTarget(url);
+  return new Repository({ target, secret, random: systemRandom, clock: systemClock, workDir });
+}
+
+/** Opens a repository while `work` runs. Its local files are in a temporary directory below `parent`. */
+export async function readRepository<T>(location: Location, work: Work<T>, parent = tmpdir()): Promise<T> {
+  await using stack = new AsyncDisposableStack();
+  const workDir = await mkdtemp(join(parent, 'copyset-backup-'));
+  stack.defer(() => rm(workDir, { recursive: true, force: true }));
+  return await work(stack.adopt(await openRepository(location, workDir), (repository) => repository.close()));
+}
+
+/** The repositories of a server. */
+export class Repositories {
+  readonly #directory: string;
+  readonly #readers: string;
+  #cleared: Promise<void> | undefined;
+  #writer: (Location & { readonly repository: Repository }) | undefined;
+
+  /** The directory is created when it is needed. Its content is only a cache. */
+  constructor(directory: string) {
+    this.#directory = directory;
+    this.#readers = join(directory, 'readers');
+  }
+
+  /** Returns the repository for a job that changes it. It stays open, and only one job may use it at a time. */
+  async forWriting(location: Location): Promise<Repository> {
+    const { url, secret } = location;
+    if (this.#writer?.url === url && this.#writer.secret === secret) return this.#writer.repository;
+    await this.close();
+    this.#writer = { url, secret, repository: await openRepository(location, this.#directory) };
+    return this.#writer.repository;
+  }
+
+  /** Readers can run beside each other and beside the writer. The first one removes what a crash has left. */
+  async read<T>(location: Location, work: Work<T>): Promise<T> {
+    this.#cleared ??= rm(this.#readers, { recursive: true, force: true });
+    await this.#cleared;
+    await mkdir(this.#readers, { recursive: true, mode: 0o700 });
+    return readRepository(location, work, this.#readers);
+  }
+
+  async close(): Promise<void> {
+    const writer = this.#writer;
+    this.#writer = undefined;
+    await writer?.repository.close();
+  }
+}

@@ -1,0 +1,149 @@
+/**
+ * Turns an empty store into a copy of the one that a snapshot was taken of. Objects alone are not enough for that:
+ * policies name the account, and clients have access keys. Each step can be repeated, so a second call resumes.
+ *
+ * 1. All fencing tokens are raised. One commit then records that the restore has begun, and takes over the account id.
+ * 2. The caller restores buckets and objects.
+ * 3. The access keys return, so clients cannot use the store before their objects are back. The root key follows.
+ * 4. The restore is marked as finished.
+ *
+ * The store keeps its own id, volumes and data key, and is in no group. So it cannot act in the name of the original.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { nameHashOf } from '../../../base/hash.ts';
+import { SecretBox } from '../../../store/access/credentials.ts';
+import { acceptRootSecret, readDataKey } from '../../../store/access/data-key.ts';
+import { isRefused, listAccessKeys } from '../../../store/catalog/access-keys.ts';
+import { listBuckets } from '../../../store/catalog/buckets.ts';
+import { groupFormatLevel, raiseFormatLevel, readStore } from '../../../store/catalog/format-level.ts';
+import { raiseTokens } from '../../../store/catalog/lock-tokens.ts';
+import { accessKeyCodec } from '../../../store/catalog/records/access-key.ts';
+import { type StoreRestore, storeRestoreCodec, storeRestoreKey } from '../../../store/catalog/records/backup-run.ts';
+import { groupKey } from '../../../store/catalog/records/group.ts';
+import { accountIdOfStore, storeCodec, storeKey } from '../../../store/catalog/records/store-entry.ts';
+import { absent, readRecord, transact, unchanged } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+import { readRecords } from '../records.ts';
+import type { Repository } from '../repository.ts';
+import type { Snapshot } from '../snapshot.ts';
+import type { BackupJob } from './backup-job.ts';
+import type { BackupParts } from './parts.ts';
+
+type Source = { readonly repository: Repository; readonly snapshot: Snapshot };
+
+export async function readUnfinishedRestore(kv: Kv, options: CallOptions): Promise<StoreRestore | undefined> {
+  const restore = (await readRecord(kv, storeRestoreCodec, storeRestoreKey, options))?.record;
+  return restore?.isFinished === true ? undefined : restore;
+}
+
+/** Whether the store has buckets or access keys. */
+export async function hasData(kv: Kv, options: CallOptions): Promise<boolean> {
+  return (await listBuckets(kv, options)).length + (await listAccessKeys(kv, options)).length > 0;
+}
+
+/** Rejects with `precondition_failed` if this store should not become a copy of the snapshot. */
+export async function checkDestination(
+  { context: { kv }, storeId }: BackupParts,
+  { snapshot, force }: { readonly snapshot: Snapshot; readonly force: boolean },
+  options: CallOptions,
+): Promise<void> {
+  const refuse = (problem: string, advice: string) => new CopysetError('precondition_failed', `${problem}. ${advice}`);
+  const elsewhere = 'Restore into a new --dir, or name one bucket: `copyset backup restore URL s3://BUCKET`';
+  if (storeId === snapshot.storeId) throw refuse('This is the store that the backup was taken of', elsewhere);
+  if ((await kv.get(groupKey, options)) !== undefined) throw refuse('This store is in a group of sites', elsewhere);
+  if (snapshot.scope !== 'store')
+    throw refuse('This is a copy of a catalog, without data', 'Use `copyset catalog restore` for it');
+  const { hashAlgorithm } = (await readStore(kv, options)).record;
+  const wanted = snapshot.account?.hashAlgorithm ?? hashAlgorithm;
+  if (wanted !== hashAlgorithm)
+    throw refuse('This store names blocks with another hash', `Create one with name-hash ${nameHashOf(wanted)}`);
+  const begun = await readUnfinishedRestore(kv, options);
+  if (force || begun?.snapshot === snapshot.id || !(await hasData(kv, options))) return;
+  const problem =
+    begun === undefined
+      ? 'This store has buckets or access keys'
+      : `This store has a part of snapshot ${begun.snapshot.slice(0, 8)}`;
+  const loss =
+    "It then gets the original's account id and access keys, and its root key is replaced unless it is configured";
+  throw refuse(problem, `Restore into a new --dir, or add --force to add the backup to it. ${loss}`);
+}
+
+/** Step 1. */
+export async function beginRestore(parts: BackupParts, source: Source, options: CallOptions): Promise<void> {
+  const { kv } = parts.context;
+  const { repository, snapshot } = source;
+  await raiseFormatLevel(kv, groupFormatLevel, options);
+  await raiseTokens(kv, { jump: 'backup', wallMs: parts.clock.wallMs(), saved: snapshot.account?.tokenBase }, options);
+  const attempt = async () => {
+    const store = await readStore(kv, options);
+    const accountId = snapshot.account?.accountId ?? store.record.accountId;
+    const put = [
+      { key: storeKey, value: storeCodec.encode({ ...store.record, accountId }) },
+      { key: storeRestoreKey, value: storeRestoreCodec.encode({ url: repository.target.url, snapshot: snapshot.id }) },
+    ];
+    return { commit: { expect: [unchanged(store)], put }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+  await followAccountId(parts, options);
+}
+
+/**
+ * Makes this process use the account id in the catalog. Other nodes call this when they learn of a new bucket or key.
+ */
+export async function followAccountId({ context, account }: BackupParts, options: CallOptions): Promise<void> {
+  const accountId = accountIdOfStore((await readStore(context.kv, options)).record);
+  if (accountId !== account.current.accountId) account.switchTo({ ...account.current, accountId });
+}
+
+/** Steps 3 and 4. Resolves with the number of access keys whose secrets the backup cannot decrypt. */
+export async function finishRestore(parts: BackupParts, source: Source, job: BackupJob): Promise<number> {
+  const lostKeys = await restoreAccessKeys(parts, source, job);
+  await restoreRootKey(parts, source.snapshot, job);
+  const finished = { url: source.repository.target.url, snapshot: source.snapshot.id, isFinished: true };
+  await parts.context.kv.commit({ put: [{ key: storeRestoreKey, value: storeRestoreCodec.encode(finished) }] }, job);
+  return lostKeys;
+}
+
+/** A key that the store has already is left as it is. */
+async function restoreAccessKeys(parts: BackupParts, { repository, snapshot }: Source, job: BackupJob) {
+  const { kv, random } = parts.context;
+  const { dataKey, rootSecret = '' } = snapshot.account ?? {};
+  const theirs = new SecretBox({ dataKey: dataKey?.byteLength ? dataKey : undefined, rootSecret });
+  const ours = new SecretBox({ dataKey: parts.dataKey, rootSecret: parts.account.current.key.secretAccessKey });
+  const commits = [];
+  let lostKeys = 0;
+  for await (const { key, value } of readRecords(repository, snapshot, ['accessKey'], job)) {
+    const record = accessKeyCodec.decode(value);
+    const { accessKeyId, name, createdAtMs, policy, parent, trust } = record;
+    if (!theirs.canDecrypt(accessKeyId, record.encryptedSecret)) {
+      job.find({
+        where: `access key ${accessKeyId} (${name})`,
+        problem: 'its secret was encrypted with another root key',
+      });
+      lostKeys += 1;
+      continue;
+    }
+    const encryptedSecret = ours.encrypt(accessKeyId, theirs.decrypt(accessKeyId, record.encryptedSecret), random);
+    const isDisabled = isRefused(record) || undefined;
+    const restored = { accessKeyId, name, createdAtMs, policy, parent, trust, encryptedSecret, isDisabled };
+    commits.push({ expect: [absent(key)], put: [{ key, value: accessKeyCodec.encode(restored) }] });
+  }
+  // Policies can be large, so several keys might not fit into one commit.
+  for (const commit of commits) await kv.commit(commit, job);
+  return lostKeys;
+}
+
+/** The data key is first encrypted with both root keys, so that a start with either one works after a crash. */
+async function restoreRootKey(parts: BackupParts, { account: original }: Snapshot, options: CallOptions) {
+  const { context, account, dataKey, saveRootKey } = parts;
+  if (original === undefined || saveRootKey === undefined) return;
+  const { rootKeyId: accessKeyId, rootSecret } = original;
+  const runningSecret = account.current.key.secretAccessKey;
+  if ((await readDataKey(context.kv, rootSecret, options)) === undefined)
+    await acceptRootSecret(context, { dataKey, rootSecret, runningSecret }, options);
+  const key = { accessKeyId, secretAccessKey: rootSecret };
+  await saveRootKey(key);
+  account.switchTo({ ...account.current, key });
+}

@@ -1,0 +1,110 @@
+/** The job that restores a bucket, a prefix or the whole store, and reports what it could not restore. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { counted } from '../../../base/counted.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { RestoreRequest } from '../../../clients/admin/backup-service.ts';
+import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+import { type RestoreReport, restoreObjects } from '../restore-objects.ts';
+import { describeSnapshot } from '../snapshot.ts';
+import { type BackupJob, progressOf, reportDamage } from './backup-job.ts';
+import type { BackupParts } from './parts.ts';
+import type { Location } from './repositories.ts';
+import { beginRestore, checkDestination, finishRestore, readUnfinishedRestore } from './restore-store.ts';
+import { chooseSnapshot, examplesOf, statusOf } from './snapshots.ts';
+
+/** The job fails at its end if anything was left out. */
+export function restore(parts: BackupParts, request: RestoreRequest & Location, job: BackupJob): Promise<void> {
+  const { bucket, prefix, into, atMs, force = false } = request;
+  return parts.repositories.read(request, async (repository) => {
+    const id = request.snapshot ?? (atMs === undefined ? await findBegun(parts.context.kv, request, job) : undefined);
+    const { snapshot, damaged } = await chooseSnapshot(repository, { snapshot: id, atMs }, job);
+    const isWholeStore = bucket === undefined;
+    if (isWholeStore) {
+      await checkDestination(parts, { snapshot, force }, job);
+      await beginRestore(parts, { repository, snapshot }, job);
+    }
+    const options = { bucket, prefix, into, overwrites: request.overwrite, ...progressOf(job) };
+    // For a whole store, `force` has already accepted another loss, so it must not accept this one unseen.
+    const report = await restoreObjects(repository, snapshot, parts.context, {
+      ...options,
+      force: force && !isWholeStore,
+    });
+    reportDamage(job, [...report.damage, ...report.kept, ...report.spared]);
+    const lostKeys = isWholeStore ? await finishRestore(parts, { repository, snapshot }, job) : 0;
+    const present = report.unchanged === 0 ? '' : ` The store already had ${counted(report.unchanged, 'other')}.`;
+    const summary = `Restored ${counted(report.restored, 'version')} from ${describeSnapshot(snapshot)}.${present}`;
+    job.report({
+      summary,
+      snapshot: statusOf(snapshot),
+      damaged: report.damagedVersions,
+      warnings: warningsOf(report, isWholeStore),
+    });
+    // A new store usually gets its master key after the restore, so a missing key is only a warning there.
+    failIfIncomplete(report, {
+      lostKeys,
+      needsKeys: !isWholeStore && !force,
+      unreadableSnapshots: id === undefined ? damaged : [],
+    });
+  });
+}
+
+/** Returns the snapshot of an interrupted restore, so that a second call continues it even if there are newer ones. */
+async function findBegun(kv: Kv, { bucket, prefix = '', into = bucket }: RestoreRequest, options: CallOptions) {
+  if (into === undefined) return (await readUnfinishedRestore(kv, options))?.snapshot;
+  const begun = (await readRecord(kv, bucketCodec, bucketKey(into), options))?.record.restore;
+  return begun?.isNew === true || (begun?.bucket === bucket && begun?.prefix === prefix) ? begun.snapshot : undefined;
+}
+
+function warningsOf({ undecryptable, missingKeys, lostSettings }: RestoreReport, isWholeStore: boolean): string[] {
+  const keys =
+    `${counted(undecryptable, 'encrypted object')} cannot be read until the server has ${missingKeys}. ` +
+    'Backups contain no such keys; set master-key-file or kms-url as the original had them.';
+  const store =
+    'Access keys and policies are those of the snapshot, so revoke again what you have revoked since. ' +
+    'Foreign targets and placement rules are not restored.';
+  return [...(undecryptable > 0 ? [keys] : []), ...lostSettings, ...(isWholeStore ? [store] : [])];
+}
+
+type Circumstances = {
+  readonly lostKeys: number;
+  /** Whether the job fails if the server cannot decrypt some of the restored objects. */
+  readonly needsKeys: boolean;
+  readonly unreadableSnapshots: readonly string[];
+};
+
+function failIfIncomplete(
+  {
+    damage,
+    damagedVersions,
+    keptVersions,
+    spared,
+    sparedVersions,
+    undecryptable,
+    missingKeys,
+    unfinished,
+  }: RestoreReport,
+  { lostKeys, needsKeys, unreadableSnapshots }: Circumstances,
+): void {
+  const problems = [
+    damagedVersions > 0 &&
+      `the backup is damaged and lacks ${counted(damagedVersions, 'object')}: ${examplesOf(damage, damagedVersions)}`,
+    keptVersions > 0 &&
+      `${counted(keptVersions, 'object differs', 'objects differ')} from the backup; add --overwrite to replace them`,
+    needsKeys &&
+      undecryptable > 0 &&
+      `${counted(undecryptable, 'restored object')} cannot be read without ${missingKeys}`,
+    sparedVersions > 0 &&
+      `${counted(sparedVersions, 'object was', 'objects were')} not overwritten, because the backup cannot be read ` +
+        `without ${missingKeys}. Add that key, or restore the bucket with --force to put unreadable objects in ` +
+        `place of ${examplesOf(spared, sparedVersions)}`,
+    unfinished.length > 0 && `this backup was taken before a restore of bucket ${unfinished.join(', ')} had ended`,
+    lostKeys > 0 && `${counted(lostKeys, 'access key')} must be created again`,
+    unreadableSnapshots.length > 0 && `${unreadableSnapshots[0]} is damaged, and may have been a later snapshot`,
+  ].filter((problem) => problem !== false);
+  if (problems.length === 0) return;
+  const code = damagedVersions + unreadableSnapshots.length === 0 ? 'precondition_failed' : 'format.damaged';
+  throw new CopysetError(code, `${problems.join('; ')}. Everything else was restored`);
+}

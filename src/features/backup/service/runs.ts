@@ -1,0 +1,173 @@
+/** Keeps the results of backups and drills in the catalog, and turns them into the status that every node shows. */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { counted } from '../../../base/counted.ts';
+import { throwIfBug } from '../../../base/errors.ts';
+import { type BackupStatus, describeKeys, isMasterKey, type RunStatus } from '../../../clients/admin/backup-service.ts';
+import { type Issue, issue, type Offer, offerFrom } from '../../../clients/admin/issues.ts';
+import { listBuckets } from '../../../store/catalog/buckets.ts';
+import {
+  type BackupRun,
+  backupRunCodec,
+  backupRunKey,
+  type RunKind,
+} from '../../../store/catalog/records/backup-run.ts';
+import { asRead, readRecord, transact } from '../../../store/catalog/stored.ts';
+import { argumentsOf } from '../restore-bucket.ts';
+import type { BackupParts } from './parts.ts';
+import { readUnfinishedRestore } from './restore-store.ts';
+import { backupDueMs, drillDueMs, isOverdue, withoutFutureDates } from './schedule.ts';
+
+type Parts = Pick<BackupParts, 'context' | 'settings'>;
+
+/** Returns undefined if there is no record, or if it is about other backups than the configured ones. */
+export async function readRun({ context, settings }: Parts, kind: RunKind, options: CallOptions) {
+  const run = (await readRecord(context.kv, backupRunCodec, backupRunKey(kind), options))?.record;
+  return run?.url === (settings.backupUrl ?? run?.url) ? run : undefined;
+}
+
+export type RunChange = {
+  readonly kind: RunKind;
+  readonly url: string;
+  readonly change: (run: BackupRun) => BackupRun;
+};
+
+/**
+ * Creates or changes a record, and removes its dates in the future. Backups that are made by hand at another URL than
+ * the configured one are ignored.
+ */
+export async function changeRun(parts: Parts, { kind, url, change }: RunChange, options: CallOptions): Promise<void> {
+  const { kv, stamps } = parts.context;
+  if (url !== (parts.settings.backupUrl ?? url)) return;
+  const key = backupRunKey(kind);
+  const attempt = async () => {
+    const stored = await readRecord(kv, backupRunCodec, key, options);
+    const nowMs = stamps.nowMs();
+    const run = stored?.record.url === url ? withoutFutureDates(stored.record, nowMs) : { url, sinceMs: nowMs };
+    const put = [{ key, value: backupRunCodec.encode(change(run)) }];
+    return { commit: { expect: [asRead(key, stored)], put }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+}
+
+export type BackupReport = { readonly backups: BackupStatus | undefined; readonly issues: readonly Issue[] };
+
+/** A store without `backup-url` shows the age of the last backup that was made by hand, but reports no problems. */
+export async function reportBackups(parts: Parts, options: CallOptions): Promise<BackupReport> {
+  const [backup, drill, pruning, restore] = await Promise.all([
+    readRun(parts, 'backup', options),
+    readRun(parts, 'drill', options),
+    readRun(parts, 'prune', options),
+    readUnfinishedRestore(parts.context.kv, options),
+  ]);
+  const { backupUrl, backupSchedule, drillSchedule } = parts.settings;
+  const url = backupUrl ?? backup?.url;
+  const issues =
+    restore === undefined ? await unfinishedBuckets(parts, url, options) : [unfinishedRestore(restore.url)];
+  if (url === undefined) return { backups: undefined, issues };
+  const nowMs = parts.context.stamps.nowMs();
+  const empty: BackupRun = { url, sinceMs: nowMs };
+  const lastBackup = withoutFutureDates(backup ?? empty, nowMs);
+  const lastDrill = withoutFutureDates(drill?.url === url ? drill : empty, nowMs);
+  const statusOf = (run: BackupRun, schedule: string, nextMs: number | undefined): RunStatus => ({
+    ...{ lastGoodMs: run.goodAtMs, error: run.error, unreadable: run.unreadable ?? 0 },
+    ...(backupUrl === undefined ? { isOverdue: false } : { nextMs, isOverdue: isOverdue(schedule, run, nowMs) }),
+  });
+  const { neededKeys } = lastBackup;
+  const backups = {
+    ...{ url, nowMs, neededKeys, missingKeys: await findMissingKeys(parts, neededKeys), pruneError: pruning?.error },
+    backup: statusOf(lastBackup, backupSchedule, backupDueMs(backupSchedule, lastBackup)),
+    drill: statusOf(lastDrill, drillSchedule, drillDueMs(drillSchedule, lastDrill, lastBackup)),
+  };
+  if (backupUrl !== undefined) issues.push(...problemsOf(backups, lastBackup.examples ?? ''));
+  if (backupUrl !== undefined && backups.missingKeys.length > 0) issues.push(missingKeysIssue(backups.missingKeys));
+  if (backupUrl !== undefined && pruning?.error !== undefined) issues.push(pruningIssue(pruning.error));
+  return { backups, issues };
+}
+
+/** The commands that the stored error of a run can recommend. */
+const adviceInErrors = [
+  'backup create --adopt --force',
+  'backup create --adopt',
+  'backup create',
+  'backup prune',
+  'backup verify',
+  'backup ls',
+  'catalog accept-old',
+  'status',
+].map((command) => `copyset ${command}`);
+
+/** The key service is not asked, because `status` must be cheap. Drills try its keys. */
+async function findMissingKeys({ context }: Parts, needed: readonly string[] = []): Promise<string[]> {
+  const masterKeys = needed.filter(isMasterKey);
+  const file = masterKeys.length === 0 ? undefined : await context.keys?.ring?.reread().catch(throwIfBug);
+  return masterKeys.filter((key) => !file?.keys.some(({ id }) => id === key));
+}
+
+function missingKeysIssue(keys: readonly string[]): Issue {
+  return issue(
+    'backup.key_missing',
+    {},
+    (_, show) =>
+      `Some backups cannot be decrypted, because this server lacks ${describeKeys(keys)}. Put its line back into the ` +
+      `master key file. If it is lost for good, make a new backup, and remove the snapshots that need it with ` +
+      `\`backup rm\`; ${show('copyset backup ls')} shows them.`,
+  );
+}
+
+/** The error of a pruning contains no names of objects, so a command in it cannot come from a client. */
+function pruningIssue(error: string): Issue {
+  const removal = /copyset backup rm [0-9a-f,]+ --force/.exec(error) ?? [];
+  return issue('backup.prune_failed', {}, (offer) => {
+    const reason = offerFrom(error, [...removal, ...adviceInErrors], offer);
+    return `Old backups could not be removed: ${reason}. ${offer('copyset backup prune')} tries again.`;
+  });
+}
+
+function unfinishedRestore(url: string): Issue {
+  const message = `The restore of this store from ${url} is not finished. If it is not running, repeat its command.`;
+  return issue('backup.restore_unfinished', {}, message);
+}
+
+/** `url` is the place of the store's own backups. A snapshot from another place is not found there. */
+async function unfinishedBuckets({ context }: Parts, url: string | undefined, options: CallOptions): Promise<Issue[]> {
+  return (await listBuckets(context.kv, options)).flatMap(({ name, restore }) => {
+    if (restore === undefined) return [];
+    const state = restore.isNew === true ? 'is not finished, so it accepts no writes' : 'is not finished';
+    const command = `copyset backup restore ${argumentsOf(name, restore, url)}`;
+    return issue(
+      'backup.restore_unfinished',
+      { buckets: [name] },
+      (offer) => `The restore of bucket ${name} ${state}. If it is not running, run ${offer(command)}.`,
+    );
+  });
+}
+
+function problemsOf({ backup, drill }: BackupStatus, examples: string): Issue[] {
+  const lacking = issue(
+    'backup.incomplete',
+    {},
+    (offer, show) =>
+      `The last backup lacks ${counted(backup.unreadable, 'object')} that the store could not read: ${examples}. ` +
+      `${show('copyset object lost')} lists such objects. An earlier backup may have them. When you have restored or ` +
+      `deleted them, run ${offer('copyset backup create')}.`,
+  );
+  return [
+    ...troubleOf('backup', backup),
+    ...(backup.unreadable > 0 ? [lacking] : []),
+    ...(backup.lastGoodMs === undefined ? [] : troubleOf('drill', drill)),
+  ];
+}
+
+function troubleOf(kind: 'backup' | 'drill', { error, isOverdue, unreadable }: RunStatus): Issue[] {
+  if (error === undefined && !isOverdue) return [];
+  const command = kind === 'backup' ? 'copyset backup create' : 'copyset backup verify';
+  const describe = (offer: Offer) => {
+    if (error === undefined) return `The ${kind} is overdue. ${offer(command)} starts one, or shows its progress.`;
+    const isDamaged = kind === 'drill' && unreadable > 0;
+    const repair = isDamaged ? `${offer('copyset backup create')} saves these objects again. After that, ` : '';
+    const again = `${repair}${offer(command)} tries again.`;
+    return `The last ${kind} failed: ${offerFrom(error.replace(/\.$/, ''), adviceInErrors, offer)}. ${again}`;
+  };
+  return [issue(kind === 'backup' ? 'backup.failed' : 'backup.drill_failed', {}, describe)];
+}

@@ -1,0 +1,55 @@
+/**
+ * Decides when backups and drills run. The decisions depend only on the results in the catalog, so any node can take
+ * over, and a run that was missed while the store was down is due as soon as it is up again.
+ */
+import { maxNodeSkewMs } from '../../../base/clock.ts';
+import { nextInSchedule } from '../../../base/config/backup-options.ts';
+import type { BackupRun } from '../../../store/catalog/records/backup-run.ts';
+
+const minuteMs = 60_000;
+const retryMs = 10 * minuteMs;
+const [minGraceMs, maxGraceMs] = [10 * minuteMs, 24 * 60 * minuteMs];
+
+/**
+ * Removes the dates that a clock has left in the future, so that the next run is due at once. The last good run gets
+ * the date that the store had counted then. If the store believed the wrong clock, the age of that run is unknown, and
+ * it no longer counts. Returns `run` itself if no date is in the future.
+ */
+export function withoutFutureDates(run: BackupRun, nowMs: number): BackupRun {
+  // Two nodes may differ from the site's clock in opposite directions.
+  const isFuture = (ms: number | undefined) => ms !== undefined && ms > nowMs + 2 * maxNodeSkewMs;
+  const { sinceMs, endedAtMs, goodAtMs, goodEarlierMs } = run;
+  if (![sinceMs, endedAtMs, goodAtMs].some(isFuture)) return run;
+  const past = (ms: number | undefined) => (isFuture(ms) ? undefined : ms);
+  const good = { goodAtMs: past(goodAtMs) ?? past(goodEarlierMs), goodEarlierMs: past(goodEarlierMs) };
+  return { ...run, ...good, sinceMs: past(sinceMs) ?? nowMs, endedAtMs: past(endedAtMs) };
+}
+
+/** When the next backup is due; undefined if the schedule is off. The first one is due at once. */
+export function backupDueMs(schedule: string, { sinceMs, endedAtMs, error }: BackupRun): number | undefined {
+  if (schedule === 'off') return undefined;
+  if (endedAtMs === undefined) return sinceMs;
+  const nextMs = nextInSchedule(schedule, endedAtMs);
+  return error === undefined ? nextMs : Math.min(nextMs ?? Infinity, endedAtMs + retryMs);
+}
+
+/**
+ * When the next drill is due. The first one follows the first backup. A drill that found damaged objects is repeated
+ * after the next backup, which stores them again.
+ */
+export function drillDueMs(schedule: string, drill: BackupRun, { goodAtMs }: BackupRun): number | undefined {
+  if (schedule === 'off' || goodAtMs === undefined) return undefined;
+  const { endedAtMs, unreadable = 0 } = drill;
+  if (endedAtMs === undefined) return goodAtMs;
+  if (unreadable === 0) return backupDueMs(schedule, drill);
+  return goodAtMs >= endedAtMs ? goodAtMs : nextInSchedule(schedule, endedAtMs);
+}
+
+/** Whether a run was due and has not succeeded within one more period, which counts as 10 minutes to one day. */
+export function isOverdue(schedule: string, { sinceMs, goodAtMs }: BackupRun, nowMs: number): boolean {
+  const nextMs = nextInSchedule(schedule, goodAtMs ?? sinceMs);
+  if (nextMs === undefined) return false;
+  const periodMs = (nextInSchedule(schedule, nextMs) ?? Infinity) - nextMs;
+  const dueMs = goodAtMs === undefined ? sinceMs : nextMs;
+  return nowMs > dueMs + Math.min(maxGraceMs, Math.max(minGraceMs, periodMs));
+}

@@ -1,0 +1,31 @@
+/**
+ * The contract of the places that hold backups. A target stores whole files and has no locks.
+ *
+ * Guarantees
+ * - A name has the form `folder/name`, and both parts consist of lower-case letters, digits, dots and hyphens.
+ * - `put` resolves when the file is durable. After any failure or crash, the file is as it was before or complete.
+ * - `list` includes every file whose `put` resolved before the call, and none whose `delete` did. It has no order.
+ * - `get` and `list` change nothing, so they work with permission to read only.
+ * - Every failure is a `CopysetError` whose message names the target. A full target rejects with `disk.full`. A target
+ *   that cannot be reached rejects; it never looks empty.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+
+/** The bytes from `from` up to, but not including, `to`. */
+export type FileRange = { readonly from: number; readonly to: number };
+
+export type ListedFile = { readonly name: string; readonly bytes: number };
+
+export type Target = {
+  /** The URL for messages. It contains no secrets. */
+  readonly url: string;
+  /** A file has at most about 160 MiB. The pieces must not change until the call settles. */
+  put(name: string, pieces: readonly Uint8Array[], options: CallOptions): Promise<void>;
+  /** Resolves with bytes that the caller owns, or undefined if the file is missing. A range is clipped to its end. */
+  get(name: string, range: FileRange | undefined, options: CallOptions): Promise<Uint8Array | undefined>;
+  /** Yields the names without the folder. A folder that does not exist is empty. */
+  list(folder: string, options: CallOptions): AsyncIterable<ListedFile>;
+  /** Deleting a missing file is not an error. */
+  delete(name: string, options: CallOptions): Promise<void>;
+  close(): Promise<void>;
+};

@@ -1,0 +1,115 @@
+/**
+ * Only one job at a time may change a repository, and targets have no locks. So a job takes its *turn* by writing a new
+ * token to the store's catalog, and an owner file (owner.ts) to the target. It checks both before it publishes a
+ * snapshot or deletes a file. The token stops a job that was paused while another node became the coordinator. The
+ * owner file stops the jobs of other stores.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { type RepositoryRecord, repositoryCodec, repositoryKey } from '../../store/catalog/records/repository.ts';
+import { asRead, readRecord, transact } from '../../store/catalog/stored.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import { becomeOwner, findOtherOwner, isStillOwner } from './owner.ts';
+import type { Repository } from './repository.ts';
+import type { Account, Snapshot } from './snapshot.ts';
+
+/** The store that is backed up. */
+export type Source = Pick<ObjectContext, 'kv' | 'blocks' | 'writes' | 'stamps'> & {
+  /** The pool to which the buffers of blocks are returned. */
+  readonly readMemory?: ObjectContext['readMemory'];
+  readonly storeId: string;
+  readonly account?: Account | undefined;
+};
+
+export type Turn = {
+  /** The repository's snapshots when the turn began, oldest first, and the names of those that cannot be read. */
+  readonly snapshots: readonly Snapshot[];
+  readonly damaged: readonly string[];
+  readonly last: Omit<RepositoryRecord, 'token'>;
+  /** Stores what the next snapshot builds on. Rejects with `conflict` if another job has taken a turn. */
+  commit(last?: Omit<RepositoryRecord, 'token'>): Promise<void>;
+};
+
+export type TurnOptions = CallOptions & {
+  /** Takes the repository over from another store. */
+  readonly adopts?: boolean | undefined;
+  /** Accepts that all snapshots have disappeared. */
+  readonly startsAnew?: boolean | undefined;
+};
+
+/**
+ * Reads what a turn would begin with, and changes nothing. Rejects with `precondition_failed` if the repository belongs
+ * to another store, or if all snapshots that this store has made are gone.
+ */
+export async function inspect(
+  repository: Repository,
+  source: Source,
+  { adopts = false, startsAnew = adopts, signal }: TurnOptions,
+): Promise<Omit<Turn, 'commit'>> {
+  const { url } = repository.target;
+  const last: Turn['last'] =
+    (await readRecord(source.kv, repositoryCodec, repositoryKey(url), { signal }))?.record ?? {};
+  const { snapshots, damaged } = await repository.snapshots({ signal });
+  if (!adopts) {
+    // Earlier releases write no owner files, so the newest snapshot counts as well.
+    const maker = snapshots.at(-1)?.storeId ?? source.storeId;
+    const other = maker === source.storeId ? await findOtherOwner(repository, source, { signal }) : maker;
+    if (other !== undefined) throw belongsToOther(url, { other, own: source.storeId, snapshots });
+  }
+  const isEmpty = snapshots.length + damaged.length === 0;
+  if (isEmpty && last.snapshot !== undefined && !startsAnew && !repository.isInVolume)
+    throw new CopysetError('precondition_failed', `All earlier backups have disappeared from ${url}`, {
+      details: { hint: 'check that its disk is mounted; to begin again there, run `copyset backup create --adopt`' },
+    });
+  return { snapshots, damaged, last };
+}
+
+type Dispute = { readonly other: string; readonly own: string; readonly snapshots: readonly Snapshot[] };
+
+function belongsToOther(url: string, { other, own, snapshots }: Dispute): CopysetError {
+  const owner =
+    other === own
+      ? 'another copy of this store, such as a cloned machine or a newer state of its catalog'
+      : `another store, ${other}`;
+  const pruned =
+    snapshots.length === 0 ? '' : `, and this store will prune its ${counted(snapshots.length, 'snapshot')}`;
+  const hint =
+    'choose another backup-url, or take them over with `copyset backup create --adopt --force`. ' +
+    `The other one can then make no more backups there${pruned}`;
+  return new CopysetError('precondition_failed', `The backups in ${url} belong to ${owner}`, { details: { hint } });
+}
+
+/** Rejects as `inspect` does, and with `conflict` if another job begins at the same time. */
+export async function takeTurn(repository: Repository, source: Source, options: TurnOptions): Promise<Turn> {
+  const { kv } = source;
+  const { adopts = false, signal } = options;
+  const { url } = repository.target;
+  const key = repositoryKey(url);
+  const lostTurn = () => new CopysetError('conflict', `Another job has begun to change the backups in ${url}`);
+  // A store that is refused must not write to the target.
+  if (!repository.isInVolume) await inspect(repository, source, options);
+  const take = async () => {
+    const stored = await readRecord(kv, repositoryCodec, key, { signal });
+    const value = { ...stored?.record, token: newId<string>(repository.random) };
+    const put = [{ key, value: repositoryCodec.encode(value) }];
+    return { commit: { expect: [asRead(key, stored)], put, isEssential: true }, value };
+  };
+  const first = await transact(kv, take, { signal });
+  const ownerFile = repository.isInVolume ? undefined : await becomeOwner(repository, source, { adopts, signal });
+  if (ownerFile === undefined && !repository.isInVolume) throw lostTurn();
+  // The previous job could change the repository until now.
+  const { snapshots, damaged } = await inspect(repository, source, options);
+  await repository.packs.refresh({ signal });
+  let record: RepositoryRecord = first;
+  const commit: Turn['commit'] = async (last = record) => {
+    if (ownerFile !== undefined && !(await isStillOwner(repository, ownerFile, { signal }))) throw lostTurn();
+    const next = { ...last, token: first.token };
+    const expect = [{ kind: 'value', key, value: repositoryCodec.encode(record) } as const];
+    const put = [{ key, value: repositoryCodec.encode(next) }];
+    if (!(await kv.commit({ expect, put, isEssential: true }, { signal })).committed) throw lostTurn();
+    record = next;
+  };
+  return { snapshots, damaged, last: first, commit };
+}

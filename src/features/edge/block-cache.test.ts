@@ -1,0 +1,45 @@
+import { expect, test } from 'vitest';
+import { type BlockName, nameBlock } from '../../base/block-name.ts';
+import { systemClock as clock } from '../../base/clock.ts';
+import { createLog } from '../../base/observe/log.ts';
+import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import { MemoryDisk } from '../../store/disk/memory/memory-disk.ts';
+import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import { BlockCache, spaceFor } from './block-cache.ts';
+
+const bytes = 100_000;
+const contentOf = (number: number) => new Uint8Array(bytes).fill(number);
+const nameOf = (number: number): BlockName => nameBlock([contentOf(number)], 'sha256');
+const put = (cache: BlockCache, number: number) => cache.put(nameOf(number), contentOf(number));
+const held = (cache: BlockCache) => [1, 2, 3, 4, 5].filter((number) => cache.has(nameOf(number)));
+
+function open(disk: MemoryDisk, blocks: number): Promise<BlockCache> {
+  const log = createLog({ level: 'error', clock, write: () => undefined });
+  const parts = {
+    memory: new ReadBufferPool({ maxFreeBytes: 0 }),
+    verified: new VerifiedPlaces({ clock, lifetimeMs: 0 }),
+  };
+  return BlockCache.open({ ...parts, disk, log, budgetBytes: blocks * spaceFor(bytes) });
+}
+
+test('evicts the block that was used least recently, also after a restart, and never a pinned one', async () => {
+  const disk = new MemoryDisk();
+  const before = await open(disk, 3);
+  for (const number of [1, 2, 3]) await put(before, number);
+  before.touch(nameOf(1));
+  await before.close();
+  const cache = await open(disk, 3);
+  cache.pin(new Set([nameOf(2)]));
+  await put(cache, 4);
+  expect(held(cache)).toEqual([1, 2, 4]);
+  cache.pin(new Set([1, 2, 4].map(nameOf)));
+  expect([await put(cache, 5), held(cache), cache.usedBytes]).toEqual([false, [1, 2, 4], 3 * spaceFor(bytes)]);
+});
+
+test('a disk that is smaller than the budget is reported, and new blocks replace old ones', async () => {
+  const cache = await open(new MemoryDisk({ capacityBytes: 2.5 * bytes }), 10);
+  for (const number of [1, 2]) await put(cache, number);
+  expect([await put(cache, 3), cache.failure?.code]).toEqual([false, 'disk.full']);
+  expect([await put(cache, 3), held(cache)]).toEqual([true, [3]]);
+  expect(await cache.read(nameOf(3), undefined, {})).toEqual(contentOf(3));
+});

@@ -1,0 +1,304 @@
+/**
+ * The blocks of an edge, within a budget. Each block is one file in the stored form of volumes, so reads verify it in
+ * the same way. A volume's segments would not do, because deleting a block from one frees no space.
+ *
+ * A new block evicts the blocks that were used least recently, except pinned ones. Readers need no protection from
+ * that: an open file stays readable, and a reader fetches a block again if it is gone.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { type BlockName, parseBlockName } from '../../base/block-name.ts';
+import type { ByteRange } from '../../base/byte-range.ts';
+import { fromUtf8, utf8 } from '../../base/bytes.ts';
+import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { Disk } from '../../store/disk/disk.ts';
+import { readWholeFile, replaceFile } from '../../store/disk/whole-file.ts';
+import { placeMarker, type VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import { OpenSegments } from '../../store/volume/file/open-segments.ts';
+import type { SharedFileRange } from '../../store/volume/page-cache.ts';
+import {
+  type BlockSource,
+  RecentChecksums,
+  ResidentReader,
+  readBlockRange,
+  readWholeBlock,
+} from '../../store/volume/read-block.ts';
+import { chunkRange, payloadSpan, sealNamed, storedBytesOf, toStoredForm } from '../../store/volume/stored-form.ts';
+
+export type BlockCacheOptions = {
+  readonly disk: Disk;
+  readonly budgetBytes: number;
+  readonly memory: ReadBufferPool;
+  readonly verified: VerifiedPlaces;
+  readonly log: Log;
+};
+
+/** `path` has the size of the payload, so a start lists the directories without reading any file. */
+type CachedBlock = { readonly path: string; readonly bytes: number };
+
+const volumeId = '0000000000000000' as VolumeId;
+const classId = 1;
+const orderPath = 'order';
+const maxOpenFiles = 256;
+const diskBlockBytes = 4096;
+const folders = Array.from({ length: 256 }, (_, at) => at.toString(16).padStart(2, '0'));
+
+/** Returns the disk space that a block of this size takes. */
+export function spaceFor(bytes: number): number {
+  return Math.ceil(storedBytesOf(bytes) / diskBlockBytes) * diskBlockBytes;
+}
+
+export class BlockCache {
+  /** The space of all blocks, including those that are being written. */
+  usedBytes = 0;
+  evictedBytes = 0;
+  /** Why the last block could not be stored. */
+  failure: CopysetError | undefined;
+  /** It is called when a pinned block turns out to be damaged. */
+  onLoss: () => void = () => undefined;
+  readonly #options: BlockCacheOptions;
+  /** The blocks that are not pinned, with the most recently used one last. */
+  readonly #evictable = new Map<BlockName, CachedBlock>();
+  readonly #kept = new Map<BlockName, CachedBlock>();
+  readonly #files: OpenSegments<string>;
+  readonly #checksums = new RecentChecksums();
+  readonly #resident: ResidentReader;
+  /** The removals that are running, by path. */
+  readonly #removing = new Map<string, Promise<void>>();
+  #pinned: ReadonlySet<BlockName> = new Set();
+  #isOrderSaved = true;
+
+  private constructor(options: BlockCacheOptions) {
+    this.#options = options;
+    this.#files = new OpenSegments(options.disk, maxOpenFiles, (path) => path);
+    this.#resident = new ResidentReader(options.memory);
+  }
+
+  /** Evicts nothing, so that the caller can first say what is pinned. */
+  static async open(options: BlockCacheOptions): Promise<BlockCache> {
+    const { disk } = options;
+    const cache = new BlockCache(options);
+    await disk.makeDirectory('');
+    const found = new Map<string, [BlockName, CachedBlock]>();
+    for (const folder of (await disk.list('')).filter((each) => folders.includes(each))) {
+      for (const file of await disk.list(folder)) {
+        const [, text = '', bytes] = /^(\w+)-(\d+)$/.exec(file) ?? [];
+        const [name, path] = [parseBlockName(text), `${folder}/${file}`];
+        if (name === undefined) await disk.remove(path);
+        else found.set(name, [name, { path, bytes: Number(bytes) }]);
+      }
+    }
+    // The blocks that the list lacks were stored after it was written.
+    const order = (fromUtf8((await readWholeFile(disk, orderPath)) ?? new Uint8Array()) ?? '').split('\n');
+    for (const each of new Set([...order, ...found.keys()])) {
+      const entry = found.get(each);
+      if (entry !== undefined) cache.#evictable.set(...entry);
+      cache.usedBytes += entry === undefined ? 0 : spaceFor(entry[1].bytes);
+    }
+    return cache;
+  }
+
+  get budgetBytes(): number {
+    return this.#options.budgetBytes;
+  }
+
+  has(name: BlockName): boolean {
+    return this.#find(name) !== undefined;
+  }
+
+  /** Returns the size of the block, or undefined if it is missing. */
+  sizeOf(name: BlockName): number | undefined {
+    return this.#find(name)?.bytes;
+  }
+
+  /** Marks the block as used, and returns whether it is there. */
+  touch(name: BlockName): boolean {
+    const block = this.#evictable.get(name);
+    if (block === undefined) return this.#kept.has(name);
+    this.#evictable.delete(name);
+    this.#evictable.set(name, block);
+    this.#isOrderSaved = false;
+    return true;
+  }
+
+  /** Replaces the set of pinned blocks. It may name blocks that arrive later. */
+  pin(names: ReadonlySet<BlockName>): void {
+    this.#pinned = names;
+    for (const name of this.#kept.keys()) if (!names.has(name)) move(name, this.#kept, this.#evictable);
+    for (const name of names) move(name, this.#evictable, this.#kept);
+  }
+
+  /** Stores a verified block durably. Resolves with false if there is no room, or if the disk fails. */
+  async put(name: BlockName, bytes: Uint8Array): Promise<boolean> {
+    const space = spaceFor(bytes.byteLength);
+    if (this.has(name)) return true;
+    this.usedBytes += space;
+    const block = { path: `${name.slice(0, 2)}/${name}-${bytes.byteLength}`, bytes: bytes.byteLength };
+    try {
+      if (await this.makeRoom()) {
+        await this.#write(name, block.path, bytes);
+        (this.#pinned.has(name) ? this.#kept : this.#evictable).set(name, block);
+        this.failure = undefined;
+        return true;
+      }
+    } catch (error) {
+      throwIfBug(error);
+      this.failure = toCopysetError(error);
+      // Other files may have filled the disk. The next block then takes the place of older ones.
+      if (this.failure.code === 'disk.full') await this.#evictDownTo(this.usedBytes - 2 * space);
+    }
+    this.usedBytes -= space;
+    return false;
+  }
+
+  /** Evicts blocks until the budget holds. Resolves with false if that is impossible. */
+  makeRoom(): Promise<boolean> {
+    return this.#evictDownTo(this.budgetBytes);
+  }
+
+  /** Deletes the blocks, or all of them. Pinned blocks stay. */
+  async evict(names: Iterable<BlockName> = this.#evictable.keys()): Promise<void> {
+    for (const name of [...names]) if (this.#evictable.has(name)) await this.#remove(name);
+  }
+
+  /** Resolves with verified bytes, or with undefined if the block is missing or has turned out to be damaged. */
+  async read(name: BlockName, range: ByteRange | undefined, { signal }: CallOptions): Promise<Uint8Array | undefined> {
+    const block = this.#find(name);
+    if (block === undefined) return undefined;
+    const address = addressOf(name);
+    const read = async () => {
+      if (range === undefined) return await readWholeBlock(this.#source, address, { signal });
+      const mark = placeMarker(this.#options.verified, this.#source, address);
+      const options = { signal, payloadBytes: range.of, checksums: this.#checksums };
+      const bytes = await readBlockRange(this.#source, address, range, options);
+      mark(range);
+      return bytes;
+    };
+    try {
+      return await this.#files.use(block.path, read, { signal });
+    } catch (error) {
+      if (!isCopysetError(error, 'block.damaged', 'block.missing', 'disk.not_found', 'disk.io')) throw error;
+      if (this.#find(name) === block) await this.#discard(name, error);
+      return undefined;
+    }
+  }
+
+  /** See `BlockStore.share`. */
+  share(name: BlockName, range: ByteRange): SharedFileRange | undefined {
+    const address = addressOf(name);
+    const place = this.#source.pageCache?.placeOf(address);
+    if (place === undefined || !this.#options.verified.covers(volumeId + place, chunkRange(range))) return undefined;
+    return this.#source.pageCache?.share(address, payloadSpan(range));
+  }
+
+  /** See `BlockStore.readNow`. */
+  readNow(name: BlockName, range: ByteRange): Uint8Array | undefined {
+    const address = addressOf(name);
+    const mark = placeMarker(this.#options.verified, this.#source, address);
+    try {
+      const bytes = this.#resident.read(this.#source, address, range);
+      if (bytes !== undefined) mark(range);
+      return bytes;
+    } catch (error) {
+      throwIfBug(error); // The caller goes on with `read`, which discards the block.
+      return undefined;
+    }
+  }
+
+  /** Stores the order of use, so that the next start evicts the same blocks first. */
+  async saveOrder(): Promise<void> {
+    if (this.#isOrderSaved) return;
+    this.#isOrderSaved = true;
+    await replaceFile(this.#options.disk, orderPath, utf8([...this.#evictable.keys()].join('\n')));
+  }
+
+  async close(): Promise<void> {
+    await this.saveOrder().catch(throwIfBug);
+    await Promise.all([...this.#removing.values(), this.#files.close()]);
+  }
+
+  readonly #source: BlockSource = {
+    id: volumeId,
+    read: async ({ name }, range, options) => {
+      const { path = 'evicted', bytes = 0 } = this.#find(name) ?? {};
+      const { from, to } = range ?? { from: 0, to: storedBytesOf(bytes) };
+      const into = this.#options.memory.take(to - from);
+      return into.subarray(0, await this.#files.use(path, (file) => file.read(into, from, options), options));
+    },
+    pageCache: {
+      placeOf: ({ name }) => {
+        const change = this.#files.changeOf(this.#pathOf(name));
+        return change === undefined ? undefined : `${name}:${change}`;
+      },
+      share: ({ name }, { from, to }) => this.#files.share(this.#pathOf(name), from, to - from),
+      readNow: ({ name }, from, into) => this.#files.readNow(this.#pathOf(name), into, from),
+    },
+  };
+
+  #find(name: BlockName): CachedBlock | undefined {
+    return this.#kept.get(name) ?? this.#evictable.get(name);
+  }
+
+  #pathOf(name: BlockName): string {
+    return this.#find(name)?.path ?? '';
+  }
+
+  async #write(name: BlockName, path: string, bytes: Uint8Array): Promise<void> {
+    const { disk } = this.#options;
+    await disk.makeDirectory(path.slice(0, 2));
+    try {
+      await replaceFile(disk, path, toStoredForm(sealNamed(name, [bytes], classId), volumeId));
+    } catch (error) {
+      await disk.remove(`${path}.new`).catch(throwIfBug);
+      throw error;
+    }
+  }
+
+  /** Waits for all running removals, because their space counts as free, and one may be for the block to come. */
+  async #evictDownTo(maxBytes: number): Promise<boolean> {
+    for (const [name, { bytes }] of this.#evictable) {
+      if (this.usedBytes <= maxBytes) break;
+      this.evictedBytes += bytes;
+      void this.#remove(name);
+    }
+    const hasRoom = this.usedBytes <= maxBytes;
+    await Promise.all(this.#removing.values());
+    return hasRoom;
+  }
+
+  async #discard(name: BlockName, error: CopysetError): Promise<void> {
+    this.#options.log.warn('A cached block cannot be read. It will be fetched again.', { block: name, error });
+    await this.#remove(name);
+    if (this.#pinned.has(name)) this.onLoss();
+  }
+
+  /** Never rejects. A file that cannot be removed is found again by the next start. */
+  async #remove(name: BlockName): Promise<void> {
+    const block = this.#find(name);
+    if (block === undefined) return;
+    const { path, bytes } = block;
+    for (const blocks of [this.#kept, this.#evictable]) blocks.delete(name);
+    this.usedBytes -= spaceFor(bytes);
+    this.#files.drop(path);
+    const removal = this.#options.disk.remove(path).catch((error: unknown) => {
+      this.failure = toCopysetError(error);
+    });
+    this.#removing.set(path, removal);
+    await removal;
+    this.#removing.delete(path);
+  }
+}
+
+function addressOf(name: BlockName): BlockAddress {
+  return { name, classId, fragment: 0 };
+}
+
+function move(name: BlockName, from: Map<BlockName, CachedBlock>, to: Map<BlockName, CachedBlock>): void {
+  const block = from.get(name);
+  if (block === undefined) return;
+  from.delete(name);
+  to.set(name, block);
+}

@@ -1,0 +1,166 @@
+/** Connects the parts of an edge. docs/decisions/edges.md explains the design. */
+
+import { present } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline, settlesWithin } from '../../base/clock.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { Jobs } from '../../base/jobs/jobs.ts';
+import type { EdgeService, StatusAtEdge } from '../../clients/admin/edge-service.ts';
+import { type Issue, issue, messagesOf } from '../../clients/admin/issues.ts';
+import type { Disk } from '../../store/disk/disk.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import type { Forward } from '../../store/object/forwarded-request.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
+import { VerifiedPlaces } from '../../store/replica/cached-copies.ts';
+import { forwardToHomes } from '../sites/forward.ts';
+import { BlockCache } from './block-cache.ts';
+import { createEdgeStore } from './edge-store.ts';
+import { Fetcher } from './fetcher.ts';
+import { Pins } from './pins.ts';
+import { Upstream, type UpstreamOptions } from './upstream.ts';
+import { View } from './view.ts';
+
+export type EdgeOptions = UpstreamOptions & {
+  /** The catalog must have the limits in `viewLimits`. The block store is not used. */
+  readonly context: ObjectContext;
+  readonly home: Disk;
+  readonly blocksDisk: Disk;
+  readonly budgetBytes: number;
+  /** How long verified data is sent without another check. */
+  readonly verifiedForMs: number;
+};
+
+export type Edge = Pick<EdgeService, 'warmEdge'> & {
+  readonly store: ObjectStore;
+  readonly view: Pick<View, 'accountId' | 'ageMsOf'>;
+  status(): Omit<StatusAtEdge, 'version' | 'endpoint' | 'metrics'>;
+  readonly evictedBytes: () => number;
+};
+
+/** A start waits this long for the upstream, so that an edge that was removed or has an old view serves nothing old. */
+const startWaitMs = 3_000;
+const saveOrderEveryMs = 5 * 60_000;
+/** `status` reports a view that is older than this, although the upstream answers. */
+const oldViewMs = 5 * 60_000;
+
+type Parts = Pick<EdgeOptions, 'token'> & { readonly fetcher: Fetcher; readonly view: View; readonly pins: Pins };
+
+/** Disposing the stack stops the edge. */
+export async function openEdge(stack: AsyncDisposableStack, options: EdgeOptions): Promise<Edge> {
+  const { context, clock, log, token, budgetBytes } = options;
+  const { kv, readMemory: memory } = context;
+  const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
+  const cache = await BlockCache.open({ disk: options.blocksDisk, budgetBytes, memory, verified, log });
+  stack.defer(() => cache.close());
+  const upstream = stack.adopt(new Upstream(options), (each) => each.close());
+  const stopping = new AbortController();
+  const nodes = present(context.nodes, 'the cache of manifests');
+  const fetcher = new Fetcher({ cache, upstream, nodes, clock, signal: stopping.signal });
+  stack.defer(async () => {
+    stopping.abort(new CopysetError('closed', 'The edge is stopping'));
+    await fetcher.settled();
+  });
+  const view = await View.open({ kv, edgeId: token.id, upstream, clock, log });
+  const pins = stack.adopt(await Pins.open({ ...options, kv, fetcher }), (each) => each.stop());
+  const parts = { token, fetcher, view, pins };
+  const onRemoved = () => pins.planLocally().then(() => cache.evict());
+  view.start({ report: () => usageOf(parts), onChanges: (keys) => pins.noteChanges(keys), onRemoved });
+  stack.defer(() => view.stop());
+  const saving = { name: 'order of the cache', clock, log, pauseMs: saveOrderEveryMs, round: () => cache.saveOrder() };
+  stack.adopt(new BackgroundJob(saving), (job) => job.stop());
+  const jobs = stack.adopt(new Jobs(clock), (each) => each.stop());
+  await settlesWithin(view.catchUp(), startWaitMs, { clock });
+  upstream.noteStartEnded();
+  const freeBytes = () => budgetBytes - pins.space.takenBytes;
+  return {
+    store: { ...createEdgeStore({ context, fetcher, freeBytes }), forward: forwardFrom(parts, options) },
+    view,
+    status: () => statusOf(parts),
+    evictedBytes: () => cache.evictedBytes,
+    warmEdge: (input, call = {}) => warm({ ...parts, jobs }, input, call),
+  };
+}
+
+const catchUpMs = 10_000;
+
+function forwardFrom({ fetcher: { upstream }, view }: Parts, options: EdgeOptions): Forward {
+  const awaitForwarded = async ({ bucket }: { readonly bucket: string }, call: CallOptions = {}) => {
+    using limit = deadline(options.clock, catchUpMs, 'catching up with the upstream', call);
+    // The write is durable at the upstream, so the client must learn that it has succeeded even if the view stays old.
+    await view.catchUp({ signal: limit.signal, bucket }).catch(throwIfBug);
+  };
+  const forward = forwardToHomes({ peers: upstream.peers, awaitForwarded, flush: async () => undefined });
+  return async (...request) => {
+    upstream.throwIfDown();
+    return await forward(...request);
+  };
+}
+
+async function* warm(
+  { view, pins, jobs, fetcher }: Parts & { readonly jobs: Jobs },
+  { action, ...pin }: Parameters<Edge['warmEdge']>[0],
+  options: CallOptions,
+): ReturnType<Edge['warmEdge']> {
+  // The objects may have been uploaded a moment ago. Without the upstream, the view that the edge has must do.
+  if (!fetcher.upstream.isDown) await view.catchUp(options).catch(throwIfBug);
+  if (action !== 'evict' && view.ageMsOf(pin.bucket) === undefined) {
+    const hint = '`copyset status` shows its buckets, and `copyset edge set` at the upstream changes them';
+    const message = `This edge forwards the requests for bucket ${pin.bucket}, and caches nothing of it`;
+    throw new CopysetError('precondition_failed', message, { details: { hint } });
+  }
+  const request = { kind: 'warmup', bucket: `s3://${pin.bucket}/${pin.prefix}`, unit: 'bytes' } as const;
+  if (action === 'pin') return yield* jobs.follow(jobs.start(request, await pins.add(pin, options)), options);
+  const { bytes, missingBytes } = await pins[action](pin, options);
+  yield { ...request, id: action, state: 'done', done: bytes - missingBytes, total: bytes, startedAtMs: 0 };
+}
+
+function usageOf({ fetcher: { cache }, pins }: Parts, list = pins.list()) {
+  const sum = (field: 'bytes' | 'missingBytes') => list.reduce((total, pin) => total + pin[field], 0);
+  const { budgetBytes, usedBytes } = cache;
+  return { budgetBytes, usedBytes, pinnedBytes: sum('bytes'), missingBytes: sum('missingBytes') };
+}
+
+function statusOf(parts: Parts): ReturnType<Edge['status']> {
+  const { token, fetcher, view, pins } = parts;
+  const { failure, addresses, receivedBytes } = fetcher.upstream;
+  const state = view.isRemoved ? 'removed' : failure === undefined ? 'connected' : 'disconnected';
+  const [buckets, list] = [view.buckets(), pins.list()];
+  const summary = {
+    connected: `Edge ${token.name} is connected to its upstream, and has ${counted(buckets.length, 'bucket')}.`,
+    disconnected: `Edge ${token.name} cannot reach its upstream. It serves what it has, and answers 503 for the rest.`,
+    removed: `Edge ${token.name} was removed at its upstream, and has deleted its data.`,
+  }[state];
+  const facts = { edge: token.name, summary, state, upstream: addresses, buckets, pins: list, receivedBytes } as const;
+  const issues = problemsOf(parts);
+  return { ...facts, ...usageOf(parts, list), issues, problems: messagesOf(issues, 'problem') };
+}
+
+function problemsOf({ fetcher: { upstream, cache }, view, pins }: Parts): Issue[] {
+  if (view.isRemoved)
+    return [issue('edge.removed', {}, 'To use this machine again, start it with a new token from `copyset edge add`.')];
+  const old = view.buckets().filter(({ viewAgeMs = 0 }) => viewAgeMs > oldViewMs && upstream.failure === undefined);
+  const refused =
+    'The upstream does not accept the token. If it has forgotten this edge, run `copyset edge add` there.';
+  const { failure } = upstream;
+  return [
+    failure &&
+      issue('edge.upstream_failed', {}, `${failure.message}.${failure.code === 'site.refused' ? ` ${refused}` : ''}`),
+    view.failure && issue('edge.disk_failed', {}, `The list of objects cannot be stored: ${view.failure.message}.`),
+    cache.failure &&
+      issue(
+        'edge.disk_failed',
+        {},
+        `Blocks cannot be stored: ${cache.failure.message}. Check the disk, or lower --budget.`,
+      ),
+    ...pins.problems(),
+    ...old.map(({ name }) =>
+      issue(
+        'edge.upstream_failed',
+        { buckets: [name] },
+        `The view of bucket ${name} is old. The edge is scanning, or its upstream is behind.`,
+      ),
+    ),
+  ].filter((problem) => problem !== undefined);
+}

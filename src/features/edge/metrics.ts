@@ -1,0 +1,47 @@
+/** The metrics of edges. An edge and its upstream report the first few under the same names and labels. */
+
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
+import type { Metrics, Sample } from '../../base/observe/metrics/metrics.ts';
+import type { EdgeStatus, StatusAtEdge } from '../../clients/admin/edge-service.ts';
+
+type Facts = Omit<EdgeStatus, 'buckets'>;
+type Gauge = (name: string, help: string, read: (edges: readonly Facts[]) => readonly Sample[]) => void;
+
+function defineShared(gauge: Gauge): void {
+  const each = (name: string, help: string, read: (edge: Facts) => number | undefined) =>
+    gauge(`copyset_edge_${name}`, help, (edges) =>
+      edges.flatMap((edge) => {
+        const value = read(edge);
+        return value === undefined ? [] : [{ value, labels: { edge: edge.name } }];
+      }),
+    );
+  each('connected', '1 if the edge is in contact with its upstream.', ({ state }) =>
+    state === 'new' ? undefined : Number(state === 'connected'),
+  );
+  each('view_age_seconds', "The age of the edge's oldest list of a bucket.", ({ viewAgeMs: ms }) => ms && ms / 1000);
+  each('budget_bytes', 'The disk space that the edge may use for blocks.', ({ budgetBytes }) => budgetBytes);
+  each('used_bytes', 'The disk space that the blocks of the edge take.', ({ usedBytes }) => usedBytes);
+  each('pinned_bytes', 'The size of the objects that are pinned at the edge.', ({ pinnedBytes }) => pinnedBytes);
+  each('pinned_missing_bytes', 'The pinned bytes that the edge lacks.', ({ missingBytes }) => missingBytes);
+}
+
+export function defineEdges(gauge: StatusGauge): void {
+  defineShared((name, help, read) => gauge(name, help, ({ edges = [] }) => read(edges)));
+}
+
+/** Replaces the gauges of `defineEdges` in the process of an edge. */
+export function defineAtEdge(metrics: Metrics, status: () => StatusAtEdge, evictedBytes: () => number): void {
+  const own = (): Facts => {
+    const { edge: name, state, buckets, ...usage } = status();
+    const ages = buckets.flatMap(({ viewAgeMs }) => viewAgeMs ?? []);
+    const viewAgeMs = ages.length === 0 ? undefined : Math.max(...ages);
+    return { ...usage, name, state: state === 'connected' ? state : 'disconnected', viewAgeMs };
+  };
+  defineShared((name, help, read) => metrics.observed(name, help, () => read([own()])));
+  metrics.observed('copyset_edge_received_bytes', 'Bytes of blocks that the edge has fetched since it started.', () => [
+    { value: status().receivedBytes },
+  ]);
+  metrics.observed('copyset_edge_evicted_bytes', 'Bytes of blocks that the edge has evicted since it started.', () => [
+    { value: evictedBytes() },
+  ]);
+}

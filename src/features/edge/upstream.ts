@@ -1,0 +1,101 @@
+/** The edge's connection to its upstream. It knows whether that is up, so that requests can fail without waiting. */
+import { type CallOptions, LinkedAbort, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Log } from '../../base/observe/log.ts';
+import { edgeMethodPrefix, type SyncAnswer } from '../sites/edges/messages.ts';
+import { type EdgeToken, linkKeyOf } from '../sites/edges/token.ts';
+import type { Peers } from '../sites/peers.ts';
+import { connectToPeers, type PeerClient } from '../sites/wire/connect.ts';
+
+export const upstreamName = 'upstream';
+
+/** A link that has delivered blocks within this time is up, even if it is so full that a call has timed out. */
+const recentMs = 2_000;
+
+export type UpstreamOptions = {
+  readonly token: EdgeToken;
+  /** These addresses replace the ones that the upstream names. */
+  readonly addresses?: readonly string[] | undefined;
+  readonly clock: Clock;
+  readonly log: Log;
+};
+
+export class Upstream {
+  receivedBytes = 0;
+  /** The addresses that the upstream has named last. */
+  named: Pick<SyncAnswer, 'addresses' | 'otherSites'> = { addresses: [] };
+  /** Why the last attempt to follow the upstream failed. */
+  failure: CopysetError | undefined;
+  /** Calls the edge's own variants of the methods that sites have. */
+  readonly peers: Peers;
+  readonly #options: UpstreamOptions;
+  readonly #client: PeerClient;
+  /** This controller is aborted while the upstream is down. */
+  #up = new AbortController();
+  #hasAnswered = false;
+  #receivedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: UpstreamOptions) {
+    this.#options = options;
+    const key = linkKeyOf(options.token);
+    const findRoute = () => ({ ...key, addresses: this.#allAddresses, fallbacks: this.named.otherSites });
+    this.#client = connectToPeers({ ...options, limitOf: () => undefined, findRoute });
+    this.peers = {
+      call: (site, method, ...rest) =>
+        this.#client.call(site, method.startsWith(edgeMethodPrefix) ? method : edgeMethodPrefix + method, ...rest),
+    };
+  }
+
+  /** The addresses of the site that has answered last. */
+  get addresses(): readonly string[] {
+    return this.#allAddresses.filter((address) => this.named.otherSites?.includes(address) !== true);
+  }
+
+  /** The addresses of the token stay, because the upstream's other nodes may be unreachable from here. */
+  get #allAddresses(): readonly string[] {
+    return this.#options.addresses ?? [...new Set([...this.named.addresses, ...this.#options.token.addresses])];
+  }
+
+  noteBytes(bytes: number): void {
+    this.receivedBytes += bytes;
+    this.#receivedAtMs = this.#options.clock.monotonicMs();
+  }
+
+  noteAnswer(): void {
+    if (this.failure !== undefined) this.#options.log.info('The upstream answers again.');
+    [this.failure, this.#hasAnswered] = [undefined, true];
+    if (this.#up.signal.aborted) this.#up = new AbortController();
+  }
+
+  /** An upstream that has not answered yet is not reported as connected. Requests still wait for the first call. */
+  noteStartEnded(): void {
+    if (!this.#hasAnswered) this.failure ??= new CopysetError('site.unreachable', 'The upstream has not answered yet');
+  }
+
+  noteFailure(failure: CopysetError): void {
+    this.failure = failure;
+    if (this.#options.clock.monotonicMs() - this.#receivedAtMs < recentMs) return;
+    const message = 'The edge needs its upstream for this request, and cannot reach it; try again';
+    this.#up.abort(new CopysetError('site.unreachable', message, { details: { what: 'edge' } }));
+  }
+
+  get isDown(): boolean {
+    return this.#up.signal.aborted;
+  }
+
+  throwIfDown(): void {
+    throwIfAborted(this.#up.signal);
+  }
+
+  /** Waits for the work, but rejects with `site.unreachable` as soon as the upstream is known to be down. */
+  async whileUp<T>(work: (options: CallOptions) => Promise<T>, { signal }: CallOptions): Promise<T> {
+    this.throwIfDown();
+    using down = new LinkedAbort(this.#up.signal);
+    return await raceAbort(work({ signal }), down.signal);
+  }
+
+  close(): Promise<void> {
+    return this.#client.close();
+  }
+}

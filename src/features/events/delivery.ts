@@ -1,0 +1,91 @@
+/**
+ * Delivers the events of one webhook, at least once:
+ *
+ * 1. It reads a page of the oldest events.
+ * 2. It sends them, several at a time. The events of one object are sent one after the other.
+ * 3. It deletes those that the receiver has accepted. The beginning of the queue is thus the durable cursor.
+ *
+ * If the receiver is down, the same page is sent again after a pause. If it refuses single events, they stay in the
+ * queue and are passed over until their next attempt, so that they cannot hold up the others. Two nodes may deliver at
+ * the same time, which only causes duplicates.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { mapBounded } from '../../base/async/promises.ts';
+import { hex, successor } from '../../base/bytes.ts';
+import type { Clock } from '../../base/clock.ts';
+import { sha256 } from '../../base/hash.ts';
+import { eventCodec, eventsFor } from '../../store/catalog/records/event.ts';
+import type { Entry, Kv } from '../../store/kv/kv.ts';
+import { eventMessage, type Sender } from './message.ts';
+import type { Failure, Webhook } from './webhook.ts';
+
+export type DeliveryParts = {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  readonly name: string;
+  readonly webhook: Webhook;
+  readonly sender: () => Sender;
+};
+
+/** One commit can delete this many events. */
+const pageSize = 96;
+const maxParallel = 16;
+const minPauseMs = 250;
+const maxPauseMs = 30_000;
+
+export class Delivery {
+  /** Why events are left in the queue. */
+  error: string | undefined;
+  readonly #parts: DeliveryParts;
+  /** Set while refused events are passed over: where to continue, and when to return to the beginning. */
+  #skip: { from: Uint8Array; readonly untilMs: number } | undefined;
+  /** The number of pages in a row of which nothing was accepted, and of passes in a row that have left events. */
+  #failedPages = 0;
+  #failedPasses = 0;
+
+  constructor(parts: DeliveryParts) {
+    this.#parts = parts;
+  }
+
+  /** Sends one page, and waits if that has failed. Resolves with true if there is more to do at once. */
+  async sendPage(options: CallOptions): Promise<boolean> {
+    const { kv, clock, name } = this.#parts;
+    const { from, to } = eventsFor(name);
+    const { entries, more } = await kv.range({ from: this.#skip?.from ?? from, to, limit: pageSize }, options);
+    const { accepted, failure } = await this.#sendAll(entries, options);
+    if (accepted.length > 0) await kv.commit({ delete: accepted }, options);
+    const last = entries.at(-1);
+    if (failure !== undefined) this.error = failure.reason;
+    else if (this.#skip === undefined) [this.error, this.#failedPasses] = [undefined, 0];
+    if (last !== undefined && failure?.isDown !== true && (failure !== undefined || this.#skip !== undefined)) {
+      const untilMs = this.#skip?.untilMs ?? clock.monotonicMs() + pauseMs(this.#failedPasses++);
+      this.#skip = { from: successor(last.key), untilMs };
+    }
+    if (accepted.length > 0) this.#failedPages = 0;
+    else if (failure?.isDown === true || more) await clock.sleep(pauseMs(this.#failedPages++), options);
+    if (!more && this.#skip !== undefined && clock.monotonicMs() >= this.#skip.untilMs) this.#skip = undefined;
+    return more;
+  }
+
+  async #sendAll(entries: readonly Entry[], options: CallOptions) {
+    const { webhook, sender } = this.#parts;
+    const events = entries.map((entry) => ({ ...entry, record: eventCodec.decode(entry.value) }));
+    const byObject = Map.groupBy(events, ({ record }) => `${record.bucket}/${record.key}`);
+    const accepted: Uint8Array[] = [];
+    let failure: Failure | undefined;
+    await mapBounded([...byObject.values()], maxParallel, async (ofObject) => {
+      for (const { key, value, record } of ofObject) {
+        if (failure?.isDown === true) return;
+        const id = `evt_${hex(sha256(value)).slice(0, 32)}`;
+        const failed = await webhook.send(id, eventMessage(record, sender()), options);
+        if (failed === undefined) accepted.push(key);
+        else if (failure === undefined || failed.isDown) failure = failed;
+      }
+    });
+    return { accepted, failure };
+  }
+}
+
+function pauseMs(failures: number): number {
+  return Math.min(maxPauseMs, minPauseMs * 2 ** failures);
+}

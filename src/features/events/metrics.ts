@@ -1,0 +1,15 @@
+/** The metrics of event notifications. They come from the catalog, so all nodes report the same values. */
+
+import type { StatusGauge } from '../../api/admin/status-gauge.ts';
+import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
+
+export function defineWebhooks(gauge: StatusGauge): void {
+  const each = (name: string, help: string, read: (webhook: WebhookStatus) => number) =>
+    gauge(`copyset_webhook_${name}`, help, ({ webhooks = [] }) =>
+      webhooks.map((webhook) => ({ value: read(webhook), labels: { webhook: webhook.name } })),
+    );
+  each('waiting_events', 'Events that the webhook has not accepted yet.', ({ waiting }) => waiting);
+  each('delay_seconds', 'How long the oldest of those events has waited.', ({ delayMs }) => delayMs / 1000);
+  each('dropped_events', 'Events that were ever dropped before the webhook accepted them.', ({ dropped }) => dropped);
+  each('missed', '1 if events were dropped within the last day.', ({ gap }) => Number(gap !== undefined));
+}

@@ -1,0 +1,130 @@
+/** Runs the jobs that deliver events and limit their queues. In a site of several nodes, the coordinator runs them. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
+import { counted } from '../../base/counted.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { Log } from '../../base/observe/log.ts';
+import { type Issue, issue } from '../../clients/admin/issues.ts';
+import type { WebhookStatus } from '../../clients/admin/webhook-status.ts';
+import { eventCodec, eventQueueCodec, eventQueueKey, eventsFor } from '../../store/catalog/records/event.ts';
+import { firstRecord, readRecord } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import { Delivery } from './delivery.ts';
+import { type Sender, timeOf } from './message.ts';
+import { findQueues, hasDroppedLately, trimQueue } from './queues.ts';
+import { Webhook, type WebhookSettings } from './webhook.ts';
+
+export type NotifierParts = {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  /** The date by which events become too old. By default, that of `clock`. */
+  readonly passedMs?: () => number;
+  readonly log: Log;
+  readonly webhooks: readonly WebhookSettings[];
+  readonly maxWaiting: number;
+  readonly sender: () => Sender;
+  readonly isCoordinator: () => boolean;
+};
+
+const pollMs = 100;
+/** Counting a long queue takes time, so the pause after it is this many times as long, up to a limit. */
+const countPauseFactor = 20;
+const maxCountPauseMs = 30_000;
+/** A webhook counts as a problem when an event has waited this long. */
+const lateMs = 60_000;
+
+export class Notifier {
+  readonly #parts: NotifierParts;
+  readonly #deliveries = new Map<string, Delivery>();
+  readonly #stack = new AsyncDisposableStack();
+
+  constructor(parts: NotifierParts) {
+    this.#parts = parts;
+    const { kv, clock, sender, isCoordinator } = parts;
+    for (const settings of parts.webhooks) {
+      const { name } = settings;
+      const webhook = this.#stack.adopt(new Webhook(settings, clock), (each) => each.close());
+      const delivery = new Delivery({ kv, clock, name, webhook, sender });
+      this.#deliveries.set(name, delivery);
+      this.#start(`webhook ${name}`, pollMs, async (options) => {
+        while (isCoordinator() && (await delivery.sendPage(options)));
+      });
+    }
+    // Without webhooks, events can only come from rules that another site or a backup has brought.
+    this.#start('event queues', parts.webhooks.length === 0 ? 10_000 : 1_000, (options) => this.#trimQueues(options));
+  }
+
+  stop(): Promise<void> {
+    return this.#stack.disposeAsync();
+  }
+
+  /** The report comes from the catalog, so all nodes give the same one. */
+  async report(options: CallOptions): Promise<{ webhooks: WebhookStatus[]; issues: Issue[] }> {
+    const { kv, clock } = this.#parts;
+    const webhooks: WebhookStatus[] = [];
+    for (const name of await this.#names(options)) {
+      const queue = (await readRecord(kv, eventQueueCodec, eventQueueKey(name), options))?.record;
+      const oldest = (await firstRecord(kv, eventCodec, eventsFor(name), options))?.record;
+      const { waiting = 0, dropped = 0, gapFromMs: fromMs = 0, gapToMs: toMs = 0 } = queue ?? {};
+      webhooks.push({
+        name,
+        waiting: oldest === undefined ? 0 : Math.max(1, waiting),
+        delayMs: oldest === undefined ? 0 : Math.max(0, Math.floor(clock.wallMs()) - timeOf(oldest)),
+        error: oldest && queue?.error,
+        dropped,
+        gap: hasDroppedLately(queue, this.#passedMs()) ? { fromMs, toMs } : undefined,
+      });
+    }
+    return { webhooks, issues: webhooks.flatMap(problemsOf) };
+  }
+
+  #start(name: string, pauseMs: number, work: (options: CallOptions) => Promise<void>): void {
+    const { clock, log, isCoordinator } = this.#parts;
+    const round = async (signal: AbortSignal) => (isCoordinator() ? await work({ signal }) : undefined);
+    this.#stack.adopt(new BackgroundJob({ name, clock, log, pauseMs, round }), (job) => job.stop());
+  }
+
+  async #names(options: CallOptions): Promise<string[]> {
+    return [...new Set([...this.#deliveries.keys(), ...(await findQueues(this.#parts.kv, options))])].sort();
+  }
+
+  async #trimQueues(options: CallOptions): Promise<void> {
+    const { kv, clock, log, maxWaiting } = this.#parts;
+    const startMs = clock.monotonicMs();
+    let hasDropped = false;
+    for (const webhook of await this.#names(options)) {
+      const delivery = this.#deliveries.get(webhook);
+      const isConfigured = delivery !== undefined;
+      const error = isConfigured ? delivery.error : 'it is missing from the option `webhooks`';
+      const nowMs = this.#passedMs();
+      const dropped = await trimQueue({ kv, webhook, isConfigured, error, maxWaiting, nowMs }, options);
+      if (dropped > 0) log.error('Events were dropped before the webhook received them.', { webhook, dropped });
+      hasDropped ||= dropped > 0;
+    }
+    const tookMs = clock.monotonicMs() - startMs;
+    // While events are being dropped, a long pause would let the queue grow far beyond its limit.
+    await clock.sleep(Math.min(maxCountPauseMs, tookMs * (hasDropped ? 2 : countPauseFactor)), options);
+  }
+
+  #passedMs(): number {
+    return Math.floor(this.#parts.passedMs?.() ?? this.#parts.clock.wallMs());
+  }
+}
+
+function problemsOf({ name, waiting, delayMs, error, gap }: WebhookStatus): Issue[] {
+  const problems = [];
+  if (delayMs >= lateMs) {
+    const reason = error ?? 'it accepts them more slowly than they are created';
+    const message = `${counted(waiting, 'event waits', 'events wait')} for webhook ${name}: ${reason}.`;
+    problems.push(issue('webhook.behind', { webhook: name }, message));
+  }
+  if (gap !== undefined) {
+    const [from, to] = [gap.fromMs, gap.toMs].map((ms) => new Date(ms).toISOString());
+    const message =
+      `Webhook ${name} has missed events from ${from} to ${to}, because too many were waiting or they waited too ` +
+      'long. Its receiver must list the buckets to catch up. This problem ends a day after the last loss.';
+    problems.push(issue('webhook.missed_events', { webhook: name }, message));
+  }
+  return problems;
+}

@@ -1,0 +1,105 @@
+/**
+ * Removes what interrupted uploads, commits, moves and deletions have left in a bucket. Other applications may use
+ * the same bucket, so this code touches only folders named `.hub/incoming/`, the commits that a repository lists as
+ * unlisted, and the open uploads of a mirror. It also enters the owners of own repositories into the list of owners.
+ */
+import { throwIfAborted } from '../../../base/async/abort.ts';
+import { type CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { repositoryRoots } from '../../../clients/hub/format/browse.ts';
+import {
+  incomingPrefix,
+  isRepositoryId,
+  noOwner,
+  type RepositoryPlace,
+  repositoryPrefix,
+} from '../../../clients/hub/format/layout.ts';
+import type { BucketInfo, ObjectStore } from '../../../store/object/store.ts';
+import { DocumentCache } from '../document-cache.ts';
+import { HubBucket } from '../hub-bucket.ts';
+import { foldersBelow, uploadsBelow } from '../listings.ts';
+import { rememberOwner } from '../owners.ts';
+import { abortUpload, type Cleaner, finishRemovals, purgeBelow } from './removal.ts';
+import { changeRepository } from './repository.ts';
+
+/** An upload must be committed within this time. It is long enough for terabytes on a slow link, and for a weekend. */
+export const graceMs = 3 * 24 * 60 * 60 * 1000;
+
+type Parts = Omit<Cleaner, 'bucket'> & {
+  readonly store: ObjectStore;
+  readonly signal: AbortSignal;
+  /** The date by which leftovers age. By default, that of `clock`. */
+  readonly nowMs?: number;
+  /** Counts the buckets. */
+  readonly progress?: { expect(left: number): void; advance(done: number): void };
+};
+
+/**
+ * Cleans all buckets. Open uploads are not replicated, so each site removes its own, but only a bucket's home removes
+ * objects. If one repository fails, the others are still cleaned, and the first error is thrown at the end.
+ */
+export async function removeLeftovers({ store, clock, random, signal, progress, nowMs }: Parts): Promise<void> {
+  const beforeMs = (nowMs ?? clock.wallMs()) - graceMs;
+  let failure: CopysetError | undefined;
+  const goOn = (error: unknown) => {
+    throwIfBug(error);
+    throwIfAborted(signal);
+    failure ??= toCopysetError(error);
+  };
+  const cleanBucket = async ({ name, replicaOf }: BucketInfo) => {
+    const bucket = new HubBucket({ store, name, documents: new DocumentCache() }, { signal });
+    await abortOldUploads(bucket, beforeMs);
+    if (replicaOf !== undefined) return;
+    for await (const place of placesIn(bucket))
+      await cleanRepository({ bucket, clock, random }, place, beforeMs).catch(goOn);
+  };
+  const buckets = await store.listBuckets({ signal });
+  progress?.expect(buckets.length);
+  for (const bucket of buckets) {
+    await cleanBucket(bucket).catch(goOn);
+    progress?.advance(1);
+  }
+  if (failure !== undefined) throw failure;
+}
+
+async function abortOldUploads(bucket: HubBucket, beforeMs: number): Promise<void> {
+  for (const { root: prefix } of repositoryRoots) {
+    for await (const upload of uploadsBelow(bucket, prefix)) {
+      const isIncoming = /^[^/]+\/[^/]+\/\.hub\/incoming\//.test(upload.key.slice(prefix.length));
+      if (isIncoming && upload.startedAtMs < beforeMs) await abortUpload(bucket, upload);
+    }
+  }
+}
+
+async function* placesIn(bucket: HubBucket): AsyncGenerator<RepositoryPlace> {
+  for (const { type, isPrivate, root: prefix } of repositoryRoots) {
+    for await (const owner of foldersBelow(bucket, prefix)) {
+      if (owner !== noOwner && !isRepositoryId(owner)) continue;
+      for await (const name of foldersBelow(bucket, `${prefix}${owner}/`)) {
+        const id = owner === noOwner ? name : `${owner}/${name}`;
+        if (isRepositoryId(id)) yield { type, isPrivate, id };
+      }
+    }
+  }
+}
+
+async function cleanRepository(cleaner: Cleaner, place: RepositoryPlace, beforeMs: number): Promise<void> {
+  await purgeBelow(cleaner.bucket, incomingPrefix(place), ({ modifiedAtMs }) => modifiedAtMs < beforeMs);
+  const repository = await cleaner.bucket.readRepository(place);
+  if (repository === undefined) return;
+  const { unlisted = [], isDeleted, upstream, movedFrom } = repository.document;
+  if (upstream === undefined) await rememberOwner(cleaner.bucket, place);
+  if (upstream !== undefined) {
+    for await (const upload of uploadsBelow(cleaner.bucket, repositoryPrefix(place)))
+      if (upload.startedAtMs < beforeMs) await abortUpload(cleaner.bucket, upload);
+  }
+  if (isDeleted === true && movedFrom !== undefined && Date.parse(movedFrom.since) >= beforeMs) return;
+  if (isDeleted === true) return await finishRemovals(cleaner, place);
+  if (unlisted.length === 0) return;
+  // A commit that is still running sees the mark, and fails instead of becoming visible without its files.
+  await changeRepository(cleaner, place, ({ document: { unlisted: entries = [] } }) => {
+    const isDue = (each: (typeof entries)[number]) => each.isDiscarded !== true && Date.parse(each.since) < beforeMs;
+    if (!entries.some(isDue)) return undefined;
+    return { unlisted: entries.map((each) => (isDue(each) ? { ...each, isDiscarded: true } : each)) };
+  });
+  await finishRemovals(cleaner, place);
+}

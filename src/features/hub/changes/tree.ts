@@ -1,0 +1,88 @@
+/** Computes the files of a new commit from those of its parent. These functions have no side effects. */
+import { startHash } from '../../../base/hash.ts';
+import { type HubFile, maxFiles } from '../../../clients/hub/format/documents.ts';
+import { isFilePath, type RepositoryPlace, revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import { maxKeyBytes } from '../../../store/object/names.ts';
+import { hubError } from '../errors.ts';
+
+/** Returns the id that Git gives a file with this content. */
+export function blobId(content: Uint8Array): string {
+  return startHash('sha1').update(`blob ${content.byteLength}\0`).update(content).digest('hex');
+}
+
+/** Throws unless a file of the repository can have this path. */
+export function checkPath(place: RepositoryPlace, path: string): void {
+  const shown = JSON.stringify(path.slice(0, 200));
+  if (!isFilePath(path)) {
+    const rule =
+      'It must be relative, without backslashes or control characters, and no part may be empty, ., .. or .git';
+    throw hubError('BadRequest', `The path ${shown} is not valid. ${rule}`);
+  }
+  const maxBytes = maxKeyBytes - revisionPrefix(place, '0'.repeat(40)).length;
+  if (Buffer.byteLength(path) > maxBytes)
+    throw hubError('BadRequest', `The path ${shown} is too long. In ${place.id}, a path has at most ${maxBytes} bytes`);
+}
+
+/** Returns the position of the first file whose path is not less than `path`. The list must be sorted by path. */
+function firstFrom(files: readonly HubFile[], path: string): number {
+  let [low, high] = [0, files.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((files[middle] as HubFile).path < path) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function filesBelow(files: readonly HubFile[], folder: string): HubFile[] {
+  // The character `0` comes directly after the slash.
+  return files.slice(firstFrom(files, `${folder}/`), firstFrom(files, `${folder}0`));
+}
+
+/** Whether any file is below the folder. The list must be sorted by path. */
+export function hasFolder(files: readonly HubFile[], folder: string): boolean {
+  return files[firstFrom(files, `${folder}/`)]?.path.startsWith(`${folder}/`) === true;
+}
+
+/** The changes of one commit. If several concern the same path, the last one applies. */
+export class TreeChanges {
+  /** The position of the last deletion of each path among all changes. */
+  readonly #deleted = { file: new Map<string, number>(), folder: new Map<string, number>() };
+  readonly #added = new Map<string, { readonly file: HubFile; readonly position: number }>();
+  #count = 0;
+
+  add(file: HubFile): void {
+    this.#added.set(file.path, { file, position: ++this.#count });
+  }
+
+  delete(kind: 'file' | 'folder', path: string): void {
+    this.#deleted[kind].set(path, ++this.#count);
+  }
+
+  /** Returns the new files, sorted by path. Throws if the changes do not fit the parent's files. */
+  applyTo(parent: readonly HubFile[]): HubFile[] {
+    const byPath = new Map(parent.map((file) => [file.path, file]));
+    for (const [path, { file }] of this.#added) byPath.set(path, file);
+    const all = [...byPath.values()].sort((left, right) => (left.path < right.path ? -1 : 1));
+    const gone = new Set<HubFile>();
+    for (const kind of ['file', 'folder'] as const) {
+      for (const [path, position] of this.#deleted[kind]) {
+        const found = kind === 'folder' ? filesBelow(all, path) : [byPath.get(path) ?? []].flat();
+        // The Python client recognizes this sentence, and adds advice to it.
+        if (found.length === 0) throw hubError('EntryNotFound', `A ${kind} with this name doesn't exist: ${path}`);
+        for (const file of found) if ((this.#added.get(file.path)?.position ?? 0) < position) gone.add(file);
+      }
+    }
+    const files = all.filter((file) => !gone.has(file));
+    checkTree(files);
+    return files;
+  }
+}
+
+function checkTree(files: readonly HubFile[]): void {
+  if (files.length > maxFiles)
+    throw hubError('TooLarge', `A revision has at most ${maxFiles} files. Pack small files into archives`);
+  const both = files.find(({ path }) => hasFolder(files, path));
+  if (both !== undefined)
+    throw hubError('BadRequest', `${both.path} would be both a file and a folder. Delete one of them in this commit`);
+}

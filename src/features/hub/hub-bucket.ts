@@ -1,0 +1,168 @@
+/** Reads and writes the documents of repositories. Nothing here checks permissions. */
+import type { Requester } from '../../base/async/fair-shares.ts';
+import type { BodyMemory } from '../../base/async/memory-budget.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { WriteOrigin } from '../../base/notifications.ts';
+import { KiB } from '../../base/units.ts';
+import {
+  type Commit,
+  damagedDocument,
+  maxDocumentBytes,
+  maxRepositoryBytes,
+  parseCommit,
+  parseRepository,
+  type RepositoryDocument,
+} from '../../clients/hub/format/documents.ts';
+import { commitKey, type RepositoryPlace, repositoryKey } from '../../clients/hub/format/layout.ts';
+import type { Body, ObjectInfo, ObjectStore, WriteCondition } from '../../store/object/store.ts';
+import { type DocumentCache, parsedOrDamaged } from './document-cache.ts';
+import { hubError } from './errors.ts';
+
+export type Repository = RepositoryPlace & {
+  readonly document: RepositoryDocument;
+  /** The ETag of the document, which a change expects. */
+  readonly etag: string;
+  readonly modifiedAtMs: number;
+};
+
+/** The options for all calls of the object API that belong to one request. */
+type StoreOptions = { readonly signal: AbortSignal; readonly requester?: Requester; readonly origin?: WriteOrigin };
+
+type Parts = {
+  readonly store: ObjectStore;
+  readonly name: string;
+  readonly documents: DocumentCache;
+  /** The sender's share of the memory for documents that are being parsed. */
+  readonly memory?: BodyMemory;
+  /** Collects the keys of the repositories' documents that the request reads or writes. */
+  readonly repositoryKeys?: Set<string> | undefined;
+};
+
+/** A repository's document is rarely larger. Up to this size, it is read before any permission is checked. */
+const smallBytes = 16 * KiB;
+
+export class HubBucket {
+  readonly store: ObjectStore;
+  readonly name: string;
+  readonly options: StoreOptions;
+  /** The total size of the documents that were asked for. A request that reads many must limit it. */
+  documentBytes = 0;
+  readonly #parts: Parts;
+
+  constructor(parts: Parts, options: StoreOptions) {
+    this.store = parts.store;
+    this.name = parts.name;
+    this.#parts = parts;
+    this.options = options;
+  }
+
+  /** Returns the same bucket for work that must not end when the client disconnects. */
+  withSignal(signal: AbortSignal): HubBucket {
+    return new HubBucket(this.#parts, { ...this.options, signal });
+  }
+
+  /** Calls `beforeLarge` before it reads more than a few KiB. That function rejects to prevent the read. */
+  async readRepository(place: RepositoryPlace, beforeLarge?: () => Promise<void>): Promise<Repository | undefined> {
+    const key = repositoryKey(place);
+    this.#parts.repositoryKeys?.add(key);
+    const reader = await orMissing(this.store.get(this.name, key, this.options));
+    if (reader === undefined) return undefined;
+    const { type, id, isPrivate } = place;
+    const parse = (text: string, { etag, modifiedAtMs }: ObjectInfo): Repository => {
+      return { type, id, isPrivate, document: parseRepository(text, key), etag, modifiedAtMs };
+    };
+    if (reader.info.bytes <= smallBytes) {
+      this.documentBytes += reader.info.bytes;
+      return parse((await readBytes(reader.buffers, smallBytes, key)).toString(), reader.info);
+    }
+    await reader.buffers[Symbol.asyncIterator]().return?.();
+    await beforeLarge?.();
+    return await this.#readCached(reader.info, maxRepositoryBytes, parse);
+  }
+
+  /**
+   * Replaces the document that has this `etag`, or creates one if `etag` is undefined. Resolves with false if another
+   * change came first. This write is the moment at which a commit, a branch or a tag becomes visible.
+   */
+  async writeRepository(place: RepositoryPlace & { readonly etag?: string }, document: RepositoryDocument) {
+    const condition = place.etag === undefined ? ({ ifNoneMatch: '*' } as const) : { ifMatch: [place.etag] };
+    this.#parts.repositoryKeys?.add(repositoryKey(place));
+    try {
+      await this.#writeJson(repositoryKey(place), document, maxRepositoryBytes, condition);
+      return true;
+    } catch (error) {
+      if (isCopysetError(error, 'precondition_failed') || isMissing(error)) return false;
+      throw error;
+    }
+  }
+
+  async readCommit(place: RepositoryPlace, id: string): Promise<Commit | undefined> {
+    const key = commitKey(place, id);
+    const current = await orMissing(this.store.head(this.name, key, this.options));
+    return current && (await this.#readCached(current, maxDocumentBytes, (text) => parseCommit(text, key)));
+  }
+
+  /** Outside a mirror, all files of the commit must be stored before this call. */
+  async writeCommit(place: RepositoryPlace, commit: Commit): Promise<void> {
+    await this.#writeJson(commitKey(place, commit.id), commit, maxDocumentBytes);
+  }
+
+  async #readCached<T>(current: ObjectInfo, maxBytes: number, parse: (text: string, info: ObjectInfo) => T) {
+    const { key } = current;
+    if (current.bytes > maxBytes) throw damagedDocument(key, `it is larger than ${maxBytes} bytes`);
+    this.documentBytes += current.bytes;
+    const load = async () => {
+      using _ = await this.#parts.memory?.acquireMore(Math.max(1, current.bytes), this.options);
+      const reader = await orMissing(this.store.get(this.name, key, this.options));
+      if (reader === undefined) return undefined;
+      const text = (await readBytes(reader.buffers, maxBytes, key)).toString();
+      return { info: reader.info, parsed: parsedOrDamaged(() => parse(text, reader.info)) };
+    };
+    return await this.#parts.documents.read(this.name, current, load);
+  }
+
+  async #writeJson(key: string, value: unknown, maxBytes: number, condition?: WriteCondition): Promise<void> {
+    const bytes = utf8(JSON.stringify(value));
+    if (bytes.byteLength > maxBytes)
+      throw hubError('TooLarge', `${key} would exceed ${maxBytes} bytes; use fewer files or shorter names`);
+    const object = { body: bodyOf(bytes), headers: { contentType: 'application/json', metadata: {} } };
+    await this.store.put(this.name, key, object, { ...this.options, condition });
+  }
+}
+
+function isMissing(error: unknown): error is CopysetError {
+  return error instanceof CopysetError && error.code === 'not_found' && error.details.what === 'object';
+}
+
+/** Resolves with undefined instead of rejecting if the object does not exist. */
+export function orMissing<T>(work: Promise<T>): Promise<T | undefined> {
+  return work.catch((error: unknown) => (isMissing(error) ? undefined : Promise.reject(error)));
+}
+
+/** Catches the error for a damaged document, which then counts as missing. */
+export function unlessDamaged(error: unknown): undefined {
+  if (!isCopysetError(error, 'format.damaged')) throw error;
+  return undefined;
+}
+
+export function bodyOf(bytes: Uint8Array): Body {
+  async function* buffers() {
+    yield { bytes, release: () => undefined };
+  }
+  const seal = async () => ({ checksum: undefined });
+  return { buffers: buffers(), declaredBytes: bytes.byteLength, md5: undefined, seal };
+}
+
+/** Collects a body in memory. `what` names the body in the error for one that is too large. */
+export async function readBytes(source: Body['buffers'], maxBytes: number, what: string): Promise<Buffer> {
+  const pieces: Buffer[] = [];
+  let bytes = 0;
+  for await (const buffer of source) {
+    bytes += buffer.bytes.byteLength;
+    pieces.push(Buffer.from(buffer.bytes));
+    buffer.release();
+    if (bytes > maxBytes) throw hubError('TooLarge', `${what} is larger than ${maxBytes} bytes`);
+  }
+  return Buffer.concat(pieces);
+}

@@ -1,0 +1,183 @@
+/**
+ * Clients upload large files before the commit that names them. Such a file waits in the repository's folder
+ * `incoming/`, under its SHA-256. It becomes an object only after that hash has been verified.
+ */
+import { mapBounded } from '../../base/async/promises.ts';
+import { afterTurn } from '../../base/clock.ts';
+import { type CopysetError, throwIfBug } from '../../base/errors.ts';
+import { startHash } from '../../base/hash.ts';
+import { MiB } from '../../base/units.ts';
+import { hashMetadata, incomingPrefix, type RepositoryPlace, revisionPrefix } from '../../clients/hub/format/layout.ts';
+import type { Body, CompletedPart, ObjectHeaders, PooledBuffer } from '../../store/object/store.ts';
+import { hubError } from './errors.ts';
+import { type HubBucket, orMissing, type Repository } from './hub-bucket.ts';
+import { commitIds } from './listings.ts';
+import type { HubCall } from './route.ts';
+
+/** `sha256` has 64 hex digits in lower case, and `size` is in bytes. */
+export type LargeFile = { readonly sha256: string; readonly size: number };
+
+type Buffers = AsyncIterable<PooledBuffer>;
+
+/** Larger files are stored in parts, because the store limits the size and the duration of one write. */
+const defaultPartBytes = 1024 * MiB;
+
+export function incomingKey(place: RepositoryPlace, sha256: string): string {
+  return incomingPrefix(place) + sha256;
+}
+
+export function headersWithHash(hash: string): ObjectHeaders {
+  return { metadata: { [hashMetadata]: hash } };
+}
+
+/**
+ * Stores a file of any size in `incoming/`, if the sender may write there. Rejects with status 400, and stores nothing,
+ * if the bytes do not have this hash and size. Every buffer that is read is released.
+ */
+export async function storeIncoming(
+  call: Pick<HubCall, 'bucket' | 'require'>,
+  place: RepositoryPlace,
+  file: LargeFile & { readonly partBytes?: number },
+  buffers: Buffers,
+): Promise<void> {
+  const { store, name } = call.bucket;
+  const options = { ...call.bucket.options, isInternal: true };
+  const { sha256, size, partBytes = defaultPartBytes } = file;
+  const key = incomingKey(place, sha256);
+  await call.require('s3:PutObject', key);
+  const headers = headersWithHash(sha256);
+  const source = verified(buffers, file);
+  if (size <= partBytes)
+    return void (await store.put(name, key, { body: streamedBody(source, size), headers }, options));
+  const upload = { bucket: name, key, id: await store.createUpload(name, key, { ...options, headers }) };
+  try {
+    const parts: CompletedPart[] = [];
+    const take = cutter(source);
+    for (let from = 0; from < size; from += partBytes) {
+      const bytes = Math.min(partBytes, size - from);
+      const { number, etag } = await store.putPart(upload, parts.length + 1, streamedBody(take(bytes), bytes), options);
+      parts.push({ number, etag });
+    }
+    // The source checks the hash when it is read past its last buffer.
+    await source.next();
+    await store.completeUpload(upload, { parts, bytes: size }, options);
+  } catch (error) {
+    await source.return();
+    // If the abort fails too, the upload is removed as a leftover.
+    await store.abortUpload(upload).catch(throwIfBug);
+    throw error;
+  }
+}
+
+/** The store rejects the body unless it has exactly `declaredBytes`. */
+export function streamedBody(buffers: Body['buffers'], declaredBytes: number | undefined): Body {
+  return { buffers, declaredBytes, md5: undefined, seal: async () => ({ checksum: undefined }) };
+}
+
+/** Passes on the buffers that are not empty, and throws instead of ending if they are not the file. */
+async function* verified(buffers: Buffers, { sha256, size }: LargeFile): AsyncGenerator<PooledBuffer, void> {
+  const hash = startHash('sha256');
+  let bytes = 0;
+  for await (const buffer of buffers) {
+    bytes += buffer.bytes.byteLength;
+    hash.update(buffer.bytes);
+    if (bytes <= size && buffer.bytes.byteLength > 0) yield buffer;
+    else buffer.release();
+    if (bytes > size) break;
+  }
+  if (bytes !== size || hash.digest('hex') !== sha256) throw wrongContent({ sha256, size });
+}
+
+export function wrongContent({ sha256, size }: LargeFile): CopysetError {
+  const problem = `The uploaded file does not have the announced size of ${size} bytes and SHA-256 ${sha256}`;
+  return hubError('BadRequest', `${problem}. Upload it again, and do not change it meanwhile`);
+}
+
+/** Returns a function that yields the next so many bytes of the source. */
+function cutter(source: AsyncIterator<PooledBuffer, void>): (bytes: number) => Buffers {
+  let rest: PooledBuffer | undefined;
+  return async function* take(bytes) {
+    for (let left = bytes; left > 0; ) {
+      const buffer = rest ?? (await source.next()).value;
+      if (buffer === undefined) return;
+      const isCut = buffer.bytes.byteLength > left;
+      rest = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(left)), release: () => undefined } : undefined;
+      const piece = isCut ? { bytes: Buffer.from(buffer.bytes.subarray(0, left)), release: () => undefined } : buffer;
+      if (isCut) buffer.release();
+      left -= piece.bytes.byteLength;
+      yield piece;
+    }
+  };
+}
+
+/** An object that holds the content of a large file. */
+export type Content = { readonly key: string; readonly size: number };
+
+type ContentQuery = {
+  readonly sha256: string;
+  /** If set, content of another size is not found. */
+  readonly size?: number | undefined;
+};
+
+type SearchOptions = {
+  /** Whether to search all commits, which is slow. Otherwise only those of the first branches and tags are searched. */
+  readonly inAllCommits?: boolean;
+};
+
+const maxSearchedRefs = 8;
+const lookupsAtOnce = 16;
+
+/** A local catalog answers without I/O, so other requests would not get a turn. */
+const nextTurn = () => new Promise<void>(afterTurn);
+
+/**
+ * Finds for each query an object with its hash that the sender may read, in `incoming/` or in a commit of the
+ * repository. Other repositories are never searched, because knowing a hash must not give access to the content. Each
+ * call reads each commit once, so ask for many files together.
+ */
+export async function findContents(
+  call: Pick<HubCall, 'bucket' | 'may'>,
+  repository: Repository,
+  queries: readonly ContentQuery[],
+  { inAllCommits = false }: SearchOptions = {},
+): Promise<(Content | undefined)[]> {
+  const { store, name, options } = call.bucket;
+  const found = new Map<ContentQuery, Content>();
+  const missing = Map.groupBy(queries, ({ sha256 }) => sha256);
+  const look = async ([sha256, key]: readonly [string, string]) => {
+    await nextTurn();
+    const info = await orMissing(store.head(name, key, options));
+    if (info?.headers.metadata[hashMetadata] !== sha256) return;
+    const { fitting = [], others } = Object.groupBy(missing.get(sha256) ?? [], ({ size = info.bytes }) =>
+      size === info.bytes ? 'fitting' : 'others',
+    );
+    if (fitting.length === 0 || !(await call.may('s3:GetObject', key))) return;
+    for (const query of fitting) found.set(query, { key, size: info.bytes });
+    if (others === undefined) missing.delete(sha256);
+    else missing.set(sha256, others);
+  };
+  const incoming = [...missing.keys()].map((sha256) => [sha256, incomingKey(repository, sha256)] as const);
+  await mapBounded(incoming, lookupsAtOnce, look);
+  for await (const id of missing.size === 0 ? [] : commitsToSearch(call.bucket, repository, inAllCommits)) {
+    await nextTurn();
+    const keys = new Map<string, string>();
+    for (const { sha256, path } of (await call.bucket.readCommit(repository, id))?.files ?? [])
+      if (sha256 !== undefined && missing.has(sha256)) keys.set(sha256, revisionPrefix(repository, id) + path);
+    await mapBounded([...keys], lookupsAtOnce, look);
+    if (missing.size === 0) break;
+  }
+  return queries.map((query) => found.get(query));
+}
+
+async function* commitsToSearch(bucket: HubBucket, repository: Repository, inAllCommits: boolean) {
+  const { branches, tags, unlisted = [] } = repository.document;
+  const skipped = new Set(unlisted.map(({ commit }) => commit));
+  const ofRefs = [...new Set([...branches, ...tags].map(({ commit }) => commit))].slice(0, maxSearchedRefs);
+  for (const ids of inAllCommits ? [ofRefs, commitIds(bucket, repository)] : [ofRefs]) {
+    for await (const id of ids) {
+      if (skipped.has(id)) continue;
+      skipped.add(id);
+      yield id;
+    }
+  }
+}

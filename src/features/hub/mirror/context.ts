@@ -1,0 +1,20 @@
+/** What all work of the mirror in the main thread shares. */
+import type { Clock } from '../../../base/clock.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import type { Cause, MirrorSettings } from './contract.ts';
+import type { LocalOwners } from './local-owners.ts';
+import type { Upstream } from './upstream.ts';
+
+export type MirrorContext = {
+  readonly settings: MirrorSettings;
+  readonly upstream: Upstream;
+  readonly localOwners: LocalOwners;
+  readonly clock: Clock;
+  /** Names this process as the holder of a lock. */
+  readonly holder: string;
+  /**
+   * Runs work that does not end with the request that has caused it, but when the server stops. A failure is logged
+   * with the `subject`.
+   */
+  readonly run: <T>(cause: Cause, subject: string, work: (bucket: HubBucket) => Promise<T>) => Promise<T>;
+};

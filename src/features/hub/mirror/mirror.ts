@@ -1,0 +1,103 @@
+/** The half of the mirror that runs in the main thread. contract.ts describes the calls that it serves. */
+
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { InFlight } from '../../../base/async/promises.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { MirrorStatus } from '../../../clients/admin/mirror-status.ts';
+import { refusalOf } from '../../../clients/hub/failure.ts';
+import type { ObjectStore } from '../../../store/object/store.ts';
+import { DocumentCache } from '../document-cache.ts';
+import { hubError } from '../errors.ts';
+import { HubBucket } from '../hub-bucket.ts';
+import type { Cause, MirrorMessage, MirrorSettings } from './contract.ts';
+import { Fetches } from './fetches.ts';
+import { LocalOwners } from './local-owners.ts';
+import { Prefetches } from './prefetches.ts';
+import { Revisions } from './revisions.ts';
+import { Upstream, type UpstreamOptions } from './upstream.ts';
+
+type MirrorOptions = UpstreamOptions & {
+  readonly settings: MirrorSettings;
+  readonly store: ObjectStore;
+  readonly log: Log;
+};
+
+export class Mirror {
+  readonly settings: MirrorSettings;
+  readonly #options: MirrorOptions;
+  readonly #upstream: Upstream;
+  readonly #revisions: Revisions;
+  readonly #fetches: Fetches;
+  readonly #prefetches: Prefetches;
+  readonly #documents = new DocumentCache();
+  readonly #work = new InFlight();
+  readonly #stopping = new AbortController();
+
+  constructor(options: MirrorOptions) {
+    const { settings, clock, random } = options;
+    this.settings = settings;
+    this.#options = options;
+    const localOwners = new LocalOwners(clock);
+    this.#upstream = new Upstream(options, (owner, { signal = this.#stopping.signal }) =>
+      localOwners.refuse(this.#bucket({ signal }), owner),
+    );
+    const holder = `hub mirror ${newId(random)}`;
+    const context = { settings, clock, holder, localOwners, upstream: this.#upstream, run: this.#run.bind(this) };
+    this.#revisions = new Revisions(context, (commit, cause) => this.#prefetches.start(commit, cause));
+    this.#fetches = new Fetches(context, this.#revisions);
+    this.#prefetches = new Prefetches(context, this.#fetches);
+  }
+
+  /** Implements `askMirror` of the object API. */
+  async answer(message: unknown, options: CallOptions = {}): Promise<unknown> {
+    const { verb, request, cause } = message as MirrorMessage;
+    throwIfAborted(this.#stopping.signal);
+    try {
+      if (verb === 'describe') return await this.#revisions.describe(request, cause, options);
+      if (verb === 'isTrustedPublisher') return await this.#revisions.isTrustedPublisher(request.owner, cause, options);
+      if (verb === 'update') return await this.#revisions.update(request, cause, options);
+      const state = await this.#fetches.follow(request, cause, options);
+      this.#prefetches.start(request, cause);
+      return state;
+    } catch (error) {
+      if (!isCopysetError(error, 'hub.unreachable', 'request.digest_mismatch')) throw error;
+      throw hubError('UpstreamFailed', `The mirror lacks this, and cannot fetch it. ${error.message}`);
+    }
+  }
+
+  status(): MirrorStatus {
+    const { last, metadata } = this.#upstream;
+    const lastRequest = last && { atMs: last.atMs, error: last.error?.message };
+    return { upstream: metadata.endpoint, bucket: this.settings.bucket, lastRequest, fetches: this.#fetches.running };
+  }
+
+  /** Ends all fetches. Their parts stay, so that the next request continues after them. */
+  async stop(): Promise<void> {
+    this.#stopping.abort(new CopysetError('closed', 'The server is stopping'));
+    await this.#work.settled();
+    await this.#upstream.close();
+  }
+
+  #bucket(options: HubBucket['options']): HubBucket {
+    return new HubBucket(
+      { store: this.#options.store, name: this.settings.bucket, documents: this.#documents },
+      options,
+    );
+  }
+
+  async #run<T>({ origin }: Cause, subject: string, work: (bucket: HubBucket) => Promise<T>): Promise<T> {
+    const { log } = this.#options;
+    // Each piece of work has its own signal, because Node.js warns about a signal that has many listeners.
+    const signal = AbortSignal.any([this.#stopping.signal]);
+    try {
+      return await this.#work.track(work(this.#bucket({ signal, ...(origin && { origin }) })));
+    } catch (thrown) {
+      const error = toCopysetError(thrown);
+      if (!signal.aborted && refusalOf(error) === undefined)
+        log.warn('The mirror could not fetch a revision or a file.', { subject, error });
+      throw error;
+    }
+  }
+}

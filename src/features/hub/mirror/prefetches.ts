@@ -1,0 +1,77 @@
+/**
+ * Fetches the small files of a revision in the background, once a client has asked for one of its files. Loaders read
+ * only what they need, but a later download of the whole revision also needs files such as README.md, and the upstream
+ * may be unreachable by then. The same happens when a stored branch moves, because a client that has the unchanged
+ * files in its cache asks for none.
+ */
+import { mapBounded } from '../../../base/async/promises.ts';
+import { isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { dropOldest } from '../../../base/recent-ids.ts';
+import { MiB } from '../../../base/units.ts';
+import { refusalOf } from '../../../clients/hub/failure.ts';
+import type { HubFile } from '../../../clients/hub/format/documents.ts';
+import { revisionPrefix } from '../../../clients/hub/format/layout.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import type { MirrorContext } from './context.ts';
+import type { Cause, MirroredCommit } from './contract.ts';
+import { FairSlots } from './fair-slots.ts';
+import type { Fetches } from './fetches.ts';
+
+const maxFiles = 100;
+const belowBytes = MiB;
+/** A client has two revisions at a time, so half of its slots for small files stay free for its own requests. */
+const filesAtOnce = 2;
+/** After this time, the next fetch of a revision looks for missing small files again. */
+const repeatMs = 60_000;
+const maxRemembered = 10_000;
+
+export class Prefetches {
+  readonly #context: MirrorContext;
+  readonly #fetches: Fetches;
+  readonly #slots = new FairSlots('background fetches of revisions', 4);
+  /** When each revision may be fetched again, by its prefix. */
+  readonly #pausedUntilMs = new Map<string, number>();
+
+  constructor(context: MirrorContext, fetches: Fetches) {
+    this.#context = context;
+    this.#fetches = fetches;
+  }
+
+  /** Returns at once. The fetch of each file logs its own failure. */
+  start(revision: MirroredCommit, cause: Cause): void {
+    const { clock, run } = this.#context;
+    const prefix = revisionPrefix(revision.place, revision.commit);
+    if (clock.monotonicMs() < (this.#pausedUntilMs.get(prefix) ?? 0)) return;
+    dropOldest(this.#pausedUntilMs.set(prefix, Number.POSITIVE_INFINITY), maxRemembered);
+    const work = (bucket: HubBucket) =>
+      this.#slots.use(cause, () => this.#fetchSmallFiles(bucket, revision, cause), bucket.options).catch(throwIfBug);
+    const end = () => dropOldest(this.#pausedUntilMs.set(prefix, clock.monotonicMs() + repeatMs), maxRemembered);
+    run(cause, prefix, work).then(end, end);
+  }
+
+  /** Stops at a failure, unless that concerns only one file. */
+  async #fetchSmallFiles(bucket: HubBucket, { place, commit }: MirroredCommit, cause: Cause): Promise<void> {
+    const fetchFile = async (file: HubFile) => {
+      try {
+        const request = { place, commit, file, knownBytes: 0 };
+        while ((await this.#fetches.follow(request, cause, bucket.options)) !== 'stored');
+      } catch (error) {
+        if (refusalOf(error) !== 'EntryNotFound' && !isCopysetError(error, 'request.digest_mismatch')) throw error;
+      }
+    };
+    await mapBounded(chooseFiles((await bucket.readCommit(place, commit))?.files ?? []), filesAtOnce, fetchFile);
+  }
+}
+
+/** Cards and configurations are near the root. The choice is always the same, so a repetition fetches no others. */
+function chooseFiles(files: readonly HubFile[]): HubFile[] {
+  const rank = ({ path }: HubFile) => (path === 'README.md' ? 0 : path.split('/').length);
+  const byRank = Map.groupBy(
+    files.filter(({ size }) => size < belowBytes),
+    rank,
+  );
+  return [...byRank]
+    .sort(([left], [right]) => left - right)
+    .flatMap(([, each]) => each)
+    .slice(0, maxFiles);
+}

@@ -1,0 +1,128 @@
+/** Writes the documents of a revision of the upstream: first the commit, then the repository, and last an alias. */
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import type { RevisionInfo } from '../../../clients/hub/answers.ts';
+import { refusalOf } from '../../../clients/hub/failure.ts';
+import type { Commit, RepositoryDocument } from '../../../clients/hub/format/documents.ts';
+import {
+  abbreviates,
+  isCommitId,
+  type RepositoryName,
+  type RepositoryPlace,
+} from '../../../clients/hub/format/layout.ts';
+import { ownerOf } from '../../../clients/hub/format/owners.ts';
+import type { HubBucket } from '../hub-bucket.ts';
+import { readEither } from '../lookup.ts';
+import type { MirrorContext } from './context.ts';
+import { isMirror, type MirroredCommit, type RevisionName } from './contract.ts';
+import { makePrivate } from './make-private.ts';
+
+/** Clients choose which branches and tags are stored. Beyond this number, the one that was changed longest ago goes. */
+const maxRefs = 1000;
+const maxAttempts = 10;
+
+type Described = RevisionName & { readonly info: RevisionInfo };
+
+/** Resolves with the commit if the bucket did not have it before. */
+export async function storeRevision(
+  context: MirrorContext,
+  bucket: HubBucket,
+  request: Described,
+): Promise<MirroredCommit | undefined> {
+  const { name, revision, info } = request;
+  const named = await readEither({ bucket }, name);
+  // A repository that is stored keeps its name after a rename, because S3 clients use its keys.
+  const target = named === undefined || named.document.aliasOf !== undefined ? { ...name, id: info.id } : name;
+  // The upstream chooses `info.id`, and an owner may have become local while the upstream was answering.
+  const refuseLocal = async () => {
+    for (const owner of new Set([name, target].map(ownerOf))) await context.localOwners.refuse(bucket, owner);
+  };
+  await refuseLocal();
+  if (info.isPrivate || info.isGated) await makePrivate(bucket, target, info);
+  const stored = await readEither({ bucket }, target);
+  const place = { ...target, isPrivate: stored?.isPrivate === true || info.isPrivate || info.isGated };
+  const empty = emptyDocument(context, info);
+  let added: MirroredCommit | undefined;
+  if (stored === undefined || isMirror(stored)) {
+    const known = await bucket.readCommit(place, info.commit);
+    const commit = known ?? (await listCommit(context, bucket, place, info));
+    await refuseLocal();
+    if (known === undefined) await bucket.writeCommit(place, commit);
+    // A commit of an earlier version has no details. It can be served without them, for example if the bucket is full.
+    else if (known.details !== info.details)
+      await bucket.writeCommit(place, { ...known, details: info.details }).catch(throwIfBug);
+    const own = (document = empty) => (document.aliasOf === undefined ? document : empty);
+    const kernel = place.type === 'kernels' ? await describeKernel(context, bucket, place) : {};
+    await changeMirror(bucket, place, (document) => withFields(withRef(own(document), revision, info.commit), kernel));
+    if (known === undefined) added = { place, commit: info.commit };
+  }
+  if (target.id === name.id) return added;
+  const alias = { ...name, isPrivate: named?.isPrivate ?? place.isPrivate };
+  const isSettled = ({ aliasOf = target.id }: RepositoryDocument) => aliasOf === target.id;
+  await changeMirror(bucket, alias, (document) =>
+    document && isSettled(document) ? document : { ...empty, aliasOf: target.id },
+  );
+  return added;
+}
+
+function emptyDocument({ clock, upstream }: MirrorContext, { isGated, isPrivate }: RevisionInfo): RepositoryDocument {
+  const createdAt = new Date(clock.wallMs()).toISOString();
+  const gate = isGated && !isPrivate && { isGated };
+  return { format: 1, createdAt, upstream: upstream.metadata.endpoint, ...gate, branches: [], tags: [] };
+}
+
+async function listCommit(
+  context: MirrorContext,
+  bucket: HubBucket,
+  place: RepositoryPlace,
+  info: RevisionInfo,
+): Promise<Commit> {
+  const { metadata } = context.upstream;
+  const files = await metadata.listFiles(place, info.commit, { signal: bucket.options.signal });
+  const nowMs = context.clock.wallMs();
+  const createdAt = new Date(Math.max(0, Math.min(nowMs, info.modifiedAtMs ?? nowMs))).toISOString();
+  const title = `Mirrored from ${metadata.endpoint}`;
+  return { format: 1, id: info.commit, title, createdAt, details: info.details, files };
+}
+
+/** Asks for what the library `kernels` needs besides files. A field is left out if the upstream fails to answer. */
+async function describeKernel({ upstream: { metadata } }: MirrorContext, { options }: HubBucket, name: RepositoryName) {
+  const unlessRefused = (error: unknown) => (refusalOf(error) === undefined ? throwIfBug(error) : false);
+  const branches = await metadata.listBranches(name, { signal: options.signal }).catch(throwIfBug);
+  const [owner = ''] = name.id.split('/');
+  const isTrusted = await metadata.isTrustedPublisher(owner, { signal: options.signal }).catch(unlessRefused);
+  return {
+    ...(branches && { upstreamBranches: branches.slice(0, maxRefs) }),
+    ...(typeof isTrusted === 'boolean' && { isTrustedPublisher: isTrusted }),
+  };
+}
+
+/** Returns the same document if it has these fields already. */
+function withFields(document: RepositoryDocument, fields: Partial<RepositoryDocument>): RepositoryDocument {
+  const changed = { ...document, ...fields };
+  return JSON.stringify(changed) === JSON.stringify(document) ? document : changed;
+}
+
+type Change = (document: RepositoryDocument | undefined) => RepositoryDocument;
+
+/** Writes nothing if `change` returns its argument, or if a local repository has taken the name. */
+async function changeMirror(bucket: HubBucket, place: RepositoryPlace, change: Change): Promise<void> {
+  for (let attempts = 0; attempts < maxAttempts; attempts++) {
+    const stored = await readEither({ bucket }, place);
+    if (stored !== undefined && (!isMirror(stored) || stored.isPrivate !== place.isPrivate)) return;
+    const document = change(stored?.document);
+    if (document === stored?.document || (await bucket.writeRepository(stored ?? place, document))) return;
+  }
+  throw new CopysetError('busy', `The mirror of ${place.id} has changed ${maxAttempts} times during one request`);
+}
+
+/** The upstream does not say whether a plain name is a branch or a tag. It is stored as a branch. */
+function withRef(document: RepositoryDocument, revision: string, commit: string): RepositoryDocument {
+  const list = revision.startsWith('refs/tags/') ? 'tags' : 'branches';
+  const name = revision.replace(/^refs\/(?:heads|tags)\//, '');
+  const refs = document[list];
+  const isId = isCommitId(revision) || abbreviates(revision, commit);
+  if (isId || refs.some((ref) => ref.name === name && ref.commit === commit)) return document;
+  const others = refs.filter((ref) => ref.name !== name);
+  if (others.length >= maxRefs) others.splice(others[0]?.name === 'main' ? 1 : 0, 1);
+  return { ...document, [list]: [...others, { name, commit }] };
+}

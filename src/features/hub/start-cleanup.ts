@@ -1,0 +1,41 @@
+/** Starts the job that removes what interrupted uploads have left in hubs. One node of a site runs it. */
+import { systemClock as clock } from '../../base/clock.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { systemRandom as random } from '../../base/random.ts';
+import type { Monitoring } from '../../server/monitoring/monitoring.ts';
+import type { Duties } from '../../store/maintenance/duties.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
+import type { Storage } from '../../store/storage/storage.ts';
+
+const minuteMs = 60_000;
+
+type Parts = {
+  readonly storage: Storage;
+  readonly duties: Duties;
+  readonly jobs: Jobs;
+  readonly monitoring: Monitoring;
+};
+
+export function startHubCleanup(store: ObjectStore, { storage, duties, jobs, monitoring }: Parts): BackgroundJob {
+  const { log, metrics } = monitoring;
+  const runs = metrics.counter('copyset_hub_cleanups_total', 'Runs of the job that removes leftovers, by result.');
+  for (const result of ['ok', 'failed']) runs.with({ result }).add(0);
+  const round = async (signal: AbortSignal) => {
+    // A server that has just started has more urgent work.
+    await clock.sleep(10 * minuteMs, { signal });
+    // An old copy of the catalog may list a commit as unfinished that was finished since.
+    if (!duties.isCoordinator() || storage.history?.isOld === true) return;
+    const { removeLeftovers } = await import('../hub/changes/leftovers.ts');
+    const nowMs = storage.context.stamps.passedMs();
+    const work = (progress: JobControl) => removeLeftovers({ store, clock, random, signal, progress, nowMs });
+    try {
+      await jobs.finished(jobs.start({ kind: 'hub-cleanup', unit: 'buckets', inBackground: true }, work));
+      runs.with({ result: 'ok' }).add(1);
+    } catch (error) {
+      runs.with({ result: 'failed' }).add(1);
+      throw error;
+    }
+  };
+  return new BackgroundJob({ name: 'cleanup of hubs', clock, log, pauseMs: 350 * minuteMs, round });
+}

@@ -1,0 +1,123 @@
+/** The part of `status` about this site's group and its replicated buckets. */
+
+import type { ServiceParts } from '../../../api/admin/service-parts.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { systemClock } from '../../../base/clock.ts';
+import type { StoreStatus } from '../../../clients/admin/contract.ts';
+import type { EdgeStatus } from '../../../clients/admin/edge-service.ts';
+import type { GroupStatus } from '../../../clients/admin/group-service.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import {
+  type BucketReplicationStatus,
+  type LinkStatus,
+  nameBuckets,
+  type UnreplicatedWrites,
+} from '../../../clients/admin/replication-status.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { versionsIn } from '../../../store/catalog/records/version.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+import { describeGivenUp, describeMassDeletion } from './deletion-problems.ts';
+import { judgeLinks } from './link-problems.ts';
+import { describeDropped, judgeOutages, noOutages } from './outage-problems.ts';
+import { describeUnreplicated, judgeRoles } from './role-problems.ts';
+import { judgeVerifications } from './verification-problems.ts';
+
+type GroupHealth = {
+  readonly fields: Pick<
+    StoreStatus,
+    'group' | 'edges' | 'replication' | 'arbiter' | 'unreplicated' | 'dropped' | 'receivedBytes' | 'kept'
+  >;
+  readonly issues: readonly Issue[];
+  /** The worst problem, as the end of the status summary. */
+  readonly degradation: string | undefined;
+};
+
+/** Every scrape of the metrics counts the versions again, so it counts only this many in each bucket. */
+const maxCounted = 1_000;
+/** A site may have lived this much longer than its last answer to a greeting shows. */
+const greetingGapMs = 6_000;
+
+export async function groupHealth(
+  parts: ServiceParts,
+  buckets: readonly BucketRecord[],
+  options: CallOptions,
+): Promise<GroupHealth> {
+  await parts.sites.group.probe(options);
+  const group = await parts.sites.group.status(options);
+  const replication = withoutContact(await parts.sites.replication.status(options), group);
+  const edges = await parts.sites.edges.status(options);
+  const arbiter = parts.arbiter?.status();
+  const unreplicated = await findUnreplicated(parts.storage.context.kv, buckets, options);
+  const receivedBytes = Object.fromEntries(parts.sites.replication.receivedBytes());
+  const kept = await parts.sites.replication.kept(options);
+  const dropped = buckets.flatMap(({ name, sites }) =>
+    sites?.dropped ? [{ bucket: name, home: sites.dropped.home }] : [],
+  );
+  const attachments = await parts.sites.attachments.list(options);
+  const outages = group === undefined ? noOutages : judgeOutages({ group, replication, attachments });
+  const roles = judgeRoles(replication, { self: group?.self, arbiter, outages });
+  const links = judgeLinks(replication, { group, outages, nowMs: systemClock.wallMs() });
+  const isOfOutage = ({ code, about }: Issue) =>
+    code.endsWith('unreachable') && outages.down.includes(about.site ?? '');
+  const verified = judgeVerifications(replication);
+  return {
+    fields: { group, edges, replication, arbiter, unreplicated, dropped, receivedBytes, kept },
+    issues: [
+      ...outages.issues,
+      ...roles.issues,
+      ...(group?.issues ?? []).filter((each) => !isOfOutage(each)),
+      // A site that was removed has one next step, which is to leave its group.
+      ...(group?.isRemoved === true ? [] : dropped.map(describeDropped)),
+      ...links.issues,
+      ...verified.issues,
+      ...kept.flatMap(describeMassDeletion),
+      ...describeUnreplicated(unreplicated),
+      ...kept.flatMap(describeGivenUp),
+      ...edges.flatMap(warnAboutEdge),
+    ],
+    degradation:
+      roles.degradation ??
+      links.degradation ??
+      verified.degradation ??
+      (dropped.length > 0 ? `${nameBuckets(dropped)} can only be read here` : undefined),
+  };
+}
+
+/** An edge has no data of its own, so its outage is only a warning for this site. */
+function warnAboutEdge({ name, state }: EdgeStatus): Issue[] {
+  if (state !== 'disconnected') return [];
+  return [
+    issue(
+      'edge.disconnected',
+      { edge: name },
+      (offer) =>
+        `Edge ${name} does not call, so it may serve outdated objects. Check its machine and its link. If it is gone ` +
+        `or was stolen, run ${offer(`copyset edge remove ${name}`)}.`,
+    ),
+  ];
+}
+
+/**
+ * A link takes a while to notice silence, and one that has never had contact reports that it is scanning. If the group
+ * cannot reach its other end, it is unreachable, unless it has had contact since: only one direction may be blocked.
+ */
+export function withoutContact(replication: readonly BucketReplicationStatus[], group: GroupStatus | undefined) {
+  const cutOff = group?.sites.filter(({ state }) => state === 'unreachable') ?? [];
+  const correct = (link: LinkStatus): LinkStatus => {
+    const site = cutOff.find(({ name }) => name === link.from || name === link.to);
+    if (site === undefined) return link;
+    const worksOneWay = (link.lastContactMs ?? 0) > (site.lastContactMs ?? 0) + greetingGapMs;
+    return worksOneWay ? link : { ...link, state: 'unreachable', problem: undefined };
+  };
+  return replication.map((status) => ({ ...status, links: status.links.map(correct) }));
+}
+
+/** Only a rejoin creates buckets that are reserved for the root key. */
+async function findUnreplicated(kv: Kv, buckets: readonly BucketRecord[], options: CallOptions) {
+  const found: UnreplicatedWrites[] = [];
+  for (const { id, name } of buckets.filter(({ isRootOnly }) => isRootOnly === true)) {
+    const { entries, more } = await kv.range({ ...versionsIn(id), limit: maxCounted }, options);
+    if (entries.length > 0) found.push({ bucket: name, versions: entries.length, isAll: !more });
+  }
+  return found;
+}

@@ -1,0 +1,111 @@
+/** Says what is wrong with the replication between sites. One cause is one problem, however many buckets it affects. */
+
+import { counted } from '../../../base/counted.ts';
+import type { GroupStatus } from '../../../clients/admin/group-service.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import {
+  type BucketLink,
+  type BucketReplicationStatus,
+  bucketsOf,
+  lagMsOf,
+  linksOf,
+  nameBuckets,
+} from '../../../clients/admin/replication-status.ts';
+import { remediesIn } from '../link/problems.ts';
+import { noOutages, type Outages } from './outage-problems.ts';
+
+/** A replica that is further behind is a problem. The alert CopysetReplicationLag has the same limit. */
+const maxLagMs = 15 * 60_000;
+/** Each stopped link has its own remedy. Only this many are listed, so that the status stays readable. */
+const maxListed = 5;
+
+export type LinkHealth = {
+  readonly issues: readonly Issue[];
+  /** The worst problem, as the end of the status summary. */
+  readonly degradation: string | undefined;
+};
+
+type LinkFacts = {
+  readonly group: Pick<GroupStatus, 'self' | 'sites'> | undefined;
+  readonly outages?: Outages;
+  readonly nowMs: number;
+};
+
+/** A site that the group cannot reach has an issue already, so its links add none. */
+export function judgeLinks(
+  replication: readonly BucketReplicationStatus[],
+  { group, outages = noOutages, nowMs }: LinkFacts,
+): LinkHealth {
+  const peerOf = ({ from, to }: BucketLink) => (to === group?.self ? from : to);
+  const isCutOff = (site: string) =>
+    outages.down.includes(site) || group?.sites.find(({ name }) => name === site)?.state === 'unreachable';
+  const isUnreachable = (link: BucketLink) => link.state === 'unreachable' || isCutOff(peerOf(link));
+  const links = linksOf(replication);
+  const stopped = links.filter(({ state }) => state === 'stopped');
+  const unreachable = Map.groupBy(links.filter(isUnreachable), peerOf);
+  const working = links.filter((link) => link.state !== 'stopped' && !isUnreachable(link));
+  const behind = Map.groupBy(
+    working.filter((link) => (lagMsOf(link, nowMs) ?? 0) > maxLagMs),
+    ({ to }) => to,
+  );
+  const degradations = [
+    ...(stopped.length === 0
+      ? []
+      : [`${counted(stopped.length, 'link between sites has', 'links between sites have')} stopped`]),
+    ...unreachable.keys().map((site) => `site ${site} is unreachable`),
+    ...behind.keys().map((site) => `site ${site} is far behind`),
+  ];
+  return {
+    degradation: degradations[0],
+    issues: [
+      ...listSome(
+        stopped
+          .filter(({ to, bucket }) => !outages.awaitsFailback(to, bucket) && !outages.withoutHome.includes(bucket))
+          .map(describeStopped),
+        (more) => `${counted(more, 'more link has', 'more links have')} stopped.`,
+      ),
+      ...unreachable.entries().flatMap(([site, affected]) => (isCutOff(site) ? [] : [describeSilent(site, affected)])),
+      ...behind.entries().map(([site, affected]) => describeBehind(site, affected)),
+    ],
+  };
+}
+
+/** Returns the first issues, and for each code of the others one issue that counts them. */
+export function listSome(issues: readonly Issue[], describeMore: (count: number) => string): readonly Issue[] {
+  const others = [...Map.groupBy(issues.slice(maxListed), ({ code }) => code)].map(([code, same]) => {
+    const buckets = [...new Set(same.flatMap(({ about }) => about.buckets ?? []))];
+    return issue(
+      code,
+      { buckets },
+      (_, show) => `${describeMore(same.length)} ${show('copyset status --details')} lists them.`,
+    );
+  });
+  return [...issues.slice(0, maxListed), ...others];
+}
+
+function describeStopped({ bucket, from, to, problem = '' }: BucketLink): Issue {
+  const message = `The replication of s3://${bucket} from site ${from} to ${to} has stopped. ${problem}`.trimEnd();
+  const commands = remediesIn(problem, { bucket, home: from, replica: to });
+  return { ...issue('replication.stopped', { site: to, buckets: [bucket] }, message), commands };
+}
+
+function describeSilent(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'site.unreachable',
+    { site, buckets: bucketsOf(links) },
+    (_, show) =>
+      `There is no contact with site ${site} about ${nameBuckets(links)}. ` +
+      `If that lasts, run ${show('copyset status', { site })} there, and check that it can reach the addresses of ` +
+      'this site.',
+  );
+}
+
+function describeBehind(site: string, links: readonly BucketLink[]): Issue {
+  return issue(
+    'replication.behind',
+    { site, buckets: bucketsOf(links) },
+    (_, show) =>
+      `Site ${site} is more than ${maxLagMs / 60_000} minutes behind with ${nameBuckets(links)}. ` +
+      `If it does not catch up, check the network and the bandwidth limit, which ${show('copyset site ls')} shows.`,
+  );
+}

@@ -1,0 +1,132 @@
+/** Says what is wrong with the homes and standbys of replicated buckets, and which writes wait for an operator. */
+
+import { counted } from '../../../base/counted.ts';
+import { type Issue, issue, type Offer } from '../../../clients/admin/issues.ts';
+import type {
+  ArbiterStatus,
+  BucketReplicationStatus,
+  UnreplicatedWrites,
+} from '../../../clients/admin/replication-status.ts';
+import { bucketsOf, nameBuckets } from '../../../clients/admin/replication-status.ts';
+import { type LinkHealth, listSome } from './link-problems.ts';
+import { noOutages, type Outages } from './outage-problems.ts';
+
+type Buckets = readonly BucketReplicationStatus[];
+type BucketIssue = { readonly bucket: string; readonly found: Issue };
+
+type RoleFacts = {
+  readonly self: string | undefined;
+  readonly arbiter: ArbiterStatus | undefined;
+  readonly outages?: Outages;
+};
+
+/** What follows from the outage of a site is part of that site's issue, and gets none here. */
+export function judgeRoles(replication: Buckets, { self, arbiter, outages = noOutages }: RoleFacts): LinkHealth {
+  const restored = replication.filter(({ hold }) => hold === 'restored');
+  const unprotected = replication.filter(({ standby }) => standby !== undefined && standby.state !== 'ready');
+  // An arbiter that is down is one problem, and not one for each bucket.
+  const ofBuckets = replication
+    .flatMap(({ bucket, issues = [] }) => issues.map((found) => ({ bucket, found })))
+    .filter(({ found }) => found.code !== 'arbiter.failed' || arbiter?.failure === undefined)
+    .filter(
+      ({ found }) => found.code !== 'replication.home_unreachable' || !outages.down.includes(found.about.site ?? ''),
+    );
+  const blocked = replication.filter((status) => status.home === self && isWaitingForStandby(status));
+  const hasOwnCause = ({ bucket, standby }: BucketReplicationStatus) =>
+    standby !== undefined && !outages.down.includes(standby.site) && !outages.awaitsFailback(standby.site, bucket);
+  const byStandby = (buckets: Buckets) => [
+    ...Map.groupBy(buckets.filter(hasOwnCause), ({ standby }) => standby?.site ?? ''),
+  ];
+  const degradations = [
+    restored.length > 0 && `this site was restored, and does not serve ${nameBuckets(restored)}`,
+    unprotected.length > 0 && `the standby of ${nameBuckets(unprotected)} is not ready`,
+  ];
+  return {
+    degradation: degradations.find((each) => each !== false),
+    issues: [
+      ...listSome(
+        [...Map.groupBy(ofBuckets, causeOf).values()].flatMap(describeShared),
+        (more) => `${counted(more, 'more problem affects', 'more problems affect')} buckets.`,
+      ),
+      ...byStandby(blocked).map(([site, buckets]) => describeBlocked(site, buckets)),
+      ...byStandby(unprotected.filter((each) => !blocked.includes(each))).map(([site, buckets]) =>
+        describeUnprotected(site, buckets),
+      ),
+      ...(arbiter?.failure === undefined ? [] : [describeArbiter(arbiter.url, arbiter.failure)]),
+    ],
+  };
+}
+
+/** Returns the problem without the bucket's name, so that a site that is down is one problem for all its buckets. */
+function causeOf({ bucket, found }: BucketIssue): string {
+  return found.message.replace(/(bucket|failover|rejoin) ([a-z0-9.-]*[a-z0-9])/gi, (all, word, name) =>
+    name === bucket ? word : all,
+  );
+}
+
+function describeShared(same: readonly BucketIssue[]): Issue[] {
+  const others = same.length === 1 ? '' : ` The same holds for ${nameBuckets(same.slice(1))}.`;
+  return same.slice(0, 1).map(({ found }) => ({
+    ...found,
+    message: found.message + others,
+    about: { ...found.about, buckets: bucketsOf(same) },
+  }));
+}
+
+function isWaitingForStandby({ standby, links }: BucketReplicationStatus): boolean {
+  if (standby === undefined || standby.state === 'behind') return false;
+  return links.some(({ to, state }) => to === standby.site && ['unreachable', 'stopped', 'scanning'].includes(state));
+}
+
+function describeBlocked(site: string, buckets: Buckets): Issue {
+  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby none --force`;
+  return issue(
+    'replication.standby_unreachable',
+    { site, buckets: bucketsOf(buckets) },
+    (offer) =>
+      `Writes to ${nameBuckets(buckets)} fail, because the standby, site ${site}, does not confirm them. To accept ` +
+      `writes that can be lost with this site, run ${offer(command)}${andOthers(buckets)}.`,
+  );
+}
+
+function describeUnprotected(site: string, buckets: Buckets): Issue {
+  const command = `copyset bucket replicate ${buckets[0]?.bucket} --standby SITE`;
+  return issue(
+    'replication.standby_not_ready',
+    { site, buckets: bucketsOf(buckets) },
+    (offer) =>
+      `${nameBuckets(buckets)} ${buckets.length === 1 ? 'is' : 'are'} unprotected: the standby, site ${site}, is not ` +
+      'ready, so acknowledged writes can be lost with the home, and there is no automatic failover. The standby gets ' +
+      'ready by itself when it is reachable and has caught up. If it stays down, choose another one at the home with ' +
+      `${offer(command, { site: buckets[0]?.home })}${andOthers(buckets)}.`,
+  );
+}
+
+function andOthers(buckets: Buckets): string {
+  return buckets.length === 1 ? '' : ', and do the same for the other buckets';
+}
+
+function describeArbiter(url: string, failure: string): Issue {
+  return issue(
+    'arbiter.failed',
+    {},
+    `The arbiter ${url} cannot be used: ${failure.replace(/\.$/, '')}. Reads and writes continue, but no bucket ` +
+      'fails over by itself. Check that the database runs, the address and the password in `arbiter`, and firewalls.',
+  );
+}
+
+/** Such writes are a warning and no problem, because the replication works and nothing more can be lost. */
+export function describeUnreplicated(all: readonly UnreplicatedWrites[]): Issue[] {
+  if (all.length === 0) return [];
+  const buckets = all.map(({ bucket }) => bucket);
+  const count = counted(
+    all.reduce((sum, { versions }) => sum + versions, 0),
+    'write',
+  );
+  const where = buckets.length === 1 ? `s3://${buckets[0]}` : counted(buckets.length, 'bucket');
+  const text = (offer: Offer, show: Offer) =>
+    `This site has set ${all.every(({ isAll }) => isAll) ? '' : 'more than '}${count} aside in ${where}, because the ` +
+    `home did not have them. ${show('copyset unreplicated')} lists them. To bring back those that replace nothing ` +
+    `newer, run ${offer('copyset unreplicated --restore')}; it says what to do with the rest.`;
+  return [issue('replication.set_aside', { buckets }, text)];
+}

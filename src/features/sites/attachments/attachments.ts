@@ -1,0 +1,300 @@
+/**
+ * Moves targets and edges, which are called *attachments* here, between the sites of a group. Every site keeps a copy
+ * of the definitions of all of them, so that it can take them over when their owner is down.
+ * docs/decisions/attachments.md explains the design.
+ *
+ * Guarantees
+ * - Sites that reach each other, directly or through others, agree on the owner and the definition within seconds.
+ * - Without `force`, the previous owner has stopped before the next one begins.
+ * - After a forced move, the previous owner stops when it hears of the move. What it has changed meanwhile is lost,
+ *   except that an edge which any site has removed stays removed.
+ */
+import { present } from '../../../base/assert.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { deadline, settlesWithin } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { AttachmentRecord } from '../../../store/catalog/records/attachment.ts';
+import { bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { maxEdges } from '../../../store/catalog/records/edge.ts';
+import type { GroupRecord, SiteEntry } from '../../../store/catalog/records/group.ts';
+import type { TargetRecord } from '../../../store/catalog/records/target.ts';
+import { isReplicated, sitesOf } from '../../../store/catalog/replicated.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import type { GroupParts } from '../group/parts.ts';
+import { peersOf, removedError, selfOf } from '../group/site-list.ts';
+import type { PeerMethod, Peers } from '../peers.ts';
+import type { ForcedOptions } from '../replication.ts';
+import { askToHandOver, type ExchangeParts, learnFrom, serveAttachments } from './exchange.ts';
+import { AttachmentRecords } from './records.ts';
+import { isNewer, movedTo, withoutFormerSite } from './versions.ts';
+
+export type Attachment = {
+  readonly kind: 'target' | 'edge';
+  /** The id is the same at all sites. Two sites can have different attachments with the same name. */
+  readonly id: string;
+  readonly name: string;
+  readonly buckets: readonly string[];
+  /** The site that copies to the target or serves the edge. */
+  readonly site: string;
+  /**
+   * The site that owned the attachment before its first move. The field is cleared when the attachment returns there.
+   */
+  readonly formerSite?: string | undefined;
+};
+
+/** What the `targets` module does for a target that comes from another site. Both calls reject with the obstacle. */
+export type TargetChecks = {
+  /**
+   * Checks that this site reaches the target's destination, and that no other target is in the way. It writes nothing.
+   */
+  check(target: TargetRecord, options: CallOptions): Promise<void>;
+  /** Prepares the destination for the target's new id, which also shows that this site may write there. */
+  prepare(target: TargetRecord, options: CallOptions): Promise<void>;
+};
+
+type Parts = Pick<GroupParts, 'kv' | 'clock' | 'random' | 'log' | 'dataKey' | 'account' | 'isCoordinator'> & {
+  readonly peers: Peers;
+};
+
+type Found = { readonly group: GroupRecord; readonly record: AttachmentRecord; readonly owner: SiteEntry };
+
+const pauseMs = 1_000;
+/** After a start, targets and edges wait this long for the other sites. */
+const startWaitMs = 3_000;
+/** An owner that has not answered within this time counts as down. */
+const ownerWaitMs = 5_000;
+/**
+ * A forced move does not call an owner that was found down this recently, so that only the first of many moves waits.
+ */
+const downForMs = 30_000;
+/** A refused call makes the client drop its idle connections, so a site of an older release is asked less often. */
+const olderReleasePauseMs = 30_000;
+/** The destination of a target must answer within this time. */
+const placeWaitMs = 20_000;
+const maxAttempts = 5;
+
+export class Attachments {
+  readonly methods: readonly PeerMethod[];
+  readonly #parts: Parts & ExchangeParts;
+  readonly #records: AttachmentRecords;
+  readonly #stopping = new AbortController();
+  readonly #started = Promise.withResolvers<void>();
+  /**
+   * The exchanges that are running, and when each owner was last found down. Both are keyed by the name of the site.
+   */
+  readonly #exchanges = new Map<string, Promise<void>>();
+  readonly #downAtMs = new Map<string, number>();
+  #targets: TargetChecks | undefined;
+  #job: BackgroundJob | undefined;
+
+  constructor(parts: Parts) {
+    this.#records = new AttachmentRecords(parts.kv, parts.clock);
+    this.#parts = { ...parts, records: this.#records };
+    this.methods = serveAttachments(this.#parts);
+  }
+
+  start(): void {
+    const { clock, log, isCoordinator } = this.#parts;
+    let isFirst = true;
+    const round = async (signal: AbortSignal) => {
+      if (isFirst) {
+        // Every node asks once, because it may serve edges before the coordinator has done so.
+        isFirst = false;
+        const exchanged = this.#round({ signal }).then((exchanges) => Promise.all(exchanges));
+        await settlesWithin(exchanged, startWaitMs, { clock, signal }).finally(this.#started.resolve);
+      } else if (isCoordinator()) void (await this.#round({ signal }));
+    };
+    this.#job = new BackgroundJob({ name: 'targets and edges of the group', clock, log, pauseMs, round });
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort(new CopysetError('closed', 'The server is stopping'));
+    await this.#job?.stop();
+    await Promise.all(this.#exchanges.values());
+  }
+
+  useTargets(targets: TargetChecks): void {
+    this.#targets = targets;
+  }
+
+  /**
+   * Resolves once this process has asked the other sites what they have taken over, or has waited a moment for them.
+   */
+  whenCurrent({ signal }: CallOptions): Promise<void> {
+    return raceAbort(this.#started.promise, signal);
+  }
+
+  /** Asks these sites for the latest moves. A site that fails is left out. */
+  async learnFrom(sites: Iterable<string>, options: CallOptions): Promise<void> {
+    using limit = deadline(this.#parts.clock, ownerWaitMs, 'The exchange of targets and edges', options);
+    await Promise.all([...sites].map((site) => learnFrom(this.#parts, site, limit).catch(throwIfBug)));
+  }
+
+  /** Lists the attachments of all sites, including this one. It calls no other site, and is empty outside a group. */
+  async list(options: CallOptions = {}): Promise<Attachment[]> {
+    const group = await this.#records.readGroup(options);
+    if (group === undefined) return [];
+    const all = (await this.#records.readCurrent(group, options)).map((record) => describe(group, record));
+    return all.sort((left, right) => left.kind.localeCompare(right.kind) || left.name.localeCompare(right.name));
+  }
+
+  /**
+   * Says in a sentence, without its full stop, why this site cannot take the attachment. It calls no other site, but it
+   * does call the destination of a target, for up to 20 seconds.
+   */
+  async whyNot(item: Attachment, options: CallOptions = {}): Promise<string | undefined> {
+    const found = await this.#find(item, options);
+    return found === undefined ? 'It was removed' : await this.#findObstacle(found, options);
+  }
+
+  /**
+   * Makes this site the owner. The call does nothing if it is the owner already, or if the attachment was removed.
+   * Rejects with `precondition_failed` if `whyNot` has a reason, or if the owner does not answer and `force` is not
+   * set. Rejects with `conflict` if a third site has taken the attachment since it was listed.
+   */
+  async take(item: Attachment, options: ForcedOptions = {}): Promise<void> {
+    const targetId = newId<string>(this.#parts.random);
+    const learn = (call: CallOptions) => learnFrom(this.#parts, item.site, call).then(() => true);
+    const before = await this.#find(item, options);
+    if (before === undefined || before.owner.id === before.group.self) return;
+    for (let attempts = 0; attempts < maxAttempts; attempts++) {
+      const isOwnerUp = await this.#callOwner(item, learn, options);
+      const found = await this.#find(item, options);
+      if (found === undefined || found.owner.id === found.group.self) return;
+      const { group, record, owner } = found;
+      if (owner.name !== item.site)
+        throw new CopysetError('conflict', `Site ${owner.name} has taken over ${item.kind} ${item.name} meanwhile`);
+      const moved = movedTo(record, { from: owner, to: selfOf(group), targetId });
+      const obstacle = (await this.#findObstacle(found, options)) ?? (await this.#tryPlace('prepare', moved, options));
+      if (obstacle !== undefined)
+        throw new CopysetError('precondition_failed', `This site cannot take ${item.kind} ${item.name}. ${obstacle}`);
+      const to = { peers: this.#parts.peers, site: owner.name };
+      const request = { id: record.id, changedAtMs: record.changedAtMs, targetId };
+      const handOver = (call: CallOptions) => askToHandOver(to, request, call);
+      // If the owner has changed the definition, the next attempt checks the new one.
+      if (isOwnerUp && (await this.#callOwner(item, handOver, options)) === false) continue;
+      const keepNewer = (current?: AttachmentRecord) => (isNewer(moved, current) ? moved : current);
+      if ((await this.#records.change(record.id, keepNewer, options))?.owner === group.self) return;
+    }
+    throw new CopysetError('conflict', `Site ${item.site} keeps changing ${item.kind} ${item.name}; try again`);
+  }
+
+  /** Makes the owner forget the former site. Rejects with `precondition_failed` at any other site. */
+  async keep({ id, kind, name }: Attachment, options: CallOptions = {}): Promise<void> {
+    const found = await this.#find({ id }, options);
+    if (found === undefined) return;
+    const { group, owner } = found;
+    if (owner.id !== group.self)
+      throw new CopysetError('precondition_failed', `Site ${owner.name} has ${kind} ${name}; run the command there`);
+    const change = (record?: AttachmentRecord) =>
+      record?.owner === group.self ? withoutFormerSite(record, this.#parts.clock.wallMs()) : record;
+    await this.#records.change(id, change, options);
+  }
+
+  async #find({ id }: Pick<Attachment, 'id'>, options: CallOptions): Promise<Found | undefined> {
+    const group = await this.#records.readGroup(options);
+    const record = group && (await this.#records.readCurrent(group, options)).find((each) => each.id === id);
+    return record && { group, record, owner: ownerOf(group, record) };
+  }
+
+  async #findObstacle({ group, record, owner }: Found, options: CallOptions): Promise<string | undefined> {
+    if (owner.id === group.self) return undefined;
+    if (selfOf(group).isRemoved === true) return removedError(group).message;
+    const { kind, name, buckets } = describe(group, record);
+    const self = selfOf(group).name;
+    for (const each of buckets) {
+      // A bucket that only has the same name may belong to somebody else.
+      const bucket = (await readRecord(this.#parts.kv, bucketCodec, bucketKey(each), options))?.record;
+      const isShared = bucket !== undefined && isReplicated(bucket) && sitesOf(bucket.sites).includes(owner.name);
+      if (!isShared || bucket.id !== (record.target?.bucketId ?? bucket.id))
+        return `Site ${self} has no copy of bucket ${each}`;
+    }
+    const own = (await this.list(options)).filter((each) => each.kind === kind && each.site === self);
+    if (own.some((each) => each.name === name)) return `Site ${self} has another ${kind} with this name`;
+    if (kind === 'edge' && own.length >= maxEdges) return `Site ${self} has ${maxEdges} edges, which is the limit`;
+    return await this.#tryPlace('check', record, options);
+  }
+
+  /** Resolves with the obstacle if the record is a target, and the step fails. */
+  async #tryPlace(step: keyof TargetChecks, { target }: AttachmentRecord, options: CallOptions) {
+    if (target === undefined) return undefined;
+    if (this.#targets === undefined) throw new CopysetError('not_serving', 'The site is starting');
+    using limit = deadline(this.#parts.clock, placeWaitMs, 'The check of the target', options);
+    try {
+      await raceAbort(this.#targets[step](target, limit), limit.signal);
+      return undefined;
+    } catch (error) {
+      throwIfAborted(options.signal);
+      throwIfBug(error);
+      return toCopysetError(error).message.replace(/\.$/, '');
+    }
+  }
+
+  /**
+   * Calls the owner. If the owner is down, the result is undefined with `force`, and the call rejects without `force`.
+   */
+  async #callOwner<T>(item: Attachment, call: (options: CallOptions) => Promise<T>, options: ForcedOptions) {
+    const { clock } = this.#parts;
+    const { kind, name, site } = item;
+    const downAtMs = this.#downAtMs.get(site) ?? Number.NEGATIVE_INFINITY;
+    if (options.force === true && clock.monotonicMs() - downAtMs < downForMs) return undefined;
+    using limit = deadline(clock, ownerWaitMs, `the call of site ${site}`, options);
+    try {
+      return await call(limit);
+    } catch (cause) {
+      throwIfAborted(options.signal);
+      throwIfBug(cause);
+      this.#downAtMs.set(site, clock.monotonicMs());
+      if (options.force === true) return undefined;
+      const problem = `Site ${site} cannot hand over ${kind} ${name}, so the move must be forced`;
+      throw new CopysetError('precondition_failed', `${problem}: ${toCopysetError(cause).message}`, { cause });
+    }
+  }
+
+  /** Resolves with the exchanges that it has begun. A site that does not answer must not delay the others. */
+  async #round(options: CallOptions): Promise<Promise<void>[]> {
+    const group = await this.#records.readGroup(options);
+    if (group === undefined) return await this.#records.forgetAll(options).then(() => []);
+    const exchanges = peersOf(group).map(({ name }) => {
+      const running = this.#exchanges.get(name) ?? this.#exchange(name).finally(() => this.#exchanges.delete(name));
+      this.#exchanges.set(name, running);
+      return running;
+    });
+    await this.#records.share(group, options);
+    return exchanges;
+  }
+
+  /**
+   * Learns what the site knows. It never rejects, because the group's greetings already report sites that do not
+   * answer.
+   */
+  async #exchange(site: string): Promise<void> {
+    const { clock, log } = this.#parts;
+    const { signal } = this.#stopping;
+    try {
+      await learnFrom(this.#parts, site, { signal });
+      this.#downAtMs.delete(site);
+    } catch (thrown) {
+      const error = toCopysetError(thrown);
+      log[error.kind === 'bug' ? 'error' : 'debug']('Cannot read the targets and edges of a site.', { site, error });
+      if (isCopysetError(error, 'site.refused') && error.message.includes('does not know the call'))
+        await clock.sleep(olderReleasePauseMs, { signal }).catch(throwIfBug);
+    }
+  }
+}
+
+function ownerOf({ sites }: GroupRecord, { owner }: AttachmentRecord): SiteEntry {
+  return present(
+    sites.find(({ id }) => id === owner),
+    'the owner of an attachment in the group',
+  );
+}
+
+function describe(group: GroupRecord, record: AttachmentRecord): Attachment {
+  const { id, kind, target, edge, formerSite } = record;
+  const { name } = present(target ?? edge, 'the definition of an attachment');
+  const buckets = target === undefined ? (edge?.buckets ?? []) : [target.bucket];
+  return { kind, id, name, buckets, site: ownerOf(group, record).name, formerSite };
+}

@@ -1,0 +1,219 @@
+/**
+ * The edges of this site. They call the listener for other sites, but are not members of its group: they have their own
+ * kind of key and their own methods (serve-edges.ts). docs/decisions/edges.md explains the design.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { hex, utf8 } from '../../../base/bytes.ts';
+import { nodeName, readValue } from '../../../base/config/value.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { dayMs } from '../../../base/units.ts';
+import type { EdgeGrant, EdgeService, EdgeStatus, NewEdge } from '../../../clients/admin/edge-service.ts';
+import { type Credentials, SecretBox } from '../../../store/access/credentials.ts';
+import { edgeOfKey, readerKeyOf, readerOf } from '../../../store/access/edge-keys.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
+import {
+  additionKey,
+  allEdges,
+  type EdgeRecord,
+  edgeCodec,
+  edgeKey,
+  edgeReportCodec,
+  edgeReportKey,
+  maxEdges,
+} from '../../../store/catalog/records/edge.ts';
+import {
+  asRead,
+  collectRecords,
+  readRecord,
+  type Stored,
+  scanRecords,
+  transact,
+  unchanged,
+} from '../../../store/catalog/stored.ts';
+import type { OtherCallers } from '../group/parts.ts';
+import type { Peer, PeerMethod } from '../peers.ts';
+import type { Caller } from '../wire/answer.ts';
+import { edgeMethodPrefix, reportEveryMs } from './messages.ts';
+import type { EdgesParts, Upstream } from './serve-edges.ts';
+import { linkKeyOf, printToken } from './token.ts';
+
+const silentMs = 3 * reportEveryMs;
+/** A removed edge that calls within this time is told to delete its data. */
+const keepRemovedMs = 30 * dayMs;
+/** Every answer to an edge has the settings of all its buckets. */
+const maxBuckets = 32;
+const methodNames = ['sync', 'blocks', 'forward'].map((name) => edgeMethodPrefix + name);
+
+export class Edges implements OtherCallers, Upstream {
+  readonly parts: EdgesParts;
+  readonly reportedMs = new Map<string, number>();
+  readonly methods: readonly PeerMethod[];
+  /** The callers by their TLS identity. */
+  #callers = new Map<string, Caller>();
+
+  constructor(parts: EdgesParts) {
+    this.parts = parts;
+    // The code that answers edges is loaded when the first one calls.
+    let loading: Promise<PeerMethod[]> | undefined;
+    const load = () => {
+      loading ??= import('./serve-edges.ts').then(({ serveEdges }) => serveEdges(this));
+      return loading;
+    };
+    this.methods = methodNames.map((name) => ({
+      name,
+      isBulk: name.endsWith('blocks'),
+      async *answer(...call) {
+        yield* (await load()).find((method) => method.name === name)?.answer(...call) ?? [];
+      },
+    }));
+  }
+
+  async refresh(options: CallOptions): Promise<boolean> {
+    const edges = (await this.#readAll(options)).filter((edge) => !this.#isForgotten(edge));
+    const known = new Map(this.#callers.values().map((caller) => [caller.peer.name, caller]));
+    const entryOf = (edge: EdgeRecord): [string, Caller][] => {
+      const peer = { name: edge.id, number: 0 };
+      const isNew = !known.has(edge.id) && this.#box.canDecrypt(edge.id, edge.encryptedSecret);
+      const key = isNew ? linkKeyOf(this.open(edge)).key : known.get(edge.id)?.key;
+      const isEdge = edge.removedAtMs === undefined;
+      return key === undefined ? [] : [[`edge-${edge.id}`, { key, peer, onlyMethods: methodNames, isEdge }]];
+    };
+    this.#callers = new Map(edges.flatMap(entryOf));
+    return edges.length > 0;
+  }
+
+  findCaller(identity: string): Caller | undefined {
+    return this.#callers.get(identity);
+  }
+
+  /** Reads the record of the edge that has called. Members of the group have a number, and are refused. */
+  async find({ name, number }: Peer, options: CallOptions): Promise<EdgeRecord> {
+    await this.parts.whenCurrent(options);
+    const edge = number === 0 ? await readRecord(this.parts.context.kv, edgeCodec, edgeKey(name), options) : undefined;
+    if (edge !== undefined) return edge.record;
+    throw new CopysetError('site.refused', 'The caller is not an edge of this site');
+  }
+
+  /** Decrypts the secret of an edge. */
+  open({ id, name, encryptedSecret }: EdgeRecord) {
+    return { id, name, secret: this.#box.decrypt(id, encryptedSecret) };
+  }
+
+  /** The access keys of the edges. Only the S3 API for their forwarded requests may know them. */
+  readonly credentials: Credentials = {
+    find: async (accessKeyId, options) => {
+      const id = edgeOfKey(accessKeyId);
+      const edge = id && (await readRecord(this.parts.context.kv, edgeCodec, edgeKey(id), options))?.record;
+      if (!edge || edge.removedAtMs !== undefined) return undefined;
+      return readerOf(this.open(edge), this.parts.account.current.accountId);
+    },
+  };
+
+  async status(options: CallOptions): Promise<EdgeStatus[]> {
+    const { context, clock } = this.parts;
+    const describe = async ({ id, name, buckets }: EdgeRecord): Promise<EdgeStatus> => {
+      const report = (await readRecord(context.kv, edgeReportCodec, edgeReportKey(id), options))?.record;
+      if (report === undefined) return { name, buckets, state: 'new' };
+      const { atMs, unknownFields: _, viewAgeMs, ...usage } = report;
+      const sinceMs = Math.max(0, clock.wallMs() - atMs);
+      const state = sinceMs > silentMs ? 'disconnected' : 'connected';
+      const ageMs = viewAgeMs === undefined || state === 'connected' ? viewAgeMs : viewAgeMs + sinceMs;
+      return { name, buckets, state, lastContactMs: atMs, viewAgeMs: ageMs, ...usage };
+    };
+    const edges = (await this.#readAll(options)).filter(({ removedAtMs }) => removedAtMs === undefined);
+    return Promise.all(edges.sort((left, right) => left.name.localeCompare(right.name)).map(describe));
+  }
+
+  readonly service: EdgeService = {
+    addEdge: (grant, options = {}) => this.#add(grant, options),
+    setEdge: async ({ name, buckets }, options = {}) =>
+      this.#change(name, { buckets: await this.#checkBuckets(buckets, options) }, options),
+    removeEdge: ({ name }, options = {}) =>
+      this.#change(name, { removedAtMs: Math.floor(this.parts.clock.wallMs()) }, options),
+    statusAtEdge: async () => refuseAsStore(),
+    warmEdge: refuseAsStore,
+  };
+
+  async #add({ name, buckets: given }: EdgeGrant, options: CallOptions): Promise<NewEdge> {
+    const { context, clock } = this.parts;
+    const { kv, random } = context;
+    readValue(nodeName, name, 'the name of an edge');
+    const buckets = await this.#checkBuckets(given, options);
+    const id = newId<string>(random);
+    const secret = hex(random.bytes(32));
+    const encryptedSecret = this.#box.encrypt(id, secret, random);
+    const value = edgeCodec.encode({ id, name, buckets, encryptedSecret, createdAtMs: Math.floor(clock.wallMs()) });
+    const attempt = async () => {
+      const before = await kv.get(additionKey, options);
+      const all = await this.#readAll(options);
+      const active = all.filter(({ removedAtMs }) => removedAtMs === undefined);
+      if (active.some((edge) => edge.name === name))
+        throw new CopysetError('already_exists', `Edge ${name} exists. For a new token, remove it and add it again`);
+      if (active.length >= maxEdges)
+        throw new CopysetError('request.too_large', `A site has at most ${maxEdges} edges`);
+      const forgotten = all.filter((edge) => this.#isForgotten(edge)).slice(0, 16);
+      const commit = {
+        expect: [asRead(additionKey, before && { ...before, record: undefined })],
+        put: [
+          { key: edgeKey(id), value },
+          { key: additionKey, value: utf8(id) },
+        ],
+        delete: forgotten.flatMap((edge) => [edgeKey(edge.id), edgeReportKey(edge.id)]),
+      };
+      return { commit, value: undefined };
+    };
+    await transact(kv, attempt, options);
+    const addresses = await this.parts.listen(options).catch(async (error: unknown) => {
+      // Nobody has the token, so the name is free again.
+      await kv.commit({ delete: [edgeKey(id)] });
+      throw error;
+    });
+    const token = { id, name, secret, addresses };
+    return { name, buckets, addresses, token: printToken(token), ...readerKeyOf(token) };
+  }
+
+  async #change(name: string, change: Partial<EdgeRecord>, options: CallOptions): Promise<EdgeGrant> {
+    const { kv } = this.parts.context;
+    const attempt = async () => {
+      const all: Stored<EdgeRecord>[] = await Array.fromAsync(scanRecords(kv, edgeCodec, allEdges, options));
+      const stored = all.find(({ record }) => record.name === name && record.removedAtMs === undefined);
+      if (stored === undefined)
+        throw new CopysetError('not_found', `There is no edge ${name}; \`copyset edge ls\` shows the names`);
+      const record = { ...stored.record, ...change };
+      const put = [{ key: stored.key, value: edgeCodec.encode(record) }];
+      return { commit: { expect: [unchanged(stored)], put }, value: { name, buckets: record.buckets } };
+    };
+    const grant = await transact(kv, attempt, options);
+    await this.refresh(options);
+    return grant;
+  }
+
+  async #checkBuckets(names: readonly string[], options: CallOptions): Promise<string[]> {
+    const buckets = [...new Set(names)].sort();
+    if (buckets.length === 0 || buckets.length > maxBuckets)
+      throw new CopysetError('request.invalid', `Name 1 to ${maxBuckets} buckets for the edge, with --buckets`);
+    for (const name of buckets) {
+      if ((await findBucket(this.parts.context.kv, name, options)).record.isRootOnly === true)
+        throw new CopysetError('request.invalid', `Only the root key may read bucket ${name}, so no edge can have it`);
+    }
+    return buckets;
+  }
+
+  get #box(): SecretBox {
+    return new SecretBox({ dataKey: this.parts.dataKey, rootSecret: this.parts.account.current.key.secretAccessKey });
+  }
+
+  #isForgotten({ removedAtMs }: EdgeRecord): boolean {
+    return removedAtMs !== undefined && this.parts.clock.wallMs() - removedAtMs > keepRemovedMs;
+  }
+
+  #readAll(options: CallOptions): Promise<EdgeRecord[]> {
+    return collectRecords(this.parts.context.kv, edgeCodec, allEdges, options);
+  }
+}
+
+function refuseAsStore(): never {
+  throw new CopysetError('precondition_failed', 'This server is a store, not an edge');
+}

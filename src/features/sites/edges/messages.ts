@@ -1,0 +1,85 @@
+/** The call with which an edge follows its upstream. It also calls `blocks` and `forward`, under names of its own. */
+import type { BucketId } from '../../../base/ids.ts';
+import {
+  bytesField,
+  flagField,
+  idField,
+  listField,
+  recordField,
+  textField,
+  uintField,
+} from '../../../store/catalog/codec/fields.ts';
+import { defineRecord, optional, type RecordOf, required } from '../../../store/catalog/codec/record.ts';
+import { bucketCodec } from '../../../store/catalog/records/bucket.ts';
+import { edgeReportCodec } from '../../../store/catalog/records/edge.ts';
+
+/** An edge may call only the methods with this prefix. They check that it asks only for its own buckets. */
+export const edgeMethodPrefix = 'edge-';
+
+/** The upstream stores an edge's report only this often, because that takes a commit. */
+export const reportEveryMs = 10_000;
+
+const positionFields = {
+  incarnation: required(1, textField),
+  revision: required(2, uintField),
+  /** A keyed hash of the change at this revision. A restored catalog uses revisions again, with other changes. */
+  digest: required(3, bytesField),
+};
+
+/** A position in the change log of the upstream's catalog. */
+export type ChangePosition = RecordOf<typeof positionFields>;
+export const changePositionField = recordField(defineRecord('position of an edge', 1, positionFields));
+
+/** The catalog key of a version, and its record. Without a record, the version was removed. */
+const entryFields = { key: required(1, bytesField), value: optional(2, bytesField) };
+export type VersionEntry = RecordOf<typeof entryFields>;
+const entriesField = listField(recordField(defineRecord('version for an edge', 1, entryFields)));
+
+const grantedFields = {
+  record: required(1, recordField(bucketCodec)),
+  /** How far the upstream's own replica is behind. It is missing while that copy is incomplete and sends nothing. */
+  behindMs: optional(2, uintField),
+  /** The bucket has `reads: latest`, which only the upstream can guarantee. */
+  readsLatest: required(3, flagField),
+};
+
+export type GrantedBucket = RecordOf<typeof grantedFields>;
+
+const requestFields = {
+  after: optional(1, changePositionField),
+  /** With these fields, the edge also asks for the versions of this bucket that follow this catalog key. */
+  scanBucket: optional(2, idField<BucketId>()),
+  scanAfter: optional(3, bytesField),
+  report: required(4, recordField(edgeReportCodec)),
+  /** The `moves` of the last answer. A site that knows of fewer moves is no longer the upstream, and refuses. */
+  moves: optional(5, uintField),
+};
+
+const answerFields = {
+  isRemoved: required(1, flagField),
+  accountId: required(2, textField),
+  /** The addresses of the upstream, followed by `otherSites`. */
+  addresses: required(3, listField(textField)),
+  buckets: required(4, listField(recordField(defineRecord('bucket for an edge', 1, grantedFields)))),
+  /** The page that was asked for. An empty page ends the bucket. The changes are newer than the page. */
+  page: optional(5, entriesField),
+  changes: required(6, entriesField),
+  position: optional(7, changePositionField),
+  /** The changes after the edge's position are not known, so it must scan all buckets. */
+  needsScan: required(8, flagField),
+  /** More changes were committed before the call than fit into this answer. */
+  hasMore: required(9, flagField),
+  /** The addresses of the other sites that have the edge's buckets. They refuse the edge until they take it over. */
+  otherSites: optional(10, listField(textField)),
+  /** How often the edge has moved to another site. */
+  moves: optional(11, uintField),
+};
+
+export type SyncRequest = RecordOf<typeof requestFields>;
+export type SyncAnswer = RecordOf<typeof answerFields>;
+
+export const syncEdge = {
+  name: `${edgeMethodPrefix}sync`,
+  request: defineRecord('edge-sync request', 1, requestFields),
+  answer: defineRecord('edge-sync answer', 1, answerFields),
+};

@@ -1,0 +1,118 @@
+/**
+ * Reads the versions that an edge may see: from the catalog's change log, and page by page for a scan. Nothing is
+ * stored for the edge, so it cannot hold anything up. An edge scans if the change log no longer reaches back to its
+ * position.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { compareBytes, equalBytes, hex, utf8 } from '../../../base/bytes.ts';
+import { isCopysetError } from '../../../base/errors.ts';
+import { hmacSha256, sha256 } from '../../../base/hash.ts';
+import type { BucketId } from '../../../base/ids.ts';
+import { MiB } from '../../../base/units.ts';
+import { keyPrefixes } from '../../../store/catalog/codec/keys.ts';
+import { bucketOfVersion, versionCodec, versionKey, versionsIn } from '../../../store/catalog/records/version.ts';
+import type { Change, Kv } from '../../../store/kv/kv.ts';
+import { rangeAfter, readPage } from '../link/serve-links.ts';
+import type { ChangePosition, SyncAnswer, VersionEntry } from './messages.ts';
+
+/** `digestKey` keeps an edge from testing guesses about the changes of other buckets. */
+export type ChangeLog = { readonly kv: Kv; readonly digestKey: Uint8Array; readonly buckets: ReadonlySet<BucketId> };
+
+type Changes = Pick<SyncAnswer, 'changes' | 'position' | 'needsScan' | 'hasMore'>;
+
+const revisionsPerRead = 200;
+const maxReadsPerAnswer = 25;
+/** An answer ends after the revision that exceeds this size. */
+const bytesPerAnswer = MiB / 2;
+/** A revision that brings an answer beyond this size may not fit into a message. */
+const maxBytesPerAnswer = 1.5 * MiB;
+const versionPrefix = keyPrefixes.object.charCodeAt(0);
+const encryptionDecoder = versionCodec.only('encryption');
+
+/** Returns the net effect of the changes after the position, up to the time of the call. */
+export async function readChanges(log: ChangeLog, after: ChangePosition | undefined, options: CallOptions) {
+  const { revision, incarnation } = await log.kv.status(options);
+  if (after?.incarnation === incarnation && after.revision <= revision) {
+    const found = await follow(log, after, revision, options).catch(unlessCompacted);
+    if (found !== undefined) return found;
+  }
+  const digest = (await digestAt(log, revision, options).catch(unlessCompacted)) ?? digestOfRevision(log, revision);
+  return { changes: [], position: { incarnation, revision, digest }, needsScan: true, hasMore: true } as Changes;
+}
+
+/** Resolves with undefined if the position is from another history, or if one revision is too large. */
+async function follow(log: ChangeLog, after: ChangePosition, goal: number, options: CallOptions) {
+  const isGenuine =
+    equalBytes(after.digest, digestOfRevision(log, after.revision)) ||
+    equalBytes(after.digest, await digestAt(log, after.revision, options));
+  if (!isGenuine) return undefined;
+  const entries = new Map<string, VersionEntry>();
+  let last: Change | undefined;
+  let bytes = 0;
+  let isAtEnd = false;
+  const isDone = () => isAtEnd || (last ?? after).revision >= goal;
+  for (let reads = 0; reads < maxReadsPerAnswer && bytes < bytesPerAnswer && !isDone(); reads++) {
+    const changes = await log.kv.changes((last ?? after).revision, revisionsPerRead, options);
+    isAtEnd = changes.length === 0;
+    for (const change of changes) {
+      if (bytes >= bytesPerAnswer) break;
+      last = change;
+      for (const entry of entriesOf(log, change)) {
+        entries.set(hex(entry.key), entry);
+        bytes += entry.key.byteLength + (entry.value?.byteLength ?? 0);
+      }
+    }
+  }
+  if (bytes > maxBytesPerAnswer) return undefined;
+  const position = last === undefined ? after : { ...after, revision: last.revision, digest: digestOf(log, last) };
+  return { changes: [...entries.values()], position, needsScan: false, hasMore: !isDone() } as Changes;
+}
+
+function entriesOf({ buckets }: ChangeLog, { puts, deletes }: Change): VersionEntry[] {
+  const isGranted = (key: Uint8Array) => key[0] === versionPrefix && buckets.has(bucketOfVersion(key));
+  return [
+    ...deletes.filter(isGranted).map((key) => ({ key })),
+    ...puts.filter(({ key }) => isGranted(key)).map(({ key, value }) => ({ key, value: withoutSecrets(value) })),
+  ];
+}
+
+/** Returns the next versions of a bucket in key order. */
+export async function readVersionPage(kv: Kv, bucket: BucketId, after: Uint8Array | undefined, options: CallOptions) {
+  const versions = await readPage(kv, versionCodec, rangeAfter(versionsIn(bucket), after), options);
+  return versions.map((each) => ({ key: versionKey(bucket, each), value: withoutSecrets(versionCodec.encode(each)) }));
+}
+
+/** An edge lists encrypted objects, but gets no wrapped keys, no names of blocks and no digests of their content. */
+function withoutSecrets(value: Uint8Array): Uint8Array {
+  const { encryption } = encryptionDecoder.decode(value);
+  if (encryption === undefined) return value;
+  const blank = { kind: encryption.kind, wrappedKey: new Uint8Array() };
+  const version = versionCodec.decode(value);
+  const checksum = version.checksum && { ...version.checksum, digest: new Uint8Array() };
+  const digests = { checksum, digests: undefined, partDigests: undefined };
+  return versionCodec.encode({ ...version, ...digests, blocks: [], manifest: undefined, encryption: blank });
+}
+
+/** Returns the digest of the change at a revision. A revision has no change if another user of the database made it. */
+async function digestAt(log: ChangeLog, revision: number, options: CallOptions): Promise<Uint8Array> {
+  const [change] = await log.kv.changes(Math.max(0, revision - 1), 1, options);
+  return change?.revision === revision ? digestOf(log, change) : digestOfRevision(log, revision);
+}
+
+/**
+ * Stands in for the digest of an unknown change. It is keyed, so that an edge cannot make up an earlier position and
+ * read versions that were deleted since.
+ */
+function digestOfRevision({ digestKey }: ChangeLog, revision: number): Uint8Array {
+  return hmacSha256(digestKey, utf8(`revision ${revision}`));
+}
+
+function digestOf({ digestKey }: ChangeLog, { puts, deletes }: Change): Uint8Array {
+  const sorted = puts.toSorted((left, right) => compareBytes(left.key, right.key));
+  const digest = sha256(...sorted.flatMap(({ key, value }) => [key, value]), ...deletes.toSorted(compareBytes));
+  return hmacSha256(digestKey, digest);
+}
+
+function unlessCompacted(error: unknown): undefined {
+  if (!isCopysetError(error, 'kv.compacted')) throw error;
+}

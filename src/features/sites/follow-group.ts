@@ -1,0 +1,110 @@
+/**
+ * What a site's departure from the group means for the replicated buckets. A departure never creates a second home:
+ *
+ * - The site that is gone keeps read-only copies.
+ * - The buckets whose home it was keep their roles, and have no working home until another site takes over.
+ * - The other buckets drop the site from their replicas. A standby is dropped only if it was removed with `--force`.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import { nameBuckets } from '../../clients/admin/replication-status.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { isHome, isReplicated, isWriter, type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
+import { catchUpWith, confirmAt } from './catch-up.ts';
+import { changedRoles } from './core/change-roles.ts';
+import { dropped } from './core/roles.ts';
+import type { SiteParts } from './parts.ts';
+import { type GroupView, isMember } from './peers.ts';
+import { releaseStandby } from './roles/arbiter.ts';
+import { storeSites } from './roles/store-roles.ts';
+import { surveyGroup } from './roles/survey-group.ts';
+
+const maxCollectMs = 10_000;
+
+/**
+ * Makes the buckets fit the list of sites. The group is read after the caller has read the buckets, so that a site
+ * which has just joined is not mistaken for a removed site.
+ */
+export async function followGroup(parts: SiteParts, buckets: readonly ReplicatedBucket[], options: CallOptions) {
+  const group = await parts.readGroup(options);
+  for (const bucket of buckets) {
+    const { self, selfNumber } = bucket.sites;
+    if (group?.self.name !== self || group.self.number !== selfNumber) await dropCopy(parts, bucket, options);
+    else if (sitesToDrop(bucket, group).length > 0) await dropSites(parts, bucket, group, options);
+  }
+}
+
+function dropCopy(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<unknown> {
+  const plan = (now: BucketRecord) =>
+    isReplicated(now) && now.sites.selfNumber === bucket.sites.selfNumber
+      ? { sites: dropped(now.sites, now.sites, newId(parts.context.random)) }
+      : undefined;
+  return storeSites(parts, bucket, plan, options);
+}
+
+function sitesToDrop(bucket: BucketRecord, group: GroupView): string[] {
+  if (!isHome(bucket) || bucket.sites.hold === 'restored') return [];
+  const { replicas, standby } = bucket.sites;
+  const mayGo = (site: string) => site !== standby?.site || group.forcedOut?.includes(site) === true;
+  return replicas.filter((site) => !isMember(group, site) && mayGo(site));
+}
+
+function dropSites(parts: SiteParts, found: ReplicatedBucket, group: GroupView, options: CallOptions) {
+  const plan = async (bucket: BucketRecord) => {
+    const gone = sitesToDrop(bucket, group);
+    if (!isReplicated(bucket) || gone.length === 0) return undefined;
+    const { standby, replicas } = bucket.sites;
+    const losesStandby = standby !== undefined && gone.includes(standby.site);
+    if (losesStandby) parts.log.warn('A bucket has no standby, because that site was removed.', { bucket: found.name });
+    const change = { sites: replicas.filter((site) => !gone.includes(site)), ...(losesStandby && { standby: null }) };
+    const sites = changedRoles(bucket.sites, change, { self: group.self, newId: () => newId(parts.context.random) });
+    await releaseStandby(parts, bucket, sites, { ...options, force: true, isGone: true });
+    return { sites };
+  };
+  return storeSites(parts, found, plan, options);
+}
+
+/** See `Replication.lossesWithout`. */
+export async function lossesWithout(parts: SiteParts, group: GroupView, site: string, options: CallOptions) {
+  const { buckets, answering } = await surveyGroup(parts, group, options);
+  const named = (some: readonly { readonly name: string }[]) => nameBuckets(some.map(({ name }) => ({ bucket: name })));
+  const homeOf = buckets.filter(({ roles }) => roles.home === site);
+  const standbyOf = buckets.filter(({ roles }) => roles.standby?.site === site);
+  const uncollected = answering.has(site) ? await findUncollected(parts, site, options) : [];
+  // An older site reports only the buckets that it shares with the caller.
+  const unsure = group.outdated?.find((name) => name !== site);
+  const losses = [
+    unsure !== undefined &&
+      `Site ${unsure} runs an older release, and does not say whether its buckets depend on site ${site}.`,
+    homeOf.length > 0 &&
+      `Site ${site} is the home of ${named(homeOf)}, which would accept no writes and lack those that have not been ` +
+        `replicated. To avoid that, first run \`copyset failover --from ${site}\` in another site.`,
+    standbyOf.length > 0 &&
+      `Site ${site} is the standby of ${named(standbyOf)}, whose acknowledged writes could then be lost with the ` +
+        'home. To avoid that, first choose another one with `copyset bucket replicate BUCKET --standby SITE`.',
+    uncollected.length > 0 && `Site ${site} has writes to ${named(uncollected)} that would never be replicated.`,
+  ];
+  return losses.filter((loss) => loss !== false);
+}
+
+/**
+ * Waits a moment until the writes that `site` has made as a writer are in another site. Returns the buckets in which
+ * some of them are not.
+ */
+async function findUncollected(parts: SiteParts, site: string, options: CallOptions): Promise<BucketRecord[]> {
+  const buckets = (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+  using limit = deadline(parts.context.clock, maxCollectMs, `catching up with site ${site}`, options);
+  const collect = async (bucket: ReplicatedBucket) => {
+    const { self, home } = bucket.sites;
+    if (!isWriter(bucket.sites) || site === home) return true;
+    if (site === self) await confirmAt({ parts, bucket, site: home }, limit);
+    else if (sourcesOf(bucket.sites).includes(site)) await catchUpWith({ parts, bucket, site }, limit);
+    return true;
+  };
+  const areCollected = await Promise.all(buckets.map((bucket) => collect(bucket).catch(throwIfBug)));
+  return buckets.filter((_, at) => areCollected[at] !== true);
+}

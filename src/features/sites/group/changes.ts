@@ -1,0 +1,63 @@
+/** The changes that an operator makes to a group, apart from invitations and joins. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { KiB } from '../../../base/units.ts';
+import {
+  type GroupRecord,
+  groupChangeCodec,
+  groupChangeRange,
+  groupKey,
+  groupPositionKey,
+  siteListenerCodec,
+  siteListenerRange,
+} from '../../../store/catalog/records/group.ts';
+import { commitEach, type Stored, scanRecords, unchanged } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+import { findPeer, isHome, membersOf, peersOf, requireHome, withoutSite } from './site-list.ts';
+
+const minLimit = KiB;
+
+/** Removes the site with this name, its limit and its invitation. A site that is only invited loses the invitation. */
+export function withoutName(group: GroupRecord, name: string, force: boolean | undefined): GroupRecord {
+  requireHome(group, 'Removing a site');
+  const invitations = group.invitations.filter((each) => each.name !== name);
+  const isOnlyInvited = invitations.length < group.invitations.length && !membersOf(group).some((s) => s.name === name);
+  const rest = isOnlyInvited ? group : withoutSite(group, findPeer(group, name).id, { force });
+  return { ...rest, invitations, limits: group.limits.filter(({ site }) => site !== name) };
+}
+
+export function withLimit(group: GroupRecord, name: string, bytesPerSecond: number | undefined): GroupRecord {
+  findPeer(group, name);
+  const others = group.limits.filter(({ site }) => site !== name);
+  if (bytesPerSecond === undefined) return { ...group, limits: others };
+  if (!Number.isSafeInteger(bytesPerSecond) || bytesPerSecond < minLimit)
+    throw new CopysetError(
+      'request.invalid',
+      `A limit must be a whole number of at least ${minLimit} bytes per second`,
+    );
+  return { ...group, limits: [...others, { site: name, bytesPerSecond }] };
+}
+
+/**
+ * Throws if this site is the home of other sites. Without their home, they could no longer change their access keys.
+ */
+export function refuseToAbandon(group: GroupRecord): void {
+  const others = peersOf(group).map(({ name }) => name);
+  if (!isHome(group) || others.length === 0) return;
+  throw new CopysetError(
+    'precondition_failed',
+    "This site is the group's home. Move the home with `copyset site take-over` at another site. To end the group, " +
+      `first remove ${others.join(', ')} with \`copyset site remove\``,
+  );
+}
+
+/** Deletes the group's records. Resolves with false if the record has changed since it was read. */
+export async function forgetGroup(kv: Kv, stored: Stored<GroupRecord>, options: CallOptions): Promise<boolean> {
+  const { committed } = await kv.commit({ expect: [unchanged(stored)], delete: [groupKey, groupPositionKey] }, options);
+  if (!committed) return false;
+  const history = await Array.fromAsync(scanRecords(kv, groupChangeCodec, groupChangeRange(stored.record.id), options));
+  const listeners = await Array.fromAsync(scanRecords(kv, siteListenerCodec, siteListenerRange, options));
+  const deletions = [...history, ...listeners].map(({ key }) => ({ delete: [key] }));
+  await commitEach(kv, deletions, options);
+  return true;
+}

@@ -1,0 +1,77 @@
+/** Deletes the records of replication that belong to former links and logs. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { hex } from '../../base/bytes.ts';
+import type { BucketId } from '../../base/ids.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { idKey, type RecordKind, rangeOf } from '../../store/catalog/codec/keys.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../store/catalog/records/bucket.ts';
+import { allLogHeads, logCursorKey } from '../../store/catalog/records/bucket-log.ts';
+import { stagedBlockCodec, stagedBlocksFrom } from '../../store/catalog/records/link.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readersOf, sourcesOf } from '../../store/catalog/replicated.ts';
+import { emptyRange, type KeyRange, readRecord, unchanged } from '../../store/catalog/stored.ts';
+import type { Expectation, Kv } from '../../store/kv/kv.ts';
+import { deleteRange } from './log/trim-log.ts';
+
+/**
+ * The kinds of records to clean up, each with a test of whether a bucket still uses them. Their keys begin with the id
+ * of the bucket. While a bucket stays replicated, its outdated links and reports are deleted by store-roles.ts instead.
+ */
+const recordUsers: readonly (readonly [RecordKind, (bucket: BucketRecord) => boolean])[] = [
+  ['link', isReplicated],
+  ['logHead', hasLog],
+  ['bucketLog', hasLog],
+  ['linkReport', isReplicated],
+  ['tombstone', isReplicated],
+  ['verification', isReplicated],
+];
+
+export function hasLog(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return isReplicated(bucket) && (isWriter(bucket.sites) || readersOf(bucket.sites).length > 0);
+}
+
+/** Deletes the records of buckets that were deleted or are no longer replicated. */
+export async function deleteLeftovers(kv: Kv, options: CallOptions): Promise<void> {
+  const buckets = new Map((await listBuckets(kv, options)).map((bucket) => [bucket.id, bucket]));
+  const deleteUnused = async (range: KeyRange, use: Use) => {
+    const listed = buckets.get(use.id);
+    const fence = listed !== undefined && use.isUser(listed) ? undefined : await planFence(kv, use, options);
+    if (fence !== undefined) await deleteRange(kv, range, fence, options);
+  };
+  for (const [kind, isUser] of recordUsers) {
+    for await (const { id, range } of groupsOf(kv, kind, options)) await deleteUnused(range, { id, isUser });
+  }
+  for await (const { id, range, source } of groupsOf(kv, 'staged', options)) {
+    const isUser = (bucket: BucketRecord) => isReplicated(bucket) && sourcesOf(bucket.sites).includes(source ?? '');
+    await deleteUnused(range, { id, isUser });
+  }
+  if ((await kv.get(logCursorKey, options)) !== undefined)
+    await kv.commit({ expect: [emptyRange(allLogHeads)], delete: [logCursorKey] }, options);
+}
+
+type Use = { readonly id: BucketId; readonly isUser: (bucket: BucketRecord) => boolean };
+
+/**
+ * Reads the buckets again, because the bucket may have been created or replicated since they were listed. Resolves with
+ * undefined if the bucket uses its records. Otherwise the result has the expectations that make the deletion fail if
+ * that changes.
+ */
+async function planFence(kv: Kv, { id, isUser }: Use, options: CallOptions): Promise<Expectation[] | undefined> {
+  const name = (await listBuckets(kv, options)).find((bucket) => bucket.id === id)?.name;
+  const stored = name === undefined ? undefined : await readRecord(kv, bucketCodec, bucketKey(name), options);
+  if (stored?.record.id !== id) return [];
+  return isUser(stored.record) ? undefined : [unchanged(stored)];
+}
+
+/** Yields the range of each bucket that has records of this kind. Staged blocks have a range for each source. */
+async function* groupsOf(kv: Kv, kind: RecordKind, options: CallOptions) {
+  const all = rangeOf(kind);
+  for (let { from } = all; ; ) {
+    const [first] = (await kv.range({ from, to: all.to, limit: 1 }, options)).entries;
+    if (first === undefined) return;
+    const id = hex(first.key.subarray(1, 9)) as BucketId;
+    const source = kind === 'staged' ? stagedBlockCodec.decode(first.value).source : undefined;
+    const range = source === undefined ? rangeOf(kind, idKey(id)) : stagedBlocksFrom(id, source);
+    yield { id, source, range };
+    from = range.to;
+  }
+}

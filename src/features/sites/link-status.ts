@@ -1,0 +1,132 @@
+/** Builds the status of buckets and links from their reports. It reads only this site's catalog. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BucketId } from '../../base/ids.ts';
+import { type Issue, issue, type Offer } from '../../clients/admin/issues.ts';
+import type { BucketReplicationStatus, LinkState, LinkStatus } from '../../clients/admin/replication-status.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
+import { type LinkReport, noReport } from '../../store/catalog/records/link.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  readersOf,
+  readLinkReports,
+  sitesOf,
+  sourcesOf,
+} from '../../store/catalog/replicated.ts';
+import { readRecord } from '../../store/catalog/stored.ts';
+import { pendingOf } from './link/record-progress.ts';
+import { isSilent, readOwnReport } from './link/reports.ts';
+import { isInLog } from './log/trim-log.ts';
+import type { SiteParts } from './parts.ts';
+import { readResults } from './verify/results.ts';
+
+export async function readStatus(
+  parts: SiteParts,
+  arbiterProblems: ReadonlyMap<BucketId, Issue | undefined>,
+  options: CallOptions,
+): Promise<BucketReplicationStatus[]> {
+  const statuses: BucketReplicationStatus[] = [];
+  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
+    const { sites } = bucket;
+    const { home, self, epoch, hold, standby } = sites;
+    const links = [...(await linksTo(parts, bucket, options)), ...(await linksFrom(parts, bucket, options))];
+    const writers = sites.writers?.map(({ site }) => site).filter((site) => site !== self || isWriter(sites));
+    const verifications = await readResults(parts, bucket, options);
+    const issues = [problemOf(parts, bucket, links), arbiterProblems.get(bucket.id)].filter(
+      (each) => each !== undefined,
+    );
+    statuses.push({
+      bucket: bucket.name,
+      home,
+      sites: sitesOf(sites),
+      links,
+      epoch,
+      writers,
+      hold,
+      formerHome: sites.former?.home,
+      standby: standby && { site: standby.site, state: standby.state },
+      ...(verifications.length > 0 && { verifications }),
+      readsLatest: sites.readsLatest === true,
+      failsOverAutomatically: sites.failsOverAutomatically === true,
+      issues,
+      problem: issues.map(({ message }) => message).join(' ') || undefined,
+    });
+  }
+  return statuses;
+}
+
+function problemOf(parts: SiteParts, bucket: ReplicatedBucket, links: readonly LinkStatus[]): Issue | undefined {
+  const { home, self, hold } = bucket.sites;
+  const about = { site: home, buckets: [bucket.name] };
+  if (hold === 'restored') {
+    const [site] = bucket.sites.replicas;
+    const text = (offer: Offer) =>
+      `This site has lost changes of bucket ${bucket.name} that other sites have received, so it refuses requests. ` +
+      'It was probably restored from an old copy. To keep those changes, run ' +
+      `${offer(`copyset failover --from ${self} --force`, { site })} at site ${site}. To go back to the old copy ` +
+      'in all sites instead, force a failover of the bucket here.';
+    return issue('replication.home_restored', about, text);
+  }
+  const isHomeSilent = home !== self && links.some(({ from, state }) => from === home && state === 'unreachable');
+  if (!isHomeSilent) return undefined;
+  return issue(
+    'replication.home_unreachable',
+    about,
+    (offer) =>
+      `Site ${home}, the home of bucket ${bucket.name}, does not answer. ${whyNoFailover(parts, bucket)} ` +
+      `If site ${home} is down, run ${offer(`copyset failover --from ${home} --dry-run`)} here.`,
+  );
+}
+
+function whyNoFailover({ arbiter }: SiteParts, { sites }: ReplicatedBucket): string {
+  const { self, standby, failsOverAutomatically } = sites;
+  const refusal = 'This site will not take over by itself, because';
+  if (arbiter === undefined) return `${refusal} without an arbiter it cannot tell a failure from a cut link.`;
+  if (failsOverAutomatically !== true) return `${refusal} the bucket is not set to fail over automatically.`;
+  if (standby?.site !== self) return `${refusal} only the standby, site ${standby?.site}, does so.`;
+  if (standby.state !== 'ready') return `${refusal} it may lack acknowledged writes.`;
+  return 'This site takes over by itself if the home stops reporting to the arbiter as well.';
+}
+
+async function linksFrom({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const readers = readersOf(bucket.sites);
+  if (readers.length === 0) return [];
+  const reports = await readLinkReports(context.kv, bucket, options);
+  const head = (await readRecord(context.kv, logHeadCodec, logHeadKey(bucket.id), options))?.record;
+  return readers.map((to) => {
+    const stored = reports.get(to)?.record;
+    const pending = head === undefined ? {} : pendingOf(stored, head.end);
+    const mustScan = stored !== undefined && head !== undefined && !isInLog(stored, head);
+    const report = { ...noReport, ...stored, ...pending, ...(mustScan && { isScanning: true }) };
+    return describe({ from: bucket.sites.self, to }, report, wallMs());
+  });
+}
+
+async function linksTo({ context, wallMs }: SiteParts, bucket: ReplicatedBucket, options: CallOptions) {
+  const { self: to, isIncomplete } = bucket.sites;
+  const links: LinkStatus[] = [];
+  for (const from of sourcesOf(bucket.sites)) {
+    const stored = (await readOwnReport(context.kv, bucket, from, options))?.record;
+    links.push(describe({ from, to }, { ...noReport, ...stored, ...(isIncomplete && { isScanning: true }) }, wallMs()));
+  }
+  return links;
+}
+
+type Known = Omit<LinkReport, 'site' | 'siteNumber'>;
+
+function describe(ends: Pick<LinkStatus, 'from' | 'to'>, report: Known, nowMs: number): LinkStatus {
+  const { watermarkMs, pendingChanges, pendingBytes, contactMs } = report;
+  const state = stateOf(report, nowMs);
+  const problem = state === 'unreachable' ? undefined : report.problem;
+  return { ...ends, state, watermarkMs, pendingChanges, pendingBytes, lastContactMs: contactMs, problem };
+}
+
+function stateOf(report: Known, nowMs: number): LinkState {
+  if (isSilent(report, nowMs)) return 'unreachable';
+  if (report.problem !== undefined) return 'stopped';
+  if (report.isScanning) return 'scanning';
+  return report.pendingChanges > 0 ? 'catching-up' : 'in-sync';
+}

@@ -1,0 +1,159 @@
+/** Plans the commit that merges received changes into this site's bucket. */
+
+import { assert } from '../../../base/assert.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { breaksCompliance } from '../../../store/catalog/object-lock.ts';
+import { planUsage } from '../../../store/catalog/quotas.ts';
+import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
+import type { BucketChange } from '../../../store/catalog/records/bucket-log.ts';
+import { tombstoneKey, tombstonePut } from '../../../store/catalog/records/tombstone.ts';
+import {
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../../store/catalog/records/version.ts';
+import { type ReplicatedBucket, sharedSettings } from '../../../store/catalog/replicated.ts';
+import { operationsPerContent } from '../../../store/catalog/shared-content.ts';
+import { reserveRemoved } from '../../../store/catalog/stamps.ts';
+import { absent, asRead, readRecord, type Stored } from '../../../store/catalog/stored.ts';
+import { recordKeyUse } from '../../../store/catalog/used-keys.ts';
+import { mayShareContent } from '../../../store/object/content/content-id.ts';
+import { idOf, merge, type VersionState } from '../core/merge.ts';
+import { type Effect, planKeeping } from '../undo/keep-removed.ts';
+import type { LinkCommit, LinkRun } from './link-run.ts';
+import { wouldBreakRetention } from './problems.ts';
+
+/** The most operations that one change adds to a commit: two expectations, two puts, a delete, and a count. */
+export function operationsOf({ version, removed }: BucketChange): number {
+  const forContent = mayShareContent((version ?? removed)?.key ?? '') ? operationsPerContent : 0;
+  return (removed === undefined ? 3 : 5) + forContent;
+}
+
+/** The state of one version in this site, with the stored record that a commit must expect. */
+export type LocalVersion = VersionState & {
+  readonly name: VersionName;
+  readonly stored: Stored<VersionRecord> | undefined;
+};
+
+export async function readLocal({ parts, call }: LinkRun, name: VersionName): Promise<LocalVersion> {
+  const { kv } = parts.context;
+  const stored = await readRecord(kv, versionCodec, versionKey(parts.bucket.id, name), call);
+  const isRemoved = stored === undefined && (await kv.get(tombstoneKey(parts.bucket.id, name), call)) !== undefined;
+  return { name, stored, record: stored?.record, isRemoved };
+}
+
+export type Arrival = {
+  readonly changes: readonly BucketChange[];
+  /** The ids of the versions whose blocks are durable in the placement class `classId`. */
+  readonly fetched: ReadonlySet<string>;
+  readonly classId: number;
+};
+
+/** Returns a commit that applies the changes in order. It expects every version and tombstone that it changes. */
+export async function planChanges(run: LinkRun, arrival: Arrival): Promise<LinkCommit> {
+  const { context, bucket } = run.parts;
+  const names = new Map(arrival.changes.flatMap(({ version, removed }) => version ?? removed ?? []).map(withId));
+  const before = await Promise.all([...names.values()].map((name) => readLocal(run, name)));
+  const locals = new Map(before.map((local) => [idOf(local.name), local]));
+  const states = new Map<string, VersionState>(locals);
+  const effects: Effect[] = [];
+  for (const change of arrival.changes) {
+    const name = change.version ?? change.removed;
+    if (name === undefined) continue;
+    const state = states.get(idOf(name)) as VersionState;
+    const next = merge(state, change);
+    states.set(idOf(name), next);
+    // Only a change that adds or removes a version has an effect for undo. A change of tags, for example, has none.
+    const version = state.record ?? next.record;
+    if (version === undefined || (state.record !== undefined && next.record !== undefined)) continue;
+    const local = locals.get(idOf(name)) as LocalVersion;
+    // A version can arrive in the same commit that removes it.
+    effects.push({ version: localRecord(version, local, arrival), isRemoval: next.isRemoved });
+  }
+  const changed = before.flatMap((local) => {
+    const { record } = states.get(idOf(local.name)) as VersionState;
+    return states.get(idOf(local.name)) === local
+      ? []
+      : { local, record: record && localRecord(record, local, arrival) };
+  });
+  const added = changed.flatMap(({ record }) => record ?? []);
+  const versions = [...added, ...effects.map(({ version }) => version)];
+  await recordKeyUse(context.kv, versions, { ...run.call, ignoresSites: true });
+  const removed = changed.flatMap(({ local }) => local.record ?? []);
+  const usage = await planUsage(context.kv, run.bucket, { added, removed, isReceived: true }, run.call);
+  // If another site has removed a version that this site wrote, this site must never give that id to a new version.
+  const ownStamps = changed
+    .filter(({ record, local }) => record === undefined && siteNumberOf(local.name) === run.bucket.sites.selfNumber)
+    .map(({ local }) => local.name.stamp);
+  const reserved =
+    ownStamps.length > 0 ? await reserveRemoved(context.kv, Math.max(...ownStamps), run.call) : undefined;
+  const nowMs = context.stamps.passedMs();
+  const retained = changed.find(({ local, record }) => breaksCompliance(local.record?.lock, record?.lock, nowMs));
+  if (retained !== undefined) throw wouldBreakRetention(run.ends, retained.local.name.key);
+  const kept = await planKeeping(run, effects);
+  return {
+    expect: [
+      ...changed.flatMap(({ local: { name, stored } }) => [
+        asRead(versionKey(bucket.id, name), stored),
+        absent(tombstoneKey(bucket.id, name)),
+      ]),
+      ...usage.expect,
+      ...kept.expect,
+      ...(reserved?.expect ?? []),
+    ],
+    put: [
+      ...changed.map(({ local, record }) =>
+        record === undefined
+          ? tombstonePut(bucket.id, local.name, nowMs)
+          : { key: versionKey(bucket.id, record), value: versionCodec.encode(record) },
+      ),
+      ...usage.put,
+      ...kept.put,
+      ...(reserved?.put ?? []),
+    ],
+    delete: [
+      ...changed.flatMap(({ local, record }) => (record === undefined ? (local.stored?.key ?? []) : [])),
+      ...usage.delete,
+    ],
+    bucket: changedBucket(run, arrival.changes),
+  };
+}
+
+function withId(name: VersionName): [string, VersionName] {
+  return [idOf(name), name];
+}
+
+/**
+ * Returns the received record as this site stores it. Only the placement class and the wrapping of the content key
+ * differ between sites. Throws `conflict` if this site neither has the version nor has fetched its blocks.
+ */
+function localRecord(received: VersionRecord, { record }: LocalVersion, { fetched, classId }: Arrival): VersionRecord {
+  if (received.isDeleteMarker) return received;
+  if (record !== undefined) {
+    assert(record.etag === received.etag, 'two records of a version have the same content');
+    const { blocks, manifest, manifestDepth, encryption } = record;
+    return { ...received, classId: record.classId, blocks, manifest, manifestDepth, encryption };
+  }
+  if (fetched.has(idOf(received))) return { ...received, classId };
+  throw new CopysetError('conflict', 'a version disappeared while its change was on its way');
+}
+
+/** Returns the bucket's record with the last received settings, or undefined if they change nothing. */
+function changedBucket(run: LinkRun, changes: readonly BucketChange[]) {
+  const settings = changes.findLast((change) => change.settings !== undefined)?.settings;
+  if (settings === undefined) return undefined;
+  const changed = withSettings(run, settings);
+  return equalBytes(bucketCodec.encode(changed), bucketCodec.encode(run.bucket)) ? undefined : changed;
+}
+
+/**
+ * Returns the bucket's record with the received settings. A writer also receives settings from writers that are behind,
+ * so it takes them only if they are newer than its own.
+ */
+export function withSettings({ bucket, merges }: LinkRun, received: BucketRecord): ReplicatedBucket {
+  if (merges && (received.settingsCount ?? 0) <= (bucket.settingsCount ?? 0)) return bucket;
+  return { ...bucket, ...sharedSettings(received) };
+}

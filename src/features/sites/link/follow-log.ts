@@ -1,0 +1,91 @@
+/** Follows the source's log, and scans whenever the log cannot be followed. */
+
+import { present } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { LogBatch } from '../../../store/catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import { unstage } from './fetch-content.ts';
+import type { LinkRun } from './link-run.ts';
+import { readLog } from './messages.ts';
+import { receive, type Step } from './receive.ts';
+import { beginScan, continueScan, endScan, isOutdatedVersion } from './scan.ts';
+
+const pollMs = 10_000;
+
+/** Runs until it fails or is aborted. `onScan` is called when a scan begins or ends. */
+export async function replicate(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
+  try {
+    return await scanAndFollow(run, onScan);
+  } catch (error) {
+    // If another process has taken over the link, its commits look like differences from the source. Report the
+    // takeover instead, so that the link does not stop for a false reason.
+    if (isCopysetError(error, 'site.refused')) await run.throwIfOvertaken();
+    throw error;
+  }
+}
+
+async function scanAndFollow(run: LinkRun, onScan: (event: 'began' | 'ended') => void): Promise<never> {
+  await unstage(run);
+  for (let needsScan = run.link.applied === undefined; ; ) {
+    if (needsScan) {
+      await beginScan(run);
+      onScan('began');
+    }
+    await continueScan(run);
+    needsScan = (await followLog(run)) === 'needs-scan';
+    if (needsScan) continue;
+    await endScan(run);
+    onScan('ended');
+  }
+}
+
+async function followLog(run: LinkRun): Promise<'needs-scan' | 'replayed'> {
+  const outcome = { isTrimmed: false };
+  try {
+    await receive(run, (call) => pagesOfLog(run, outcome, call));
+  } catch (error) {
+    // The source no longer has the blocks of a version in its log. Skipping that version would apply the later deletes
+    // without it, and could leave no complete checkpoint. A scan is safe, because it removes last.
+    if (await isOutdatedVersion(run, error)) return 'needs-scan';
+    throw error;
+  }
+  return outcome.isTrimmed ? 'needs-scan' : 'replayed';
+}
+
+/** Yields the changes after the link's position. It ends only if the log was trimmed, or if a replay is complete. */
+async function* pagesOfLog(run: LinkRun, outcome: { isTrimmed: boolean }, call: CallOptions): AsyncGenerator<Step[]> {
+  const { scan } = run.link;
+  const until = scan?.seen.sequence ?? Number.POSITIVE_INFINITY;
+  let after = present(run.link.applied, 'the position of the link');
+  let skipped = run.link.appliedOfNext;
+  // The first call does not wait for new changes, so that a link which has recovered soon clears its problem.
+  for (let waitMs = 0; after.sequence < until; waitMs = pollMs) {
+    const seen = scan?.seen ?? (skipped > 0 ? run.link.endOfNext : undefined);
+    const { isTrimmed, batches } = await run.ask(readLog, { after, seen, waitMs }, call);
+    outcome.isTrimmed = isTrimmed;
+    if (isTrimmed) return;
+    if (batches.length === 0 && run.link.applied?.sequence === after.sequence) {
+      // No version is on its way, so any staged block was left by a process that ran the link earlier.
+      await unstage(run, { all: true });
+      run.parts.onProgress();
+    }
+    const steps: Step[] = [];
+    for (const batch of batches) {
+      if (batch.end.sequence !== after.sequence + 1)
+        throw new CopysetError('site.refused', `Site ${run.parts.source} sent a log with a gap`);
+      steps.push(...stepsOf(batch, after).slice(skipped));
+      after = batch.end;
+      skipped = 0;
+    }
+    yield steps;
+  }
+}
+
+function stepsOf({ changes, end }: LogBatch, start: LogPosition): Step[] {
+  return changes.map((change, at) => {
+    const isLast = at === changes.length - 1;
+    if (isLast) return { change, link: { applied: end, appliedOfNext: 0, endOfNext: undefined } };
+    return { change, link: { applied: start, appliedOfNext: at + 1, endOfNext: end } };
+  });
+}

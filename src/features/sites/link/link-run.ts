@@ -1,0 +1,177 @@
+/** Holds the state of a running link in the reader's site, and fences its commits. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { MiB } from '../../../base/units.ts';
+import { endPause } from '../../../store/catalog/quotas.ts';
+import { type BucketRecord, bucketCodec } from '../../../store/catalog/records/bucket.ts';
+import { type LinkRecord, linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
+import { isWriter, type ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { asRead, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import type { Commit } from '../../../store/kv/kv.ts';
+import type { SiteParts } from '../parts.ts';
+import type { Question } from '../peers.ts';
+import { askAbout } from '../roles/agree.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
+import { patiently } from './download.ts';
+import { assertLinkChange } from './invariants.ts';
+import type { BucketRequest } from './messages.ts';
+import type { LinkEnds } from './problems.ts';
+
+/**
+ * The resources that all links from one site share. Links that wait for memory get it in the order of their requests.
+ */
+export class Inbound {
+  /** Small versions have their own memory, so that they never wait for the large blocks of another bucket. */
+  readonly smallBytes = new Semaphore('small versions from another site', 32 * MiB, Number.POSITIVE_INFINITY);
+  readonly largeBytes = new Semaphore('blocks from another site', 64 * MiB, Number.POSITIVE_INFINITY);
+  receivedBytes = 0;
+}
+
+export type LinkParts = SiteParts & {
+  readonly inbound: Inbound;
+  /** The last task that stores each block. A second task for the same block waits, and then finds it in this site. */
+  readonly storing: Map<string, { readonly source: string; readonly ended: Promise<unknown> }>;
+  /** The bucket's record when the link was started. The link ends when this site's role in the bucket changes. */
+  readonly bucket: ReplicatedBucket;
+  readonly source: string;
+  /** Called whenever a block or a change has been committed, and whenever nothing is left to do. */
+  readonly onProgress: () => void;
+};
+
+export type LinkCommit = Commit & {
+  readonly link?: Partial<Omit<LinkRecord, 'token'>>;
+  readonly bucket?: BucketRecord | undefined;
+};
+
+/**
+ * One run of a link, from reading its record until the first failure. All its changes go through `commit`, which
+ * fails for good if another process has changed the link or if the bucket's roles have changed.
+ */
+export class LinkRun {
+  readonly parts: LinkParts;
+  readonly call: CallOptions;
+  /** The bucket's record as it was last read. Invariant: `hasSameSiteRole` holds for it and `parts.bucket`. */
+  #bucket: Stored<ReplicatedBucket>;
+  /** The link's record as this run last read or wrote it. Only a commit that has succeeded changes it. */
+  #link: Stored<LinkRecord> | undefined;
+  /** Whether the run was begun with `beside`. */
+  #isBeside = false;
+  /** Commits run one at a time, because each expects the record that the previous commit wrote. */
+  readonly #turn = new Semaphore('commits of a link', 1, Number.POSITIVE_INFINITY);
+
+  private constructor(parts: LinkParts, call: CallOptions, bucket: Stored<ReplicatedBucket>) {
+    this.parts = parts;
+    this.call = call;
+    this.#bucket = bucket;
+  }
+
+  static async begin(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
+    run.#link = await readRecord(parts.context.kv, linkCodec, linkKey(parts.bucket.id, parts.source), call);
+    return run;
+  }
+
+  /** Begins a run that neither reads nor writes the link's record, so the link keeps running. Repairs use it. */
+  static async beside(parts: LinkParts, call: CallOptions): Promise<LinkRun> {
+    const run = new LinkRun(parts, call, await findUnchanged(parts.context.kv, parts.bucket, call));
+    run.#isBeside = true;
+    return run;
+  }
+
+  get bucket(): ReplicatedBucket {
+    return this.#bucket.record;
+  }
+
+  get link(): LinkRecord {
+    return this.#link?.record ?? { token: '', appliedOfNext: 0 };
+  }
+
+  /** A writer merges the source's copy into its own. Any other site makes its copy equal to the source's. */
+  get merges(): boolean {
+    return isWriter(this.bucket.sites);
+  }
+
+  get ends(): LinkEnds {
+    return { bucket: this.bucket.name, home: this.parts.source, replica: this.bucket.sites.self };
+  }
+
+  /** Asks the source about this bucket. If the connection is lost, the call is repeated for up to a minute. */
+  ask<Q, A>(question: Question<Q, A>, request: Omit<Q, keyof BucketRequest>, call = this.call): Promise<A> {
+    const { parts, bucket } = this;
+    const partner = { parts, bucket, site: parts.source };
+    return patiently({ clock: parts.context.clock, ...call }, () => askAbout(partner, question, request, call));
+  }
+
+  /**
+   * Commits together with the link's record. Resolves with undefined on success. Otherwise the caller must plan again;
+   * the result is then the index of the failed expectation in `change.expect`, or -1 if the bucket's record has
+   * changed.
+   */
+  commit(change: LinkCommit): Promise<number | undefined> {
+    return this.#turn.use(1, () => this.#commit(change), this.call);
+  }
+
+  async #commit({ link, bucket, ...change }: LinkCommit): Promise<number | undefined> {
+    const { kv, random } = this.parts.context;
+    const key = linkKey(this.bucket.id, this.parts.source);
+    const record = { ...this.link, ...link, token: newId<string>(random) };
+    assertLinkChange(this.link, record);
+    const next = { key, value: linkCodec.encode(record), record };
+    const bucketPuts = bucket === undefined ? [] : [{ key: this.#bucket.key, value: bucketCodec.encode(bucket) }];
+    const fences = this.#isBeside ? [] : [asRead(key, this.#link)];
+    const expect = [...fences, unchanged(this.#bucket), ...(change.expect ?? [])];
+    const put = [...(this.#isBeside ? [] : [{ key, value: next.value }]), ...bucketPuts, ...(change.put ?? [])];
+    const result = await kv.commit({ ...change, expect, put }, this.call);
+    if (!result.committed) {
+      if (result.failed < fences.length) throw overtaken();
+      if (result.failed === fences.length) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+      return result.failed - fences.length - 1;
+    }
+    this.#link = next;
+    this.parts.signals.notify(this.bucket.id);
+    if (bucket !== undefined) this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+    return undefined;
+  }
+
+  /** Throws `conflict` if another process has changed the link. */
+  async throwIfOvertaken(): Promise<void> {
+    const now = await readRecord(
+      this.parts.context.kv,
+      linkCodec,
+      linkKey(this.bucket.id, this.parts.source),
+      this.call,
+    );
+    if (now?.record.token !== this.#link?.record.token) throw overtaken();
+  }
+
+  /** Waits while the bucket's objects are being counted for a new quota. */
+  async waitWhilePaused(): Promise<void> {
+    const { kv, clock, stamps } = this.parts.context;
+    while (this.bucket.pausedUntilMs !== undefined) {
+      await endPause(kv, this.bucket, stamps.next().modifiedAtMs, this.call).catch((error: unknown) => {
+        if (!isCopysetError(error, 'busy')) throw error;
+        return clock.sleep(pausePollMs, this.call);
+      });
+      this.#bucket = await findUnchanged(kv, this.bucket, this.call);
+    }
+  }
+
+  /** Plans and commits until the commit succeeds. */
+  async transact(plan: () => LinkCommit | Promise<LinkCommit>): Promise<void> {
+    for (let tries = 0; tries < maxTries; tries++) if ((await this.commit(await plan())) === undefined) return;
+    throw tooManyConflicts(this.bucket.name);
+  }
+}
+
+const pausePollMs = 100;
+export const maxTries = 32;
+
+function overtaken(): CopysetError {
+  return new CopysetError('conflict', 'the link was changed by another process');
+}
+
+export function tooManyConflicts(bucket: string): CopysetError {
+  return new CopysetError('conflict', `${maxTries} attempts to change bucket ${bucket} conflicted with other changes`);
+}

@@ -1,0 +1,157 @@
+/**
+ * A link replicates one bucket from a *source* site to this site. The source is the bucket's home, or any other writer
+ * of a multi-primary bucket. The reader pulls, so the source keeps no queue for it and never needs to know whether a
+ * message has arrived.
+ *
+ * 1. The reader reads the source's log after its own position (follow-log.ts), or scans if it has no position
+ *    (scan.ts).
+ * 2. It fetches the blocks that it lacks, and commits the changes in order together with the new position (receive.ts).
+ * 3. It reports that position to the source. The source derives the watermark from it, and trims its log.
+ *
+ * This file runs steps 1 and 2 as one job, which starts again after any failure, and step 3 as a second job.
+ */
+
+import { LinkedAbort } from '../../../base/async/abort.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import { type LinkRecord, type LinkReport, noReport } from '../../../store/catalog/records/link.ts';
+import { readLink } from '../../../store/catalog/replicated.ts';
+import type { Peer } from '../peers.ts';
+import { askAbout } from '../roles/agree.ts';
+import { replicate } from './follow-log.ts';
+import { type LinkParts, LinkRun } from './link-run.ts';
+import { reportProgress } from './messages.ts';
+import { changeReport, readOwnReport } from './reports.ts';
+
+export type LinkOptions = Omit<LinkParts, 'onProgress'> & {
+  readonly self: Peer;
+  /** Returns how often the link should report while nothing changes. */
+  readonly periodMs: () => number;
+};
+
+const retryPauseMs = 1_000;
+/** A busy link reports at most this often, because each report is a commit in both sites. */
+const minReportPauseMs = 50;
+
+export class Link {
+  readonly #options: LinkOptions;
+  readonly #following: BackgroundJob;
+  readonly #reporting: BackgroundJob;
+  #run: { readonly run: LinkRun; readonly abort: LinkedAbort } | undefined;
+  /** The number of runs that have failed since the last progress. */
+  #failures = 0;
+  /** Why the link cannot continue, for the operator. The next progress clears it. */
+  #problem: string | undefined;
+  /** The token that the link's record had when the last run failed. */
+  #lastToken: string | undefined;
+
+  constructor(options: LinkOptions) {
+    this.#options = options;
+    const { context, bucket, source, periodMs } = options;
+    const shared = { clock: context.clock, log: options.log.with({ bucket: bucket.name, source }) };
+    const round = (signal: AbortSignal) => this.#report(signal);
+    this.#reporting = new BackgroundJob({
+      ...shared,
+      name: 'link report',
+      round,
+      get pauseMs() {
+        return periodMs();
+      },
+    });
+    const follow = (signal: AbortSignal) => this.#follow(shared.log, signal);
+    this.#following = new BackgroundJob({ ...shared, name: 'link', pauseMs: retryPauseMs, round: follow });
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([this.#following.stop(), this.#reporting.stop()]);
+  }
+
+  async #follow(log: Log, signal: AbortSignal): Promise<void> {
+    using abort = new LinkedAbort(signal);
+    const onProgress = () => {
+      this.#failures = 0;
+      this.#problem = undefined;
+      this.#reporting.wake();
+    };
+    try {
+      const run = await LinkRun.begin({ ...this.#options, onProgress }, { signal: abort.signal });
+      this.#forgetProblemIfChanged(run.link);
+      this.#run = { run, abort };
+      await replicate(run, (event) => {
+        log.info(event === 'began' ? 'A scan of the bucket began.' : 'The scan of the bucket ended.');
+        onProgress();
+      });
+    } catch (error) {
+      if (isCopysetError(error, 'conflict')) return;
+      this.#lastToken = this.#run?.run.link.token ?? this.#lastToken;
+      if (!isCopysetError(error, 'site.unreachable') && !signal.aborted) this.#noteFailure(toCopysetError(error));
+      throw error;
+    } finally {
+      this.#run = undefined;
+    }
+  }
+
+  /**
+   * Forgets the problem if the link's record has changed since the last failure. Another process may have taken over
+   * the link and solved the problem.
+   */
+  #forgetProblemIfChanged({ token }: LinkRecord): void {
+    if (token !== this.#lastToken) this.#problem = undefined;
+  }
+
+  /**
+   * Reports a problem after the second failure in a row, or at once if the error says that the link cannot continue.
+   */
+  #noteFailure(error: CopysetError): void {
+    this.#failures += 1;
+    if (error.code === 'site.refused') this.#problem = `${error.message}.`;
+    else if (this.#failures > 1)
+      this.#problem = `Site ${this.#options.self.name} cannot apply the next change: ${error.message}; ${error.hint}.`;
+    this.#reporting.wake();
+  }
+
+  async #report(signal: AbortSignal): Promise<void> {
+    const { context, source, bucket, self, periodMs, wallMs } = this.#options;
+    const before = (await readOwnReport(context.kv, bucket, source, { signal }))?.record;
+    const link = await this.#readLink(signal);
+    const isScanning = link?.applied === undefined || link.scan !== undefined;
+    const own = { applied: link?.applied, isScanning, periodMs: periodMs(), problem: this.#problem };
+    const { leftVersions = 0, leftBytes = 0 } = link?.scan ?? {};
+    // A copy that needs a rejoin has diverged from the home, so its earlier watermark no longer holds.
+    const watermarkMs = link?.rejoin?.isRunning === true ? undefined : before?.watermarkMs;
+    const progress = { ...own, watermarkMs, leftVersions, leftBytes };
+    try {
+      const partner = { parts: this.#options, bucket, site: source };
+      const answer = await askAbout(partner, reportProgress, progress, { signal }).catch((error: unknown) => {
+        if (!isCopysetError(error, 'site.refused')) throw error;
+        const { pendingChanges, pendingBytes } = before ?? noReport;
+        return { pendingChanges, pendingBytes, watermarkMs, problem: `${error.message}.` };
+      });
+      // Another process may have solved the problem while the source's answer was delayed.
+      if (own.problem !== undefined && (await this.#readLink(signal))?.token !== link?.token) return;
+      const contact = { site: self.name, siteNumber: self.number, revision: 0, contactMs: Math.floor(wallMs()) };
+      const next = (stored: LinkReport | undefined) => ({ ...own, ...answer, ...contact, floor: stored?.floor });
+      await changeReport(context.kv, { bucket, from: source, to: self.name }, next, { signal });
+    } catch (error) {
+      if (!isCopysetError(error, 'site.unreachable', 'busy', 'conflict')) throw error;
+    }
+    await context.clock.sleep(minReportPauseMs, { signal });
+  }
+
+  /**
+   * Reads the link's record. A new rejoin deletes the position, but a run that is waiting for the source would not
+   * notice that, so this method aborts such a run.
+   */
+  async #readLink(signal: AbortSignal): Promise<LinkRecord | undefined> {
+    const { context, bucket, source } = this.#options;
+    const running = this.#run;
+    const hadPosition = running?.run.link.applied !== undefined;
+    const link = await readLink(context.kv, bucket.id, source, { signal });
+    if (link !== undefined && running === undefined && this.#run === undefined) this.#forgetProblemIfChanged(link);
+    if (link?.applied !== undefined) return link;
+    if (hadPosition) running?.abort.abort(new CopysetError('conflict', 'the link must scan again'));
+    if (link?.rejoin?.isRunning === true) this.#problem = undefined;
+    return link;
+  }
+}

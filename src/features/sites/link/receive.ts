@@ -1,0 +1,267 @@
+/**
+ * Applies a stream of changes in order, without waiting for the network between one change and the next. The stream is
+ * cut into *units* that each fit into one commit. Many units fetch their blocks at once, but a unit commits only after
+ * its blocks are durable and the unit before it has committed. A failure therefore leaves a prefix of the stream
+ * applied, and the link's record says exactly where that prefix ends.
+ */
+import { present } from '../../../base/assert.ts';
+import { LinkedAbort } from '../../../base/async/abort.ts';
+import { InFlight } from '../../../base/async/promises.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { KiB, MiB } from '../../../base/units.ts';
+import { type EarlyContent, hasArrivedEarly, planTakingEarlyParts } from '../../../store/catalog/early-parts.ts';
+import { classOf } from '../../../store/catalog/records/bucket.ts';
+import { type BucketChange, bucketChangeCodec } from '../../../store/catalog/records/bucket-log.ts';
+import { epochKey } from '../../../store/catalog/records/layout-entry.ts';
+import type { VersionRecord } from '../../../store/catalog/records/version.ts';
+import type { WriteSession } from '../../../store/object/content/write-session.ts';
+import { idOf } from '../core/merge.ts';
+import { operationsOf, planChanges, readLocal } from './apply-changes.ts';
+import { ContentFetcher, unstage } from './fetch-content.ts';
+import { type LinkCommit, type LinkRun, maxTries, tooManyConflicts } from './link-run.ts';
+
+/** A change, and the fields that the link's record has once the change is applied. */
+export type Step = { readonly change: BucketChange; readonly link: NonNullable<LinkCommit['link']> };
+
+/** A version up to this size is held in memory until it commits. Larger ones are staged. */
+const maxSmallBytes = MiB;
+const maxUnitsAhead = 48;
+const maxRecordBytesPerUnit = 256 * KiB;
+const maxContentBytesPerUnit = 4 * MiB;
+/**
+ * Every commit needs this many operations for the link, the bucket, the layout, the stamps and the tally of deletes,
+ * and more for a quota.
+ */
+const reservedOperations = { always: 9, forQuota: 32 };
+const operationsForEarlyPart = 2;
+
+/** Applies the steps of all pages. It reads the next page while earlier ones are still on their way. */
+export async function receive(
+  run: LinkRun,
+  pages: (abort: LinkedAbort) => AsyncIterable<readonly Step[]>,
+): Promise<void> {
+  using abort = new LinkedAbort(run.call.signal);
+  const pipeline = new Pipeline(run, abort);
+  try {
+    for await (const page of pages(abort)) for (const unit of cutIntoUnits(run, page)) await pipeline.add(unit);
+  } finally {
+    // If a unit has failed, its error replaces the one that ended the loop, because it comes earlier in the stream.
+    await pipeline.finish();
+  }
+}
+
+function isSmall({ bytes, manifest }: VersionRecord): boolean {
+  return bytes <= maxSmallBytes && manifest === undefined;
+}
+
+/** Whether the home may have sent the version's data before it committed the version; see standby/data-sender.ts. */
+function mayBeEarly({ parts, bucket: { sites } }: LinkRun, version: VersionRecord | undefined): boolean {
+  return sites.standby?.site === sites.self && (version?.bytes ?? 0) > parts.limits.maxBytesAfterCommit;
+}
+
+/** Whether the step removes a version of the key that the previous step has written. The two must commit together. */
+function endsOverwrite(before: Step | undefined, { change: { removed } }: Step): boolean {
+  return removed !== undefined && removed.key === before?.change.version?.key;
+}
+
+/** Cuts the steps into units. A large version begins a new unit, so that it does not delay the changes before it. */
+function* cutIntoUnits(run: LinkRun, steps: readonly Step[]): Generator<Step[]> {
+  const { parts, bucket } = run;
+  const reserved = reservedOperations.always + (bucket.quotaBytes === undefined ? 0 : reservedOperations.forQuota);
+  const maxOperations = parts.context.kv.limits.maxOpsPerCommit - reserved;
+  let unit: Step[] = [];
+  let operations = 0;
+  let recordBytes = 0;
+  let contentBytes = 0;
+  for (const step of steps) {
+    const { version } = step.change;
+    const bytes = bucketChangeCodec.encode(step.change).byteLength;
+    const own = operationsOf(step.change) + (mayBeEarly(run, version) ? operationsForEarlyPart : 0);
+    // An overwrite must be one commit, as it was in the source. So a version needs room for a tombstone after it.
+    const needed = own + (version === undefined ? 0 : operationsOf({ removed: version }));
+    const isFull = operations + needed > maxOperations || recordBytes + bytes > maxRecordBytesPerUnit;
+    const isLarge = contentBytes >= maxContentBytesPerUnit || (version !== undefined && !isSmall(version));
+    if (unit.length > 0 && !endsOverwrite(unit.at(-1), step) && (isFull || isLarge)) {
+      yield unit;
+      unit = [];
+      operations = 0;
+      recordBytes = 0;
+      contentBytes = 0;
+    }
+    unit.push(step);
+    operations += own;
+    recordBytes += bytes;
+    contentBytes += version === undefined ? 0 : isSmall(version) ? version.bytes : maxContentBytesPerUnit;
+  }
+  if (unit.length > 0) yield unit;
+}
+
+/** The state of a unit between the request of its blocks and its commit. */
+type Unit = {
+  readonly steps: readonly Step[];
+  readonly resources: DisposableStack;
+  readonly tasks: InFlight;
+  /** The ids of the versions whose blocks this unit fetches. */
+  readonly fetched: Set<string>;
+  /** The contents that are already here as early parts, by the ids of their versions. */
+  readonly early: Map<string, EarlyContent>;
+  session?: WriteSession;
+  hasStaged: boolean;
+  failure?: { readonly error: unknown };
+};
+
+class Pipeline {
+  readonly #run: LinkRun;
+  readonly #abort: LinkedAbort;
+  readonly #fetcher: ContentFetcher;
+  readonly #slots = new Semaphore('units of a link', maxUnitsAhead, 1);
+  /** The ids of the versions that units in the pipeline will add. */
+  readonly #arriving = new Set<string>();
+  /**
+   * Resolves when the last unit has committed or was given up. Each unit waits for it, which keeps the commits in
+   * order.
+   */
+  #committed: Promise<void> = Promise.resolve();
+  /** The error of the first unit that failed. Invariant: once it is set, no further unit commits. */
+  #failure: { readonly error: unknown } | undefined;
+
+  constructor(run: LinkRun, abort: LinkedAbort) {
+    this.#run = run;
+    this.#abort = abort;
+    this.#fetcher = new ContentFetcher(run, { signal: abort.signal });
+  }
+
+  /** Resolves when all blocks of the unit have been requested. */
+  async add(steps: readonly Step[]): Promise<void> {
+    const resources = new DisposableStack();
+    resources.use(await this.#slots.acquire(1, this.#abort));
+    const unit: Unit = {
+      steps,
+      resources,
+      tasks: new InFlight(),
+      fetched: new Set(),
+      early: new Map(),
+      hasStaged: false,
+    };
+    await this.#requestBlocks(unit).catch((error: unknown) => {
+      unit.failure ??= { error };
+    });
+    this.#committed = this.#committed.then(() => this.#complete(unit));
+    if (unit.failure !== undefined) throw unit.failure.error;
+  }
+
+  /** Waits until every unit has committed or has been given up. Rejects with the error of the first that failed. */
+  async finish(): Promise<void> {
+    await this.#committed;
+    if (this.#failure !== undefined) throw this.#failure.error;
+  }
+
+  async #requestBlocks(unit: Unit): Promise<void> {
+    const versions = await this.#withoutEarly(unit, await this.#findMissing(unit));
+    const track = (task: Promise<void>) => {
+      const recordFailure = (error: unknown) => {
+        unit.failure ??= { error };
+      };
+      void unit.tasks.track(task.catch(recordFailure));
+      if (unit.failure !== undefined) throw unit.failure.error;
+    };
+    for (const version of versions.filter((each) => !isSmall(each))) {
+      unit.hasStaged = true;
+      await this.#fetcher.stage(version, track);
+    }
+    const small = versions.filter(isSmall);
+    const bytes = small.reduce((sum, version) => sum + version.bytes, 0);
+    unit.resources.use(await this.#run.parts.inbound.smallBytes.acquire(bytes, this.#abort));
+    const session = this.#fetcher.newSession();
+    unit.session = session;
+    unit.resources.defer(session.end);
+    for (const version of small)
+      for (const block of version.blocks) track(this.#fetcher.store(session, version, block));
+  }
+
+  /**
+   * Returns the versions of the unit that this site has neither stored nor removed, and that no earlier unit brings.
+   */
+  async #findMissing({ steps, fetched, resources }: Unit): Promise<VersionRecord[]> {
+    const candidates = steps
+      .flatMap(({ change }) => change.version ?? [])
+      .filter(({ isDeleteMarker }) => !isDeleteMarker);
+    const unseen = candidates.filter((version) => !this.#arriving.has(idOf(version)));
+    const locals = await Promise.all(unseen.map((version) => readLocal(this.#run, version)));
+    const isMissing = locals.map(({ record, isRemoved }) => record === undefined && !isRemoved);
+    const missing = new Map(unseen.filter((_, at) => isMissing[at]).map((version) => [idOf(version), version]));
+    for (const id of missing.keys()) {
+      fetched.add(id);
+      this.#arriving.add(id);
+      resources.defer(() => void this.#arriving.delete(id));
+    }
+    return [...missing.values()];
+  }
+
+  /** Notes which of the versions have early parts, and returns the versions that must still be fetched. */
+  async #withoutEarly({ early }: Unit, versions: readonly VersionRecord[]): Promise<VersionRecord[]> {
+    const run = this.#run;
+    for (const version of versions.filter((each) => mayBeEarly(run, each))) {
+      const content = { ...version, bucketId: run.bucket.id, classId: this.#fetcher.classId };
+      if (await hasArrivedEarly(run.parts.context.kv, content, run.call)) early.set(idOf(version), content);
+    }
+    return versions.filter((version) => !early.has(idOf(version)));
+  }
+
+  async #complete(unit: Unit): Promise<void> {
+    using _ = unit.resources;
+    await unit.tasks.settled();
+    if (this.#failure !== undefined) return;
+    try {
+      if (unit.failure !== undefined) throw unit.failure.error;
+      await this.#commitInParts(unit, unit.steps);
+      this.#run.parts.onProgress();
+      if (unit.hasStaged) await unstage(this.#run);
+    } catch (error) {
+      this.#failure = { error };
+      this.#abort.abort(error);
+    }
+  }
+
+  /**
+   * Commits the steps, and splits them in half if the commit is too large. A commit contains the records that it
+   * removes as expectations, and their size is not known when the stream is cut into units.
+   */
+  async #commitInParts(unit: Unit, steps: readonly Step[]): Promise<void> {
+    try {
+      await this.#commit(unit, steps);
+    } catch (error) {
+      if (!isCopysetError(error, 'request.too_large') || steps.length === 1) throw error;
+      const middle = Math.floor(steps.length / 2);
+      const cut = middle > 1 && endsOverwrite(steps[middle - 1], steps[middle] as Step) ? middle - 1 : middle;
+      await this.#commitInParts(unit, steps.slice(0, cut));
+      await this.#commitInParts(unit, steps.slice(cut));
+    }
+  }
+
+  #commit({ fetched, early, session }: Unit, steps: readonly Step[]): Promise<void> {
+    const run = this.#run;
+    const { classId } = this.#fetcher;
+    const arrival = { changes: steps.map(({ change }) => change), fetched, classId };
+    const { link } = steps.at(-1) as Step;
+    const { quotaBytes } = run.bucket;
+    const ids = new Set(steps.flatMap(({ change: { version } }) => (version === undefined ? [] : idOf(version))));
+    return present(session, 'the session of the unit').commit(async (guard) => {
+      const epoch = { kind: 'value', key: epochKey(classId), value: guard.epoch } as const;
+      for (let tries = 0; tries < maxTries; tries++) {
+        if (classOf(run.bucket) !== classId || run.bucket.quotaBytes !== quotaBytes)
+          throw new CopysetError('conflict', `the placement or the quota of bucket ${run.bucket.name} has changed`);
+        await run.waitWhilePaused();
+        const plan = await planChanges(run, arrival);
+        const contents = [...ids].flatMap((id) => early.get(id) ?? []);
+        const taken = await planTakingEarlyParts(run.parts.context.kv, contents, run.call);
+        const expect = [epoch, ...(plan.expect ?? []), ...taken.expect];
+        const failed = await run.commit({ ...plan, expect, delete: [...(plan.delete ?? []), ...taken.delete], link });
+        if (failed === undefined) return undefined;
+        if (failed === 0) return 'layout-moved';
+      }
+      throw tooManyConflicts(run.bucket.name);
+    }, run.call);
+  }
+}

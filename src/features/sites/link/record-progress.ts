@@ -1,0 +1,119 @@
+/**
+ * Turns the position that a replica has committed into its watermark. If the position is the end of the log, the
+ * replica has everything that the log covers. Otherwise it has everything that was committed before the next batch
+ * began. The result is stored in the link's report, from which every node reads the status of links and versions.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import type { LinkReport } from '../../../store/catalog/records/link.ts';
+import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import { type ReplicatedBucket, readLinkReports } from '../../../store/catalog/replicated.ts';
+import type { Coverage } from '../log/log-writer.ts';
+import { type BucketLog, judgePosition, readBatchHeader } from '../log/read-log.ts';
+import type { SiteParts } from '../parts.ts';
+import type { Peer } from '../peers.ts';
+import { changeSites } from '../roles/store-roles.ts';
+import type { Progress } from './messages.ts';
+import { rolesChanged } from './problems.ts';
+import { changeReport } from './reports.ts';
+
+type Link = { readonly bucket: ReplicatedBucket; readonly peer: Peer };
+
+/** Resolves with the watermark, and with what the replica still lacks. */
+export async function recordProgress(
+  parts: SiteParts,
+  { progress, ...link }: Link & { readonly progress: Progress },
+  options: CallOptions,
+): Promise<Pick<LinkReport, 'watermarkMs' | 'pendingChanges' | 'pendingBytes'>> {
+  const { coverage, head } = await parts.writer.open(link.bucket.id, options);
+  const log = { kv: parts.context.kv, bucket: link.bucket.id, head: head.record };
+  const { applied, leftVersions, leftBytes, periodMs, problem } = progress;
+  const verdict = applied && (await judgePosition(log, applied, options));
+  const valid = verdict === 'valid' ? applied : undefined;
+  const covered = valid && !progress.isScanning ? await findCoverage(log, valid, coverage, options) : undefined;
+  await demoteForgetfulStandby(parts, { ...link, progress }, options);
+  const report = await changeReportOf(parts, link, options, (before) => {
+    // The stored watermark counts only if the position has not moved back. A replica that was restored from an old copy
+    // reports an earlier position, and must lose its watermark.
+    const hasAdvanced = covered !== undefined && (before?.applied?.sequence ?? 0) <= (valid?.sequence ?? 0);
+    const known = [covered?.atMs, progress.watermarkMs, hasAdvanced ? before?.watermarkMs : undefined];
+    // A time in the future was read from a clock that has since been corrected.
+    const times = known.filter((time) => time !== undefined).filter((time) => time <= coverage.atMs);
+    return {
+      // A report that was sent before a scan began must not release the log that the scan needs.
+      applied: valid ?? before?.applied,
+      revision: covered?.revision ?? 0,
+      watermarkMs: verdict === 'foreign' || times.length === 0 ? undefined : Math.max(...times),
+      isScanning: covered === undefined,
+      pendingChanges: leftVersions,
+      pendingBytes: leftBytes,
+      periodMs,
+      problem,
+    };
+  });
+  return { watermarkMs: report.watermarkMs, ...pendingOf(report, head.record.end) };
+}
+
+/**
+ * A standby that scans or whose position has moved back was rebuilt or restored, and lacks acknowledged writes. It must
+ * not count as ready until it has confirmed them again. Writes go on waiting for it.
+ */
+async function demoteForgetfulStandby(parts: SiteParts, report: Link & { progress: Progress }, options: CallOptions) {
+  const { bucket, peer, progress } = report;
+  const { home, self, standby } = bucket.sites;
+  if (home !== self || standby?.site !== peer.name || standby.state !== 'ready') return;
+  const before = (await readLinkReports(parts.context.kv, bucket, options)).get(peer.name)?.record;
+  if (!progress.isScanning && (progress.applied?.sequence ?? 0) >= (before?.applied?.sequence ?? 0)) return;
+  const demoted = { site: peer.name, state: 'arming' } as const;
+  const demote = (own: BucketSites) => ({ sites: { ...own, standby: demoted, changeCount: own.changeCount + 1 } });
+  await changeSites(parts, bucket, demote, options);
+  throw rolesChanged(bucket.name);
+}
+
+/**
+ * Makes the source keep its log after `position`, which the reader follows when its scan has ended. Resolves with false
+ * if the log has been trimmed past that position meanwhile.
+ */
+export async function recordScanStart(
+  parts: SiteParts,
+  { position, ...link }: Link & { readonly position: LogPosition },
+  options: CallOptions,
+): Promise<boolean> {
+  const scanning = { applied: position, revision: 0, isScanning: true, pendingChanges: 0, pendingBytes: 0 };
+  await changeReportOf(parts, link, options, (before) => ({ ...scanning, periodMs: before?.periodMs ?? 0 }));
+  return (await parts.writer.open(link.bucket.id, options)).head.record.start.sequence <= position.sequence;
+}
+
+/** Adds the changes in the log after the replica's position to those that its scan has left. */
+export function pendingOf(report: LinkReport | undefined, end: LogPosition) {
+  const from = report?.applied ?? { changes: 0, bytes: 0 };
+  return {
+    pendingChanges: (report?.pendingChanges ?? 0) + Math.max(0, end.changes - from.changes),
+    pendingBytes: (report?.pendingBytes ?? 0) + Math.max(0, end.bytes - from.bytes),
+  };
+}
+
+/**
+ * Returns the time and the revision up to which a reader at `applied` has everything. `coverage` must have been
+ * obtained before the log's head was read. Resolves with undefined if the next batch has been trimmed meanwhile.
+ */
+async function findCoverage(log: BucketLog, applied: LogPosition, coverage: Coverage, options: CallOptions) {
+  if (applied.sequence === log.head.end.sequence) return coverage;
+  const next = await readBatchHeader(log, applied.sequence + 1, options);
+  return next && { atMs: next.sinceMs, revision: next.sinceRevision };
+}
+
+function changeReportOf(
+  { context, wallMs }: SiteParts,
+  { bucket, peer }: Link,
+  options: CallOptions,
+  change: (before: LinkReport | undefined) => Omit<LinkReport, 'site' | 'siteNumber' | 'contactMs'>,
+): Promise<LinkReport> {
+  const next = (stored: LinkReport | undefined) => {
+    // A site that was rebuilt has a new number, and the report of its predecessor does not apply to it. A report with
+    // the number 0 does, because a new home has made it before the first contact.
+    const before = stored?.siteNumber === peer.number || stored?.siteNumber === 0 ? stored : undefined;
+    return { ...change(before), site: peer.name, siteNumber: peer.number, contactMs: Math.floor(wallMs()) };
+  };
+  return changeReport(context.kv, { bucket, from: bucket.sites.self, to: peer.name }, next, options);
+}

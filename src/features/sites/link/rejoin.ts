@@ -1,0 +1,177 @@
+/**
+ * A rejoin is a scan that an operator has allowed to overrule the replica. Versions that the home does not know are
+ * never deleted or merged, because they may be the only copies of writes that a failover has left behind. They are
+ * moved to a local bucket, where the operator can look at them. A delete that is undone leaves a delete marker there.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { type BucketId, newId } from '../../../base/ids.ts';
+import { addBucket } from '../../../store/catalog/buckets.ts';
+import { findReplaceable } from '../../../store/catalog/find-version.ts';
+import { planUsage } from '../../../store/catalog/quotas.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
+import { tombstoneKey } from '../../../store/catalog/records/tombstone.ts';
+import {
+  siteNumberOf,
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionKey,
+} from '../../../store/catalog/records/version.ts';
+import type { ReplicatedBucket } from '../../../store/catalog/replicated.ts';
+import { realIdOf, reserveRemoved, versionIdOf } from '../../../store/catalog/stamps.ts';
+import { asRead, readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
+import { deleteMarker } from '../../../store/catalog/versions.ts';
+import type { Commit, Put } from '../../../store/kv/kv.ts';
+import type { ObjectContext } from '../../../store/object/context.ts';
+import { isSameWrite } from '../core/merge.ts';
+import { findUnchanged } from '../roles/store-roles.ts';
+import { findHolderName, isHolderOf } from '../unreplicated/holding-buckets.ts';
+import { type LocalVersion, readLocal } from './apply-changes.ts';
+import type { LinkRun } from './link-run.ts';
+
+/** Makes the link begin a new scan as a rejoin. A run of the link that is in progress fails at its next commit. */
+export function requestRejoin({ kv, random }: ObjectContext, bucket: ReplicatedBucket, options: CallOptions) {
+  const key = linkKey(bucket.id, bucket.sites.home);
+  const attempt = async () => {
+    const record = await findUnchanged(kv, bucket, options);
+    const stored = await readRecord(kv, linkCodec, key, options);
+    const earlier = stored?.record.rejoin;
+    const rejoin = earlier?.isRunning === true ? earlier : { isRunning: true, setAside: 0, undoneDeletes: 0 };
+    const value = linkCodec.encode({ token: newId<string>(random), appliedOfNext: 0, rejoin });
+    // A site that rejoins must not become a writer or the home before its scan has begun.
+    const sites = { ...record.record.sites, isIncomplete: true };
+    const put = [
+      { key, value },
+      { key: record.key, value: bucketCodec.encode({ ...record.record, sites }) },
+    ];
+    return { commit: { expect: [asRead(key, stored), unchanged(record)], put }, value: undefined };
+  };
+  return transact(kv, attempt, options);
+}
+
+export type SetAsideOptions = {
+  /** Nothing happens unless the version's record passes this test. */
+  readonly onlyIf?: (record: VersionRecord) => boolean;
+  /** Returns the record that takes the version's place. It must have the same blocks. */
+  readonly replace?: (record: VersionRecord) => VersionRecord;
+};
+
+/** Moves the version to the local bucket in one commit. It keeps its blocks, and also its id unless that is taken. */
+export async function setAside(run: LinkRun, name: VersionName, { onlyIf, replace }: SetAsideOptions = {}) {
+  const { kv, stamps } = run.parts.context;
+  await run.transact(async () => {
+    await run.waitWhilePaused();
+    const target = await openSetAsideBucket(run);
+    const { stored } = await readLocal(run, name);
+    if (stored === undefined || onlyIf?.(stored.record) === false) return {};
+    const added = replace === undefined ? [] : [replace(stored.record)];
+    const from = await planUsage(kv, run.bucket, { added, removed: [stored.record], isReceived: true }, run.call);
+    const to = await planUsage(kv, target.record, { added: [stored.record], isReceived: true }, run.call);
+    const { moved, isFree } = await withFreeId(run, target.record, { ...stored.record, isNull: false });
+    // The version's stamp may be ahead of this site's clock, and a new write must not get the same id.
+    const isOwn = siteNumberOf(name) === run.bucket.sites.selfNumber;
+    if (isOwn) stamps.next(name.stamp);
+    const reserved = isOwn ? await reserveRemoved(kv, name.stamp, run.call) : { expect: [], put: [] };
+    return {
+      expect: [unchanged(stored), unchanged(target), isFree, ...from.expect, ...to.expect, ...reserved.expect],
+      put: [
+        { key: versionKey(target.record.id, moved), value: versionCodec.encode(moved) },
+        ...(moved.lock === undefined ? [] : [lockedBucketPut(target)]),
+        ...added.map((record) => ({ key: stored.key, value: versionCodec.encode(record) })),
+        ...from.put,
+        ...to.put,
+        ...reserved.put,
+      ],
+      delete: [...(added.length === 0 ? [stored.key] : []), ...from.delete],
+      link: counted(run, 'setAside'),
+    };
+  });
+}
+
+/** A locked version stays locked. Its new bucket needs object lock, so that the root key can release a legal hold. */
+function lockedBucketPut({ key, record }: Stored<BucketRecord>): Put {
+  return { key, value: bucketCodec.encode({ ...record, versioning: 'enabled', objectLock: record.objectLock ?? {} }) };
+}
+
+/**
+ * Returns the version with an id that is free in `target`. A site that was restored can use an id twice, and the second
+ * write must not replace the first one if that was set aside earlier. Nothing may replace a locked version.
+ */
+async function withFreeId(run: LinkRun, target: BucketRecord, version: VersionRecord) {
+  for (let { stamp } = version; ; stamp++) {
+    const key = versionKey(target.id, { ...version, stamp });
+    const other = await readRecord(run.parts.context.kv, versionCodec, key, run.call);
+    if (other === undefined || (isSameWrite(other.record, version) && other.record.lock === undefined))
+      return { moved: { ...version, stamp }, isFree: asRead(key, other) };
+  }
+}
+
+/**
+ * Undoes a change of a version that only this site has: it drops the tombstone, or takes the home's tags, ACL and lock.
+ * The merge rule would otherwise ignore the home's record.
+ */
+export function discardLocalState(run: LinkRun, local: LocalVersion, home: VersionRecord): Promise<void> {
+  const { id, name } = run.bucket;
+  if (local.isRemoved) {
+    const fields = { bucket: name, key: home.key, versionId: versionIdOf(home) };
+    run.parts.log.warn('A rejoin brings back a version that only this site had deleted.', fields);
+    return run.transact(async () => ({
+      ...(await planMarker(run, home)),
+      delete: [tombstoneKey(id, home)],
+      link: counted(run, 'undoneDeletes'),
+    }));
+  }
+  return run.transact(async () => {
+    const { stored } = await readLocal(run, home);
+    if (stored === undefined) return {};
+    const { tags, acl, lock, changeCount, homeEpoch } = home;
+    const value = versionCodec.encode({ ...stored.record, tags, acl, lock, changeCount, homeEpoch });
+    return { expect: [unchanged(stored)], put: [{ key: stored.key, value }] };
+  });
+}
+
+/**
+ * Plans the delete marker that records an undone delete in the local bucket. An overwrite needs no marker, because the
+ * version that replaced the removed one is set aside itself.
+ */
+async function planMarker(run: LinkRun, { key, stamp, site }: VersionName): Promise<Commit> {
+  const { kv, stamps } = run.parts.context;
+  const target = await openSetAsideBucket(run);
+  const { current } = await findReplaceable(kv, target.record, key, run.call);
+  const hasSuccessor = current !== undefined && current.record.stamp > stamp && !current.record.isDeleteMarker;
+  if (hasSuccessor && run.bucket.versioning !== 'enabled') return {};
+  const markerKey = versionKey(target.record.id, { key, stamp, site });
+  // An earlier rejoin may have set this very version aside.
+  if ((await kv.get(markerKey, run.call)) !== undefined) return {};
+  // The marker names the version that was removed, which distinguishes it from a marker that a client has made.
+  const name = { stamp, site, undoOf: realIdOf({ stamp, site }) };
+  const marker = { ...deleteMarker(key), ...name, isNull: false, modifiedAtMs: stamps.next().modifiedAtMs };
+  return { expect: [unchanged(target)], put: [{ key: markerKey, value: versionCodec.encode(marker) }] };
+}
+
+function counted({ link: { rejoin } }: LinkRun, what: 'setAside' | 'undoneDeletes') {
+  return { rejoin: rejoin && { ...rejoin, [what]: rejoin[what] + 1 } };
+}
+
+async function openSetAsideBucket(run: LinkRun): Promise<Stored<BucketRecord>> {
+  const { kv, random, stamps } = run.parts.context;
+  const name = await findHolderName(kv, run.bucket, run.call);
+  const stored = await readRecord(kv, bucketCodec, bucketKey(name), run.call);
+  if (stored !== undefined && isHolderOf(stored.record, run.bucket)) return stored;
+  if (stored !== undefined)
+    throw new CopysetError(
+      'site.refused',
+      `The rejoin needs the name ${name} for a new bucket. Delete the bucket that has it`,
+    );
+  const { copies, writeQuorum, blockBytes, md5Etags, classId } = run.bucket;
+  const storage = { copies, writeQuorum, blockBytes, md5Etags, classId };
+  const identity = { id: newId<BucketId>(random), name, createdAtMs: stamps.next().modifiedAtMs };
+  await addBucket(
+    kv,
+    { ...identity, ...storage, versioning: 'enabled', isRootOnly: true, setAsideFrom: run.bucket.id },
+    run.call,
+  );
+  return openSetAsideBucket(run);
+}

@@ -1,0 +1,80 @@
+/**
+ * Keeps the jobs of replicated buckets running: a keeper of the roles for each bucket, and on the coordinator a link
+ * from each of its sources. All jobs of a bucket are restarted when this site's role in it changes.
+ */
+
+import { hex } from '../../base/bytes.ts';
+import type { BucketId } from '../../base/ids.ts';
+import type { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { Issue } from '../../clients/admin/issues.ts';
+import { rolesCodec } from '../../store/catalog/records/bucket-sites.ts';
+import { type ReplicatedBucket, sourcesOf } from '../../store/catalog/replicated.ts';
+import { Link } from './link/link.ts';
+import { Inbound, type LinkParts } from './link/link-run.ts';
+import type { SiteParts } from './parts.ts';
+import type { GroupView } from './peers.ts';
+import { RoleKeeper } from './roles/role-keeper.ts';
+import { watchUnseenWrites } from './unseen-writes.ts';
+
+/** An idle link reports every second. With many links they report less often, to bound the commits that this takes. */
+const minReportPeriodMs = 1_000;
+const reportPeriodMsPerLink = 50;
+
+type Job = { readonly bucket: BucketId; readonly job: Link | RoleKeeper | BackgroundJob };
+
+export class Links {
+  readonly #parts: SiteParts;
+  /** The running jobs. Each key contains everything that its job depends on, so a change of that restarts the job. */
+  readonly #running = new Map<string, Job>();
+  readonly #inbound = new Map<string, Inbound>();
+  readonly #storing: LinkParts['storing'] = new Map();
+  #linkCount = 0;
+
+  constructor(parts: SiteParts) {
+    this.#parts = parts;
+  }
+
+  /** Starts what is missing and stops everything else. Without a group, nothing runs. Calls must not overlap. */
+  async run(group: GroupView | undefined, buckets: readonly ReplicatedBucket[]): Promise<void> {
+    const wanted = group === undefined ? new Map<string, never>() : this.#plan(group, buckets);
+    const unwanted = [...this.#running].filter(([name]) => !wanted.has(name));
+    for (const [name] of unwanted) this.#running.delete(name);
+    await Promise.all(unwanted.map(([, { job }]) => job.stop()));
+    for (const [name, start] of wanted) getOrCreate(this.#running, name, start);
+  }
+
+  inboundFrom(site: string): Inbound {
+    return getOrCreate(this.#inbound, site, () => new Inbound());
+  }
+
+  receivedBytes(): ReadonlyMap<string, number> {
+    return new Map([...this.#inbound].map(([site, { receivedBytes }]) => [site, receivedBytes]));
+  }
+
+  /** Returns the problems with the arbiter, by bucket. */
+  problems(): ReadonlyMap<BucketId, Issue | undefined> {
+    const jobs = [...this.#running.values()];
+    return new Map(jobs.flatMap(({ bucket, job }) => (job instanceof RoleKeeper ? [[bucket, job.problem]] : [])));
+  }
+
+  #plan({ self }: GroupView, buckets: readonly ReplicatedBucket[]): Map<string, () => Job> {
+    const parts = this.#parts;
+    const periodMs = () => Math.max(minReportPeriodMs, reportPeriodMsPerLink * this.#linkCount);
+    const wanted = new Map<string, () => Job>();
+    for (const bucket of buckets) {
+      const { id, sites } = bucket;
+      const part = [self.number, id, hex(rolesCodec.encode(sites)), sites.ticket, sites.hold === 'restored'].join(' ');
+      wanted.set(`roles ${part} ${sites.hold}`, () => ({ bucket: id, job: new RoleKeeper(parts, bucket) }));
+      for (const { site } of parts.isCoordinator() ? (bucket.unseenWrites ?? []) : [])
+        wanted.set(`unseen ${id} ${site}`, () => ({ bucket: id, job: watchUnseenWrites(parts, bucket.name, site) }));
+      for (const source of parts.isCoordinator() ? sourcesOf(sites) : []) {
+        const inbound = this.inboundFrom(source);
+        const link = { ...parts, self, periodMs, inbound, storing: this.#storing, source, bucket };
+        wanted.set(`link ${part} ${source}`, () => ({ bucket: id, job: new Link(link) }));
+      }
+    }
+    this.#linkCount = wanted.keys().reduce((count, name) => count + Number(name.startsWith('link ')), 0);
+    return wanted;
+  }
+}

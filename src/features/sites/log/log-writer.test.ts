@@ -1,0 +1,74 @@
+import { expect, test } from 'vitest';
+import type { BucketId } from '../../../base/ids.ts';
+import { silentLog } from '../../../base/observe/log.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { logBatchKey, logHeadCodec } from '../../../store/catalog/records/bucket-log.ts';
+import { tombstonePut } from '../../../store/catalog/records/tombstone.ts';
+import { MemoryKv } from '../../../store/kv/memory/memory-kv.ts';
+import { LogWriter } from './log-writer.ts';
+import { judgePosition, readBatches } from './read-log.ts';
+
+function start() {
+  const random = seededRandom(1);
+  const kv = new MemoryKv({ random });
+  const newWriter = () =>
+    new LogWriter({ kv, random, log: silentLog, wallMs: () => 0, signal: new AbortController().signal });
+  const remove = (bucket: BucketId, stamps: readonly number[], key = 'key') =>
+    stamps.map((stamp) => tombstonePut(bucket, { key, stamp, site: 1 }, 0));
+  /** Returns the stamps of all removals in the bucket's log. */
+  const logged = async (bucket: BucketId) => {
+    const head = (await newWriter().open(bucket)).head.record;
+    const batches = (await readBatches({ kv, bucket, head }, head.start, {})) ?? [];
+    return batches.flatMap(({ changes }) => changes.map(({ removed }) => removed?.stamp));
+  };
+  return { kv, newWriter, remove, logged };
+}
+
+function bucketId(number: number): BucketId {
+  return number.toString(16).padStart(16, '0') as BucketId;
+}
+
+test('a revision that does not fit into one commit is logged exactly once, by competing writers', async () => {
+  const { kv, newWriter, remove, logged } = start();
+  const buckets = Array.from({ length: 50 }, (_, at) => bucketId(at));
+  for (const bucket of buckets) await newWriter().open(bucket);
+  await kv.commit({ put: buckets.flatMap((bucket) => remove(bucket, [2, 1])) });
+  await kv.commit({ put: buckets.flatMap((bucket) => remove(bucket, [3])) });
+  await Promise.all([newWriter().catchUp(), newWriter().catchUp()]);
+  for (const bucket of buckets) expect(await logged(bucket)).toEqual([2, 1, 3]);
+});
+
+test('a writer that is behind does not log what was committed before a log was opened', async () => {
+  const { kv, newWriter, remove, logged } = start();
+  const ahead = newWriter();
+  await ahead.open(bucketId(1));
+  await kv.commit({ put: remove(bucketId(2), [1]) });
+  await ahead.open(bucketId(2));
+  await kv.commit({ put: remove(bucketId(2), [2]) });
+  expect(await logged(bucketId(2))).toEqual([2]);
+});
+
+test('when the catalog has lost changes that were not logged, no earlier position stays valid', async () => {
+  const { kv, newWriter, remove } = start();
+  const bucket = bucketId(1);
+  const { end } = (await newWriter().open(bucket)).head.record;
+  await kv.commit({ put: remove(bucket, [1]) });
+  await kv.trim((await kv.status()).revision);
+  const head = (await newWriter().open(bucket)).head.record;
+  expect(await judgePosition({ kv, bucket, head }, end, {})).toBe('trimmed');
+});
+
+test('a position stays valid when the log is trimmed up to it while it is being judged', async () => {
+  const { kv, newWriter, remove } = start();
+  const bucket = bucketId(1);
+  const append = async (stamp: number) => {
+    await kv.commit({ put: remove(bucket, [stamp]) });
+    return (await newWriter().open(bucket)).head;
+  };
+  await newWriter().open(bucket);
+  const [first, second, { key, record: head }] = [await append(1), await append(2), await append(3)];
+  const put = [{ key, value: logHeadCodec.encode({ ...head, start: second.record.end }) }];
+  await kv.commit({ put, delete: [first, second].map(({ record }) => logBatchKey(bucket, record.end.sequence)) });
+  expect(await judgePosition({ kv, bucket, head }, second.record.end, {})).toBe('valid');
+  expect(await judgePosition({ kv, bucket, head }, first.record.end, {})).toBe('trimmed');
+});

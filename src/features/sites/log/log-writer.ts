@@ -1,0 +1,304 @@
+/**
+ * Replicas cannot follow the catalog's own change log. It contains all records of the site, a rebuild or a migration
+ * loses it, and a reader that is down for a week would block the compaction of etcd. So the writer copies the changes
+ * of each replicated bucket into a log of ordinary records:
+ *
+ * 1. It reads the clock, and then the catalog's revision.
+ * 2. It reads the change log from its cursor up to that revision.
+ * 3. It appends one batch for each bucket that has a log, and moves its cursor in the same commit.
+ *
+ * The logs then cover everything that was committed before the time of step 1; watermarks rely on that. Every node may
+ * run the writer, because its commits expect the cursor. If the changes after the cursor are lost, the writer starts a
+ * new generation, in which all logs begin again and all replicas scan.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { type BucketId, newId } from '../../../base/ids.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { Random } from '../../../base/random.ts';
+import { KiB } from '../../../base/units.ts';
+import {
+  type LogCursor,
+  type LogHead,
+  logBatchCodec,
+  logBatchKey,
+  logCursorCodec,
+  logCursorKey,
+  logHeadCodec,
+  logHeadKey,
+} from '../../../store/catalog/records/bucket-log.ts';
+import type { LogPosition } from '../../../store/catalog/records/log-position.ts';
+import { absent, asRead, maxAttempts, readRecord, type Stored, unchanged } from '../../../store/catalog/stored.ts';
+import type { Commit, Kv, Put, Revision } from '../../../store/kv/kv.ts';
+import { assertCursorAdvances, encodeHead } from './invariants.ts';
+import { type LoggedPut, loggedPuts, toBucketChange } from './logged-changes.ts';
+
+/** The logs contain everything that was committed before `atMs`, and everything up to `revision`. */
+export type Coverage = { readonly atMs: number; readonly revision: Revision; readonly generation: string };
+
+export type LogWriterOptions = {
+  readonly kv: Kv;
+  readonly random: Random;
+  readonly log: Log;
+  readonly wallMs: () => number;
+  /**
+   * The signal aborts when the process stops. A run serves many callers, so it must not use the signal of one of them.
+   */
+  readonly signal: AbortSignal;
+};
+
+const revisionsPerPage = 200;
+/** One commit has room for this many buckets and bytes. A single larger change is committed alone. */
+const maxBucketsPerCommit = 24;
+const maxBytesPerCommit = 256 * KiB;
+/** While no logged bucket changes, the cursor is still stored now and then, so that the change log can be trimmed. */
+const maxUnstoredRevisions = 1_000;
+const maxUnstoredMs = 60_000;
+
+type Heads = ReadonlyMap<BucketId, Stored<LogHead>>;
+
+export class LogWriter {
+  readonly #options: LogWriterOptions;
+  /**
+   * What the last complete run has covered. It can be ahead of the stored cursor, if the changes in between belong to
+   * no log. It is forgotten when another node moves the cursor.
+   */
+  #last: (Coverage & { readonly incarnation: string }) | undefined;
+  /** The stored cursor as this process last read or wrote it. */
+  #seenCursor: Uint8Array | undefined;
+  #running: Promise<unknown> = Promise.resolve();
+  /** The run that has not begun yet. Callers share only this run, because a run in progress may miss their commits. */
+  #next: Promise<Coverage | undefined> | undefined;
+  readonly #listeners = new Map<() => void, BucketId>();
+
+  constructor(options: LogWriterOptions) {
+    this.#options = options;
+  }
+
+  /** Logs everything that was committed before the call. Resolves with undefined if the site has no bucket logs. */
+  catchUp({ signal }: CallOptions = {}): Promise<Coverage | undefined> {
+    if (this.#next === undefined) {
+      this.#next = this.#running.then(() => {
+        this.#next = undefined;
+        return this.#run({ signal: this.#options.signal });
+      });
+      this.#running = this.#next.catch(() => undefined);
+    }
+    return raceAbort(this.#next, signal);
+  }
+
+  /**
+   * Works like `catchUp`, and then returns the head of the bucket's log. If the bucket has no log in this generation,
+   * the call creates an empty log, in which no earlier position is valid.
+   */
+  async open(bucket: BucketId, options: CallOptions = {}): Promise<{ coverage: Coverage; head: Stored<LogHead> }> {
+    const { kv } = this.#options;
+    for (let tries = 0; tries < maxAttempts; tries++) {
+      const coverage = await this.catchUp(options);
+      const head = await readRecord(kv, logHeadCodec, logHeadKey(bucket), options);
+      if (coverage !== undefined && head?.record.generation === coverage.generation) return { coverage, head };
+      await kv.commit({ ...(await this.#planOpening(bucket, head, options)), isEssential: true }, options);
+    }
+    throw new CopysetError('conflict', `${maxAttempts} attempts to open a bucket log conflicted with other changes`);
+  }
+
+  /**
+   * Returns the head of an empty log that begins at `start`. The caller must commit it while the bucket cannot change.
+   */
+  async planStart(bucket: BucketId, start: LogPosition, options: CallOptions): Promise<Put> {
+    const { kv } = this.#options;
+    const { generation } = (await this.open(bucket, options)).coverage;
+    const { revision: afterRevision } = await kv.status(options);
+    return { key: logHeadKey(bucket), value: encodeHead({ generation, start, end: start, afterRevision }) };
+  }
+
+  /** Calls `listener` whenever the bucket's log may have grown, until the result is disposed. */
+  listen(bucket: BucketId, listener: () => void): Disposable {
+    this.#listeners.set(listener, bucket);
+    return { [Symbol.dispose]: () => void this.#listeners.delete(listener) };
+  }
+
+  get hasListeners(): boolean {
+    return this.#listeners.size > 0;
+  }
+
+  /** Resolves when the runs that were requested so far have ended. */
+  async settled(): Promise<void> {
+    await this.#running;
+  }
+
+  /** Plans the next step towards an open log: first the cursor, and then the head. */
+  async #planOpening(bucket: BucketId, head: Stored<LogHead> | undefined, options: CallOptions): Promise<Commit> {
+    const { kv, random, wallMs } = this.#options;
+    const cursor = await readRecord(kv, logCursorCodec, logCursorKey, options);
+    const coveredMs = Math.floor(wallMs());
+    const { revision } = await kv.status(options);
+    if (cursor === undefined) {
+      const value = logCursorCodec.encode({ revision, logged: 0, generation: newId(random), coveredMs });
+      return { expect: [absent(logCursorKey)], put: [{ key: logCursorKey, value }] };
+    }
+    const { generation } = cursor.record;
+    if (head?.record.generation === generation) return {};
+    const end = head?.record.end ?? { sequence: 0, changes: 0, removals: 0, bytes: 0 };
+    const start = { ...end, sequence: end.sequence + 1, nonce: newId<string>(random) };
+    const key = logHeadKey(bucket);
+    const value = encodeHead({ generation, start, end: start, afterRevision: revision });
+    return { expect: [unchanged(cursor), asRead(key, head)], put: [{ key, value }] };
+  }
+
+  async #run(options: CallOptions): Promise<Coverage | undefined> {
+    const { kv, wallMs } = this.#options;
+    const atMs = Math.floor(wallMs());
+    const { revision, incarnation } = await kv.status(options);
+    for (;;) {
+      const stored = await readRecord(kv, logCursorCodec, logCursorKey, options);
+      if (stored === undefined) return undefined;
+      if (this.#seenCursor === undefined || !equalBytes(this.#seenCursor, stored.value)) {
+        // Another node has moved the cursor, and may have appended to any log. Continue from its cursor, not from
+        // `#last`.
+        this.#last = undefined;
+        this.#notify(() => true);
+      }
+      this.#seenCursor = stored.value;
+      const coverage = { atMs, revision, generation: stored.record.generation };
+      try {
+        if (!(await this.#logUpTo(stored, this.#skipAhead(stored.record, incarnation), coverage, options))) continue;
+      } catch (error) {
+        // A version of nearly the maximum size does not fit into a batch, but a scan can transfer it.
+        if (!isCopysetError(error, 'kv.compacted', 'disk.full', 'request.too_large')) throw error;
+        await this.#abandon(stored, error, options);
+        continue;
+      }
+      this.#last = { ...coverage, incarnation };
+      return coverage;
+    }
+  }
+
+  /** Returns the cursor moved past the revisions that the last run has read, and in which it found nothing to log. */
+  #skipAhead(cursor: LogCursor, incarnation: string): LogCursor {
+    const last = this.#last;
+    if (last?.incarnation !== incarnation || last.revision < cursor.revision) return cursor;
+    const logged = last.revision === cursor.revision ? cursor.logged : 0;
+    return { ...cursor, revision: last.revision, logged, coveredMs: last.atMs };
+  }
+
+  /** Makes at most one commit. Resolves with true if the logs then cover `goal`. */
+  async #logUpTo(stored: Stored<LogCursor>, from: LogCursor, goal: Coverage, options: CallOptions): Promise<boolean> {
+    let read = from;
+    while (read.revision < goal.revision) {
+      const changes = await this.#options.kv.changes(read.revision, revisionsPerPage, options);
+      const puts = changes.flatMap(loggedPuts).slice(read.logged);
+      const heads = await this.#readHeads(puts, read.generation, options);
+      const logged = puts.filter(
+        ({ bucket, revision }) => revision > (heads.get(bucket)?.record.afterRevision ?? revision),
+      );
+      const taken = logged.slice(0, countThatFit(logged));
+      const left = logged[taken.length];
+      read =
+        left === undefined
+          ? { ...read, revision: changes.at(-1)?.revision ?? goal.revision, logged: 0 }
+          : { ...read, revision: left.revision - 1, logged: left.index };
+      if (taken.length === 0) continue;
+      const isDone = read.revision >= goal.revision;
+      const cursor = { ...read, coveredMs: isDone ? goal.atMs : read.coveredMs };
+      return (await this.#append(stored, { cursor, puts: taken, heads, sinceMs: from.coveredMs }, options)) && isDone;
+    }
+    const unstored = read.revision - stored.record.revision;
+    const isOverdue = unstored !== 0 && goal.atMs - stored.record.coveredMs >= maxUnstoredMs;
+    if (unstored < maxUnstoredRevisions && !isOverdue) return true;
+    const cursor = { ...read, coveredMs: goal.atMs };
+    return this.#append(stored, { cursor, puts: [], heads: new Map(), sinceMs: from.coveredMs }, options);
+  }
+
+  /**
+   * Reads the heads of the logs to which the puts belong. Call this after reading the puts, so that a log which was
+   * opened before one of them was committed is always found.
+   */
+  async #readHeads(puts: readonly LoggedPut[], generation: string, options: CallOptions): Promise<Heads> {
+    const heads = new Map<BucketId, Stored<LogHead>>();
+    for (const bucket of new Set(puts.map((put) => put.bucket))) {
+      const head = await readRecord(this.#options.kv, logHeadCodec, logHeadKey(bucket), options);
+      if (head?.record.generation === generation) heads.set(bucket, head);
+    }
+    return heads;
+  }
+
+  async #append(stored: Stored<LogCursor>, { cursor, puts, heads, sinceMs }: Append, options: CallOptions) {
+    const { kv, random } = this.#options;
+    const byBucket = new Map<BucketId, LoggedPut[]>();
+    for (const put of puts) getOrCreate(byBucket, put.bucket, () => []).push(put);
+    const changed = [...heads].filter(([bucket]) => byBucket.has(bucket));
+    assertCursorAdvances(stored.record, cursor);
+    assert(
+      changed.every(([, head]) => head.record.generation === cursor.generation),
+      'batches are appended only to logs of the current generation',
+    );
+    const value = logCursorCodec.encode(cursor);
+    const batches = changed.flatMap(([bucket, head]) =>
+      batchPuts(bucket, head.record, byBucket.get(bucket) ?? [], { sinceMs, nonce: newId(random) }),
+    );
+    const expect = [unchanged(stored), ...changed.map(([, head]) => unchanged(head))];
+    const put = [{ key: logCursorKey, value }, ...batches];
+    if (!(await kv.commit({ expect, put, isEssential: puts.length === 0 }, options)).committed) return false;
+    this.#seenCursor = value;
+    this.#notify((bucket) => byBucket.has(bucket));
+    return true;
+  }
+
+  /** Removes the cursor. A full catalog can then trim its change log, and the next `open` starts a new generation. */
+  async #abandon(cursor: Stored<LogCursor>, error: CopysetError, options: CallOptions): Promise<void> {
+    const { kv, log } = this.#options;
+    const result = await kv.commit({ expect: [unchanged(cursor)], delete: [cursor.key], isEssential: true }, options);
+    if (result.committed) log.warn('The bucket logs cannot be continued, so all replicas will scan.', { error });
+    this.#notify(() => true);
+  }
+
+  #notify(hasChanged: (bucket: BucketId) => boolean): void {
+    for (const [listener, bucket] of this.#listeners) if (hasChanged(bucket)) listener();
+  }
+}
+
+type Append = {
+  readonly cursor: LogCursor;
+  readonly puts: readonly LoggedPut[];
+  readonly heads: Heads;
+  readonly sinceMs: number;
+};
+
+/** Returns how many of the first puts fit into one commit. */
+function countThatFit(puts: readonly LoggedPut[]): number {
+  const buckets = new Set<BucketId>();
+  let bytes = 0;
+  const beyond = puts.findIndex(({ bucket, value }) => {
+    bytes += value.byteLength;
+    return buckets.add(bucket).size > maxBucketsPerCommit || bytes > maxBytesPerCommit;
+  });
+  return beyond < 0 ? puts.length : Math.max(1, beyond);
+}
+
+/** Returns the records of the next batch and of the new head. */
+function batchPuts(
+  bucket: BucketId,
+  head: LogHead,
+  puts: readonly LoggedPut[],
+  { sinceMs, nonce }: { readonly sinceMs: number; readonly nonce: string },
+): Put[] {
+  assert(puts.length > 0, 'a batch has at least one change');
+  const changes = puts.map(toBucketChange);
+  const end = {
+    sequence: head.end.sequence + 1,
+    nonce,
+    changes: head.end.changes + changes.length,
+    removals: head.end.removals + changes.filter(({ removed }) => removed !== undefined).length,
+    bytes: changes.reduce((sum, { version }) => sum + (version?.bytes ?? 0), head.end.bytes),
+  };
+  const sinceRevision = (puts[0]?.revision ?? 1) - 1;
+  return [
+    { key: logBatchKey(bucket, end.sequence), value: logBatchCodec.encode({ end, sinceMs, sinceRevision, changes }) },
+    { key: logHeadKey(bucket), value: encodeHead({ ...head, end }) },
+  ];
+}

@@ -1,0 +1,118 @@
+/**
+ * The contract of calls between the sites of a group. A call sends one message and receives a stream of bytes.
+ *
+ * Guarantees
+ * - Both sites have proven who they are before a handler runs, and the traffic is encrypted.
+ * - The bytes of an answer arrive in order. An answer that is cut off rejects; it never looks complete.
+ * - A `CopysetError` that a handler throws before its first bytes reaches the caller with its code, message and
+ *   details.
+ * - A call rejects with `site.unreachable` if no address of the site can be reached, or if no byte has arrived for
+ *   30 seconds. There is no limit on the total duration. A call may run at the other site although it rejects.
+ * - A call rejects with `site.refused` if the other site does not accept this site's key or protocol version.
+ * - A handler's answer is read only as fast as the caller and the bandwidth limit allow.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { concatBytes } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { MiB } from '../../base/units.ts';
+import type { RecordCodec } from '../../store/catalog/codec/record.ts';
+
+/** A site of the group. Its number is 1 to 255. A site that is rebuilt keeps its name and gets a new number. */
+export type Peer = { readonly name: string; readonly number: number };
+
+/** The group as this site knows it. */
+export type GroupView = {
+  readonly self: Peer;
+  /** The members, including this site. */
+  readonly sites: readonly Peer[];
+  /** The names of the sites that were removed with `--force`. Only such a removal takes the standby from a bucket. */
+  readonly forcedOut?: readonly string[];
+  /** The names of the members that run version 0.2, in which a copy that is dropped accepts writes. */
+  readonly outdated?: readonly string[];
+};
+
+export function isMember({ sites }: GroupView, site: string): boolean {
+  return sites.some(({ name }) => name === site);
+}
+
+/** Bytes that follow the message, without a limit. They are read only as fast as the handler takes them. */
+export type Upload = { readonly upload?: AsyncIterable<Uint8Array> | undefined };
+
+/** `reachMs` shortens the time in which the other site must confirm that the call has arrived. */
+export type PeerCallOptions = CallOptions & Upload & { readonly reachMs?: number | undefined };
+
+export type Peers = {
+  /** Calls the site with this name. Ending the iteration early cancels the call. */
+  call(site: string, method: string, request: Uint8Array, options?: PeerCallOptions): AsyncIterable<Uint8Array>;
+};
+
+/** The IP address at the other end of the connection. */
+type CallerAddress = { readonly address?: string | undefined };
+
+export type PeerMethod = {
+  /** The name of the method is unique among all methods, and is valid as one segment of a URL path. */
+  readonly name: string;
+  /** Whether the answer counts against the bandwidth limit. Other answers never wait behind bulk answers. */
+  readonly isBulk?: boolean;
+  /** The signal aborts when the caller has gone. An upload that is cut off rejects. */
+  answer(peer: Peer, request: Uint8Array, options: CallOptions & Upload & CallerAddress): AsyncIterable<Uint8Array>;
+};
+
+/** The largest request, and the largest answer that `ask` accepts. */
+export const maxMessageBytes = 4 * MiB;
+
+/** A call whose request and answer are one record each. Records let sites of different releases skip unknown fields. */
+export type Question<Q, A> = {
+  readonly name: string;
+  readonly request: RecordCodec<Q>;
+  readonly answer: RecordCodec<A>;
+};
+
+/** Sends the request to the site and waits for the whole answer. Rejects with `site.refused` if it is malformed. */
+export async function ask<Q, A>(
+  { peers, site }: { readonly peers: Peers; readonly site: string },
+  question: Question<Q, A>,
+  request: Q,
+  options: PeerCallOptions = {},
+): Promise<A> {
+  const pieces: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const piece of peers.call(site, question.name, question.request.encode(request), options)) {
+    bytes += piece.byteLength;
+    if (bytes > maxMessageBytes) throw malformed(site, question.name, `it has more than ${maxMessageBytes} bytes`);
+    pieces.push(piece);
+  }
+  return decodeMessage(question.answer, concatBytes(...pieces), { site, method: question.name });
+}
+
+/** Creates the method that answers `question`. */
+export function answering<Q, A>(
+  question: Question<Q, A>,
+  answer: (request: NoInfer<Q>, peer: Peer, options: CallOptions) => Promise<NoInfer<A>>,
+): PeerMethod {
+  return {
+    name: question.name,
+    async *answer(peer, bytes, options) {
+      const request = decodeMessage(question.request, bytes, { site: peer.name, method: question.name });
+      yield question.answer.encode(await answer(request, peer, options));
+    },
+  };
+}
+
+/** Decodes a message that `site` has sent. Throws `site.refused` if it is malformed. */
+export function decodeMessage<M>(
+  codec: RecordCodec<M>,
+  bytes: Uint8Array,
+  { site, method }: { readonly site: string; readonly method: string },
+): M {
+  try {
+    // The decoders copy with `slice`, which on a Buffer would return a view.
+    return codec.decode(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
+  } catch (error) {
+    throw malformed(site, method, error instanceof Error ? error.message : String(error));
+  }
+}
+
+function malformed(site: string, method: string, reason: string): CopysetError {
+  return new CopysetError('site.refused', `Site ${site} sent a malformed "${method}" message: ${reason}`);
+}

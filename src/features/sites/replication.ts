@@ -1,0 +1,180 @@
+/**
+ * The contract of bucket replication. Every replicated bucket has a home site and up to seven replicas. In a
+ * multi-primary bucket, the replicas become *writers*, which accept ordinary writes like the home.
+ * docs/decisions/sites.md and failover.md explain the design.
+ *
+ * Guarantees
+ * - A replica that is not a writer has a state that the home once had, because changes arrive in commit order. During a
+ *   scan, it is marked as incomplete instead. It sends no changes, so its loss costs the other sites nothing.
+ * - Writers that have received the same changes are equal, and a version that was removed never returns.
+ * - Only the home decides conditions, tags, ACLs and settings. A home that was replaced cannot change another site.
+ * - With a standby that is ready, a write through `guard` succeeds only when the standby has it.
+ * - A version appears in a replica only when its blocks are verified and durable there.
+ * - A watermark never claims more than the replica has committed.
+ * - A link that cannot continue stops and says why. It never skips a change.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { BucketReplicationStatus, RejoinReport, TakeOver } from '../../clients/admin/replication-status.ts';
+import type { KeptVersions, UndoService } from '../../clients/admin/undo-service.ts';
+import type { Verification } from '../../clients/admin/verification.ts';
+import type { Roles } from '../../store/catalog/records/bucket-sites.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+import type { ObjectContext } from '../../store/object/context.ts';
+import type { ObjectStore } from '../../store/object/store.ts';
+import type { BlockLocation } from '../../store/replica/block-store.ts';
+import type { Copy } from './link/messages.ts';
+import type { GroupView, PeerMethod, Peers } from './peers.ts';
+
+export type ReplicationLimits = {
+  /** The most changes that a bucket's log keeps for a replica. A replica that falls further behind must scan. */
+  readonly maxLogChanges: number;
+  /** How long a tombstone is kept at least. A replica that is restored from an older copy may have to rejoin. */
+  readonly keepTombstonesMs: number;
+  /** How long a site keeps the versions that received deletes remove. It keeps at most `maxLogChanges` of a bucket. */
+  readonly undoWindowMs: number;
+  /** A bucket that loses this percentage of its objects within an hour is reported. 0 turns the reports off. */
+  readonly massDeletePercent: number;
+  /** A standby fetches the data of a version up to this size after the commit. Larger data is sent before it. */
+  readonly maxBytesAfterCommit: number;
+};
+
+export type ReplicationOptions = {
+  readonly context: ObjectContext;
+  readonly peers: Peers;
+  /**
+   * Resolves with undefined if this site belongs to no group, or was removed from it. It is called about once a second.
+   */
+  readonly readGroup: (options: CallOptions) => Promise<GroupView | undefined>;
+  /** Whether this process runs the jobs that a site needs only once. Every process answers the calls of peers. */
+  readonly isCoordinator: () => boolean;
+  /** Whether a volume is nearly full. */
+  readonly isSpaceNeeded: () => boolean;
+  /** The system time in milliseconds since the epoch. Watermarks use it, because people compare them with clocks. */
+  readonly wallMs: () => number;
+  readonly log: Log;
+  /** The database in a third place that automatic failover needs. Its calls may fail or hang while it is down. */
+  readonly arbiter?: Pick<Kv, 'get' | 'commit'> | undefined;
+  readonly limits?: Partial<ReplicationLimits> | undefined;
+  /** How often each replica verifies itself against its home. With 0 or undefined, it does so only on request. */
+  readonly verifyPeriodMs?: number | undefined;
+  /** Whether a volume has the block, and it is not known to be unreadable. Verification reads all other blocks. */
+  readonly seemsIntact?: ((block: BlockLocation, options: CallOptions) => Promise<boolean>) | undefined;
+};
+
+/** A field that is missing selects all sites or all buckets. */
+export type VerifyRequest = {
+  readonly site?: string | undefined;
+  readonly bucket?: string | undefined;
+  readonly repair?: boolean | undefined;
+};
+
+export type ForcedOptions = CallOptions & { readonly force?: boolean | undefined };
+
+/** With `isTemporary`, `copyset failback` can return the bucket, as it can after every forced failover. */
+export type TakeOverOptions = ForcedOptions & { readonly isTemporary?: boolean | undefined };
+
+/** A field that is missing stays as it is. */
+export type RoleChange = {
+  /** The sites that have the bucket. The name of the home may be in the list. */
+  readonly sites?: readonly string[] | undefined;
+  readonly isMultiPrimary?: boolean | undefined;
+  /** The replica for which writes wait, or null for none. */
+  readonly standby?: string | null | undefined;
+  readonly readsLatest?: boolean | undefined;
+  readonly failsOverAutomatically?: boolean | undefined;
+  /** Writes stop waiting for the standby until it has caught up again. */
+  readonly suspendsStandby?: boolean | undefined;
+  /** The bucket stays in this site, instead of waiting for `copyset failback`. */
+  readonly forgetsFormer?: boolean | undefined;
+};
+
+/** If this site and `site` are both writers of the bucket, `site` takes the place of the home. */
+export type PartnerOptions = CallOptions & { readonly site?: string | undefined };
+
+/** A write to these keys that this site has forwarded to `site`. A change of settings has no keys. */
+export type ForwardedWrite = { readonly bucket: string; readonly site: string; readonly keys: readonly string[] };
+
+export type SurveyedBucket = {
+  readonly name: string;
+  /** The newest roles that any site has reported. */
+  readonly roles: Roles;
+  /** The state of each copy that those roles list and whose site has answered. */
+  readonly copies: ReadonlyMap<string, Copy['state']>;
+};
+
+export type GroupSurvey = {
+  /** The names of the sites that have answered, including this one. */
+  readonly answering: ReadonlySet<string>;
+  /** The buckets, sorted by name. */
+  readonly buckets: readonly SurveyedBucket[];
+};
+
+export type Replication = {
+  /** The methods that the listener for peers must serve. */
+  readonly methods: readonly PeerMethod[];
+  /**
+   * Changes the roles of a bucket whose home this site is or becomes. The call resolves when they are stored; replicas
+   * become writers and the standby gets ready afterwards. New replicas must be reachable. A replica that is left out
+   * keeps a read-only copy.
+   *
+   * Without `force`, it rejects with `precondition_failed` if the change would weaken a guarantee, or replace an
+   * independent copy that has objects. It also rejects with `precondition_failed` if this site is not the home, with
+   * `request.invalid` if the roles cannot work, with `not_found` for an unknown bucket or site, and with
+   * `already_exists` if a site has another bucket of that name.
+   */
+  replicate(bucket: string, change: RoleChange, options?: ForcedOptions): Promise<void>;
+  /** Says what `takeOver` would do. It moves no home, but may learn of newer roles. */
+  previewTakeOver(bucket: string, options?: CallOptions): Promise<TakeOver>;
+  /**
+   * Makes this site the home, and resolves when it accepts writes. If the home answers, nothing is lost. Otherwise the
+   * call rejects with `precondition_failed` unless it has `force`, and also if no site has a complete copy.
+   */
+  takeOver(bucket: string, options?: TakeOverOptions): Promise<TakeOver>;
+  /**
+   * Makes this site's copy an independent bucket that accepts writes. No object is deleted. If this site is the home,
+   * the other sites keep read-only copies. The call needs `force`, unless the copy is complete and dropped.
+   */
+  stopReplicating(bucket: string, options?: ForcedOptions): Promise<void>;
+  /**
+   * Asks the sites that answer for their replicated buckets, and returns these together with this site's own. Both
+   * sides of each call learn of newer roles.
+   */
+  survey(options?: CallOptions): Promise<GroupSurvey>;
+  /** Returns a sentence for each guarantee that is lost if the site leaves the group. The site may be this one. */
+  lossesWithout(site: string, options?: CallOptions): Promise<string[]>;
+  /** Makes the buckets fit the list of sites now. Call this when this site has left its group or was removed. */
+  followGroup(options?: CallOptions): Promise<void>;
+  /**
+   * Makes this site's replica equal to the home's bucket, and resolves when that is done. If the call is aborted, the
+   * work continues. Rejects with `precondition_failed` if this site's copy is not a replica or if the link stops.
+   */
+  rejoin(bucket: string, options?: CallOptions): Promise<RejoinReport>;
+  /**
+   * Compares replicas with their homes, one after the other, and yields the progress and then the result of each. A
+   * write that is on its way does not count as a difference. A site that is unreachable or whose link has stopped gives
+   * the result `failed`. Rejects with `precondition_failed` if the request selects nothing.
+   */
+  verify(request: VerifyRequest, options?: CallOptions): AsyncIterable<Verification>;
+  /**
+   * Call this when another site has answered a forwarded write. Afterwards, a request for one of its keys through
+   * `guard` sees the result or fails. The call waits up to ten seconds for the write itself.
+   */
+  readonly awaitForwarded: (write: ForwardedWrite, options?: CallOptions) => Promise<void>;
+  /** In a writer, resolves when the home has every change that this site committed before the call. */
+  readonly flush: (bucket: string, options?: PartnerOptions) => Promise<void>;
+  /**
+   * Returns a store whose calls wait for other sites as guard.ts describes. If those do not answer, a call rejects with
+   * `site.unreachable`; a write may then have taken effect.
+   */
+  guard(store: ObjectStore): ObjectStore;
+  /** Reads only this site's catalog, so it works while peers are down. */
+  status(options?: CallOptions): Promise<readonly BucketReplicationStatus[]>;
+  readonly undo: UndoService;
+  /** Lists the buckets that have lost objects to received deletes. */
+  kept(options?: CallOptions): Promise<readonly KeptVersions[]>;
+  /** Returns the bytes of blocks that this process has received from each site since it started. */
+  receivedBytes(): ReadonlyMap<string, number>;
+  stop(): Promise<void>;
+};

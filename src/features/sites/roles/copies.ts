@@ -1,0 +1,70 @@
+/** The call in which two sites tell each other their roles, and describe their copies of buckets. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline } from '../../../base/clock.ts';
+import { listBuckets } from '../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { isReplicated, isWriter, type ReplicatedBucket, readLink, sitesOf } from '../../../store/catalog/replicated.ts';
+import { reachMs } from '../catch-up.ts';
+import { type Copy, readCopies } from '../link/messages.ts';
+import { readOwnReport } from '../link/reports.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, ask, type PeerMethod } from '../peers.ts';
+import { ignorePassing } from './agree.ts';
+import { adoptNewerRoles, findSame } from './store-roles.ts';
+
+const maxCallMs = 10_000;
+
+type CopyQuery = {
+  readonly site: string;
+  readonly buckets: readonly ReplicatedBucket[];
+  readonly listsAll?: boolean;
+  readonly listsUnshared?: boolean;
+  readonly source?: string;
+};
+
+/**
+ * Sends this site's roles to another site, and resolves with that site's copies, or undefined if it does not answer.
+ */
+export async function askForCopies({ peers, context }: SiteParts, query: CopyQuery, options: CallOptions) {
+  const { site, listsAll = false, listsUnshared, source } = query;
+  const buckets = query.buckets.map(({ name, id, sites }) => ({ name, id, roles: sites }));
+  using limit = deadline(context.clock, maxCallMs, `the answer of site ${site}`, options);
+  const request = { buckets, listsAll, listsUnshared, source };
+  const answer = ask({ peers, site }, readCopies, request, { signal: limit.signal, reachMs });
+  return (await answer.catch(ignorePassing))?.copies;
+}
+
+export function serveCopies(parts: SiteParts): PeerMethod {
+  const { kv } = parts.context;
+  return answering(readCopies, async ({ buckets, listsAll, listsUnshared, source }, peer, options) => {
+    const found = new Map<string, BucketRecord>();
+    for (const bucket of listsAll ? await listBuckets(kv, options) : [])
+      if (isReplicated(bucket) && (listsUnshared === true || sitesOf(bucket.sites).includes(peer.name)))
+        found.set(bucket.name, bucket);
+    for (const request of buckets) {
+      const stored = await findSame(kv, request, options);
+      if (stored !== undefined)
+        found.set(request.name, await adoptNewerRoles(parts, stored.record, request.roles, options));
+    }
+    const copies: Copy[] = [];
+    for (const { sites, ...bucket } of found.values())
+      if (sites !== undefined)
+        copies.push(await describeCopy(parts, { ...bucket, sites }, source ?? peer.name, options));
+    return { copies };
+  });
+}
+
+/** Describes this site's copy. The position and the floor are those of its link from `source`. */
+export async function describeCopy(parts: SiteParts, bucket: ReplicatedBucket, source: string, options: CallOptions) {
+  const { kv } = parts.context;
+  const { name, id, sites } = bucket;
+  const { applied, appliedOfNext = 0 } = (await readLink(kv, id, source, options)) ?? {};
+  const floor = isWriter(sites) ? (await readOwnReport(kv, bucket, source, options))?.record.floor : undefined;
+  return { name, id, roles: sites, state: stateOf(bucket), applied, appliedOfNext, floor } satisfies Copy;
+}
+
+function stateOf({ sites }: ReplicatedBucket): Copy['state'] {
+  if (sites.hold === 'restored') return 'restored';
+  if (sites.isIncomplete === true) return 'incomplete';
+  return sites.home === sites.self || isWriter(sites) ? 'writing' : 'following';
+}

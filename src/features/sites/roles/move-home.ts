@@ -1,0 +1,124 @@
+/**
+ * A planned move makes another site the home without losing a write.
+ *
+ * 1. The new home catches up while writes continue, and then asks the old home to hand over.
+ * 2. The old home holds back writes, and has the new home and the standby confirm that they have everything.
+ * 3. The old home commits the new roles. Any failure before this commit cancels the move. After it, the move is final.
+ * 4. The new home accepts writes as soon as it hears of these roles, from the answer or from any other site.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import { logHeadCodec, logHeadKey } from '../../../store/catalog/records/bucket-log.ts';
+import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
+import { type ReplicatedBucket, requireHome, waitsToWrite } from '../../../store/catalog/replicated.ts';
+import { readRecord, unchanged } from '../../../store/catalog/stored.ts';
+import { catchUpWith, confirmAt } from '../catch-up.ts';
+import { movedRoles } from '../core/change-roles.ts';
+import { requestHome } from '../link/messages.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, type PeerMethod } from '../peers.ts';
+import { askAbout, findAgreed } from './agree.ts';
+import { becomeWriter } from './become-writer.ts';
+import { adoptNewerRoles, changeSites } from './store-roles.ts';
+
+/** Writes are held back for at most this long. */
+export const maxMoveMs = 4_000;
+/** The other replicas get this long to catch up before the move. A replica that is still behind then must scan. */
+const courtesyMs = 500;
+
+export type MoveOptions = CallOptions & { readonly isTemporary: boolean };
+
+/**
+ * Runs the new home's side of a move. In a multi-primary bucket, only a writer can become the home. Any other site just
+ * takes the next step towards becoming a writer, and the caller must call again.
+ */
+export async function moveHere(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  { isTemporary, ...options }: MoveOptions,
+): Promise<void> {
+  const home = { parts, bucket, site: bucket.sites.home };
+  await catchUpWith(home, options);
+  if (waitsToWrite(bucket.sites)) return await becomeWriter(parts, bucket, options);
+  await adoptNewerRoles(parts, bucket, (await askAbout(home, requestHome, { isTemporary }, options)).roles, options);
+}
+
+/** Creates the old home's side. */
+export function serveMoves(parts: SiteParts): PeerMethod {
+  return answering(requestHome, async (request, peer, options) => {
+    const holdUntilMs = Math.floor(parts.wallMs()) + 2 * maxMoveMs;
+    const found = await findAgreed(parts, request, peer, options);
+    const hold = (sites: BucketSites) => {
+      requireHome({ ...found, sites });
+      return { sites: { ...sites, hold: 'moving' as const, holdUntilMs } };
+    };
+    const bucket = await changeSites(parts, found, hold, options);
+    try {
+      using limit = deadline(parts.context.clock, maxMoveMs, `catching up in site ${peer.name}`, options);
+      return {
+        roles: await handOver(parts, bucket, peer.name, {
+          signal: limit.signal,
+          isTemporary: request.isTemporary === true,
+        }),
+      };
+    } catch (error) {
+      await cancelMove(parts, bucket, { signal: parts.stopping }).catch(throwIfBug);
+      throw error;
+    }
+  });
+}
+
+/** Runs steps 2 and 3 while writes are held back, and resolves with the new roles. */
+async function handOver(
+  parts: SiteParts,
+  bucket: ReplicatedBucket,
+  target: string,
+  { isTemporary, ...options }: MoveOptions,
+) {
+  const { kv, random } = parts.context;
+  for (;;) {
+    const end = await confirmAll(parts, bucket, target, options);
+    const plan = async (own: BucketSites) => {
+      if (!isSameMove(own, bucket.sites))
+        throw new CopysetError('timeout', 'The move took too long, and was cancelled');
+      const sites = movedRoles(own, { home: target, inherited: end, isTemporary });
+      if (own.writers !== undefined) return { sites };
+      // The log can grow although writes are held back, for example when objects move to other volumes. A replica could
+      // then be ahead of the new home, so the sites must confirm again.
+      const head = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), options);
+      if (head?.record.end.nonce !== end.nonce) return undefined;
+      // The old home becomes a replica at the position where the new home's log begins, so it needs no scan.
+      const value = linkCodec.encode({ token: newId<string>(random), applied: end, appliedOfNext: 0 });
+      return { sites, also: { expect: [unchanged(head)], put: [{ key: linkKey(bucket.id, target), value }] } };
+    };
+    const { sites } = await changeSites(parts, bucket, plan, options);
+    if (sites.home === target) return sites;
+  }
+}
+
+/** Resolves with a position that covers all writes, and that the target and the standby have reached. */
+async function confirmAll(parts: SiteParts, bucket: ReplicatedBucket, target: string, options: CallOptions) {
+  const { replicas, standby, writers } = bucket.sites;
+  using courtesy = deadline(parts.context.clock, courtesyMs, 'catching up', options);
+  const confirm = (site: string): Promise<unknown> | undefined => {
+    if (site === standby?.site && standby.state !== 'behind') return confirmAt({ parts, bucket, site }, options);
+    return writers === undefined ? confirmAt({ parts, bucket, site }, courtesy).catch(throwIfBug) : undefined;
+  };
+  const others = replicas.filter((site) => site !== target).map(confirm);
+  return (await Promise.all([confirmAt({ parts, bucket, site: target }, options), ...others]))[0];
+}
+
+/** Whether the hold in `held` is still in force. The deadline tells one move from the next. */
+function isSameMove(own: BucketSites, held: BucketSites): boolean {
+  return own.hold === 'moving' && own.holdUntilMs === held.holdUntilMs;
+}
+
+/** Lets writes continue, unless the move has ended or another move has begun since `bucket` was read. */
+export async function cancelMove(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const plan = (own: BucketSites) =>
+    isSameMove(own, bucket.sites) ? { sites: { ...own, hold: undefined, holdUntilMs: undefined } } : undefined;
+  await changeSites(parts, bucket, plan, options);
+}

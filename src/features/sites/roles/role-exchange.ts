@@ -1,0 +1,142 @@
+/**
+ * Every two seconds, this site compares its copies with those of each other site. That is how it learns that it was
+ * replaced as a home, that it was restored from an old copy, or that it lacks a replica. A site that has just started
+ * holds back writes until the other sites have had the chance to tell it such news.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import { listBuckets } from '../../../store/catalog/buckets.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import { isReplicated, type ReplicatedBucket, readersOf, sitesOf } from '../../../store/catalog/replicated.ts';
+import { readRecord } from '../../../store/catalog/stored.ts';
+import { acceptOffer } from '../bucket-sites.ts';
+import { haveSameRoles, takesBack } from '../core/roles.ts';
+import { type Copy, readHead, reportProgress } from '../link/messages.ts';
+import { independentCopy, nameTaken } from '../link/problems.ts';
+import type { SiteParts } from '../parts.ts';
+import { ask, type GroupView } from '../peers.ts';
+import { ignorePassing } from './agree.ts';
+import { askForCopies } from './copies.ts';
+import { checkFloor, checkPosition } from './detect-restore.ts';
+import { adoptNewerRoles } from './store-roles.ts';
+
+const pauseMs = 2_000;
+const startPauseMs = 250;
+/** After this time since its start, a site no longer waits for sites that do not answer. */
+const maxStartMs = 10_000;
+const pollMs = 20;
+
+export class RoleExchange {
+  /** This field is undefined until the group has been read. Once it is true, it stays true. */
+  #hasSeenGroup: boolean | undefined;
+  readonly #parts: SiteParts;
+  readonly #startedMs: number;
+  readonly #jobs = new Map<string, BackgroundJob>();
+  /** The sites that this process has tried to reach, each with whether it has ever answered. */
+  readonly #hasAnswered = new Map<string, boolean>();
+
+  constructor(parts: SiteParts) {
+    this.#parts = parts;
+    this.#startedMs = parts.context.clock.monotonicMs();
+  }
+
+  /** Whether this site has been in no group since the process started, as far as this node knows. */
+  get isAlone(): boolean {
+    return this.#hasSeenGroup === false;
+  }
+
+  /** A replicated bucket proves that this site is in a group, which `run` may learn only a second later. */
+  noteReplicatedBucket(): void {
+    this.#hasSeenGroup = true;
+  }
+
+  /** Starts a job for each other site, and stops the jobs of sites that have left. Calls must not overlap. */
+  async run(group: GroupView | undefined): Promise<void> {
+    const { context, log } = this.#parts;
+    this.#hasSeenGroup ||= group !== undefined;
+    const wanted = group?.sites.map(({ name }) => name).filter((name) => name !== group.self.name) ?? [];
+    const unwanted = [...this.#jobs].filter(([site]) => !wanted.includes(site));
+    for (const [site] of unwanted) this.#jobs.delete(site);
+    await Promise.all(unwanted.map(([, job]) => job.stop()));
+    for (const site of wanted.filter((each) => !this.#jobs.has(each))) {
+      const round = (signal: AbortSignal) => this.#round(site, { signal });
+      const job = { name: 'exchange of roles', clock: context.clock, log: log.with({ site }), pauseMs, round };
+      this.#jobs.set(site, new BackgroundJob(job));
+    }
+  }
+
+  hasHeardFrom(site: string): boolean {
+    return this.#hasAnswered.get(site) === true;
+  }
+
+  /**
+   * Waits until this process has tried to reach each other site of the bucket, or with `needsAnswers` until each has
+   * answered. Resolves with whether it had to wait.
+   */
+  async waitForSites({ sites }: ReplicatedBucket, { needsAnswers }: { needsAnswers: boolean }, options: CallOptions) {
+    const isDone = (site: string) =>
+      site === sites.self || (needsAnswers ? this.hasHeardFrom(site) : this.#hasAnswered.has(site));
+    let hasWaited = false;
+    for (; this.#isStarting && !sitesOf(sites).every(isDone); hasWaited = true)
+      await this.#parts.context.clock.sleep(pollMs, options);
+    return hasWaited;
+  }
+
+  get #isStarting(): boolean {
+    return this.#parts.context.clock.monotonicMs() - this.#startedMs < maxStartMs;
+  }
+
+  async #round(site: string, options: CallOptions): Promise<void> {
+    const parts = this.#parts;
+    if (!parts.isCoordinator() && this.hasHeardFrom(site)) return;
+    for (;;) {
+      const buckets = (await listBuckets(parts.context.kv, options)).filter(isReplicated);
+      const shared = buckets.filter(({ sites }) => sitesOf(sites).includes(site));
+      const copies = await askForCopies(parts, { site, buckets: shared, listsAll: true }, options);
+      for (const copy of copies ?? []) await compareCopy(parts, site, copy, options).catch(ignorePassing);
+      this.#hasAnswered.set(site, copies !== undefined || this.hasHeardFrom(site));
+      if (this.hasHeardFrom(site) || !this.#isStarting) return;
+      await parts.context.clock.sleep(startPauseMs, options);
+    }
+  }
+}
+
+/**
+ * Compares this site's copy with the copy in `site`. It adopts newer roles, creates a replica that is missing here, and
+ * checks whether the other site's floor or position reveals that this site was restored.
+ */
+async function compareCopy(parts: SiteParts, site: string, copy: Copy, options: CallOptions): Promise<void> {
+  const stored = (await readRecord(parts.context.kv, bucketCodec, bucketKey(copy.name), options))?.record;
+  const bucket = stored?.id === copy.id ? await adoptNewerRoles(parts, stored, copy.roles, options) : stored;
+  if (bucket?.id !== copy.id || !isReplicated(bucket) || bucket.sites.lineage !== copy.roles.lineage)
+    return copy.roles.home === site ? createReplica(parts, { copy, existing: bucket }, options) : undefined;
+  if (!haveSameRoles(bucket.sites, copy.roles) || !readersOf(bucket.sites).includes(site)) return;
+  await checkFloor(parts, { bucket, site, floor: copy.floor }, options);
+  if (copy.applied === undefined) return;
+  const head = (await parts.writer.open(bucket.id, options)).head.record;
+  await checkPosition(parts, { bucket, head, position: copy.applied }, options);
+}
+
+/**
+ * Creates a replica that the home's roles list but this site lacks. That happens if this site was rebuilt, was restored
+ * from an old copy, or missed the home's offer.
+ */
+async function createReplica(
+  parts: SiteParts,
+  { copy: { name, id, roles }, existing }: { readonly copy: Copy; readonly existing: BucketRecord | undefined },
+  options: CallOptions,
+): Promise<void> {
+  const self = (await parts.readGroup(options))?.self;
+  if (self === undefined || !roles.replicas.includes(self.name)) return;
+  const home = { peers: parts.peers, site: roles.home };
+  if (existing !== undefined && !(existing.sites && takesBack(roles, existing.sites))) {
+    // Without a report, the home would take this site for unreachable.
+    const obstacle = existing.id === id ? independentCopy(name, self.name) : nameTaken(name, self.name);
+    const problem = `${obstacle.message}.`;
+    const progress = { isScanning: true, leftVersions: 0, leftBytes: 0, periodMs: pauseMs, problem };
+    await ask(home, reportProgress, { name, id, roles, ...progress }, options);
+    return;
+  }
+  const { bucket } = await ask(home, readHead, { name, id, roles, beginsScan: false }, options);
+  await acceptOffer(parts, { bucket, self, from: roles.home }, options);
+}

@@ -1,0 +1,102 @@
+/**
+ * Runs the steps that a bucket's roles still need from this site. Each step starts from the catalog alone, so it
+ * continues after a crash. A keeper is replaced when the roles, this site's ticket or its hold change.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline } from '../../../base/clock.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { Issue } from '../../../clients/admin/issues.ts';
+import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import { type ReplicatedBucket, readLinkReports, waitsToWrite } from '../../../store/catalog/replicated.ts';
+import { confirmAt } from '../catch-up.ts';
+import { isSilent } from '../link/reports.ts';
+import type { SiteParts } from '../parts.ts';
+import { ignorePassing } from './agree.ts';
+import { ArbiterWatch, heartbeatMs } from './arbiter.ts';
+import { becomeWriter } from './become-writer.ts';
+import { askForCopies } from './copies.ts';
+import { cancelMove, maxMoveMs } from './move-home.ts';
+import { changeSites, findUnchanged } from './store-roles.ts';
+import { finishTakeOver, raiseEpoch } from './take-over.ts';
+
+const pauseMs = 250;
+const dailyMs = 24 * 60 * 60_000;
+/** Writes begin to wait for a standby only if it is less than this far behind. */
+const maxStandbyLagMs = 2_000;
+
+export class RoleKeeper {
+  readonly #jobs: BackgroundJob[] = [];
+  readonly #watch: ArbiterWatch | undefined;
+
+  constructor(parts: SiteParts, bucket: ReplicatedBucket) {
+    const { home, self, standby, replicas, failsOverAutomatically, hold } = bucket.sites;
+    const shared = { clock: parts.context.clock, log: parts.log.with({ bucket: bucket.name }) };
+    const start = (name: string, everyMs: number, work: (options: CallOptions) => Promise<unknown>) => {
+      const round = async (signal: AbortSignal) => void (await work({ signal }).catch(ignorePassing));
+      this.#jobs.push(new BackgroundJob({ ...shared, name, pauseMs: everyMs, round }));
+    };
+    if (hasWork(bucket.sites)) start('roles', pauseMs, (options) => advance(parts, bucket, options));
+    // The other sites would hear of new roles within seconds anyway, but their clients should not wait for that.
+    if (home === self && parts.isCoordinator()) {
+      const tell = (site: string, options: CallOptions) => askForCopies(parts, { site, buckets: [bucket] }, options);
+      start('news of roles', dailyMs, (options) => Promise.all(replicas.map((site) => tell(site, options))));
+    }
+    if (failsOverAutomatically !== true || hold === 'restored' || (home !== self && standby?.site !== self)) return;
+    const watch = new ArbiterWatch(parts, bucket, (minSequence, options) =>
+      raiseEpoch(parts, bucket, { survivors: [], isLossless: true, minSequence }, options),
+    );
+    this.#watch = watch;
+    start('arbiter', heartbeatMs, (options) => watch.round(options));
+  }
+
+  get problem(): Issue | undefined {
+    return this.#watch?.problem;
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.#jobs.map((job) => job.stop()));
+  }
+}
+
+function hasWork(sites: BucketSites): boolean {
+  if (sites.home !== sites.self) return waitsToWrite(sites);
+  if (sites.hold !== undefined) return sites.hold !== 'restored';
+  return sites.standby !== undefined && sites.standby.state !== 'ready';
+}
+
+async function advance(parts: SiteParts, known: ReplicatedBucket, options: CallOptions): Promise<void> {
+  if (!parts.isCoordinator()) return;
+  const { record: bucket } = await findUnchanged(parts.context.kv, known, options);
+  const { home, self, isIncomplete, hold, holdUntilMs = 0 } = bucket.sites;
+  if (home !== self) return isIncomplete === true ? undefined : becomeWriter(parts, bucket, options);
+  if (hold === 'taking-over') return finishTakeOver(parts, bucket, options);
+  if (hold === undefined) return armStandby(parts, bucket, options);
+  // A move that has passed its deadline was left by a process that crashed. A deadline too far in the future means that
+  // the clock was set back, and must not keep the bucket held either.
+  const leftMs = holdUntilMs - parts.wallMs();
+  if (leftMs < 0 || leftMs > 3 * maxMoveMs) await cancelMove(parts, bucket, options);
+}
+
+/**
+ * Moves the standby from `behind` to `arming`, or from `arming` to `ready`. In the state `arming`, every new write
+ * waits for the standby. One more confirmation then covers all earlier writes, so the standby is ready.
+ */
+async function armStandby(parts: SiteParts, bucket: ReplicatedBucket, options: CallOptions): Promise<void> {
+  const { kv, clock } = parts.context;
+  const { standby } = bucket.sites;
+  if (standby === undefined || standby.state === 'ready') return;
+  const { site } = standby;
+  if (standby.state === 'behind') {
+    const report = (await readLinkReports(kv, bucket, options)).get(site)?.record;
+    if (report?.isScanning !== false || isSilent(report, parts.wallMs())) return;
+    using limit = deadline(clock, maxStandbyLagMs, 'catching up', options);
+    await confirmAt({ parts, bucket, site }, { signal: limit.signal });
+  } else await confirmAt({ parts, bucket, site }, options);
+  const state = standby.state === 'behind' ? 'arming' : 'ready';
+  const plan = (own: BucketSites) =>
+    own.hold === undefined
+      ? { sites: { ...own, standby: { site, state } as const, changeCount: own.changeCount + 1 } }
+      : undefined;
+  await changeSites(parts, bucket, plan, options);
+}

@@ -1,0 +1,308 @@
+/**
+ * Makes this site the home of a bucket. If the home answers, that is a planned move (move-home.ts). Otherwise it is a
+ * forced failover, in which the operator asserts that the home is down:
+ *
+ * 1. This site asks the other sites what they have. If one of them is a better successor, that site takes over first,
+ *    and then hands over to this site.
+ * 2. The successor commits new roles with a higher epoch. Its links from the old home can then commit nothing more.
+ * 3. In a multi-primary bucket, it catches up with the writers that have answered. They learn the epoch from that call,
+ *    and stop reading from the old home. The successor then knows every decision of the old home that has survived.
+ *
+ * The old home learns the epoch at its first contact with any of these sites, and starts over (core/roles.ts).
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import type { TakeOver } from '../../../clients/admin/replication-status.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import type { BucketSites } from '../../../store/catalog/records/bucket-sites.ts';
+import { linkCodec, linkKey } from '../../../store/catalog/records/link.ts';
+import {
+  isReplicated,
+  isWriter,
+  type ReplicatedBucket,
+  sitesOf,
+  sourcesOf,
+} from '../../../store/catalog/replicated.ts';
+import { asRead, readRecord } from '../../../store/catalog/stored.ts';
+import { catchUpWith } from '../catch-up.ts';
+import { forcedRoles, isReadyStandby, returningStandby } from '../core/change-roles.ts';
+import { haveSameRoles } from '../core/roles.ts';
+import { type Copy, requestFailover } from '../link/messages.ts';
+import { needsFailover, rolesChanged } from '../link/problems.ts';
+import { readOwnReport } from '../link/reports.ts';
+import type { SiteParts } from '../parts.ts';
+import { answering, type PeerMethod } from '../peers.ts';
+import type { TakeOverOptions } from '../replication.ts';
+import { askAbout, findAgreed, isSiteFailure, type Partner, withCurrentRoles } from './agree.ts';
+import { findSuccessor, isStandbyOutdated } from './arbiter.ts';
+import { askForCopies, describeCopy } from './copies.ts';
+import { type MoveOptions, moveHere } from './move-home.ts';
+import { adoptNewerRoles, changeSites, findUnchanged } from './store-roles.ts';
+
+/** The copies of this site and of the sites that answer and have the same roles, by the name of the site. */
+type Survey = { readonly bucket: ReplicatedBucket; readonly copies: ReadonlyMap<string, Copy> };
+
+/** In the worst case, a takeover needs a failover to another site, two steps to become a writer, and a planned move. */
+const maxSteps = 4;
+
+/** See `Replication.previewTakeOver`. */
+export function previewTakeOver(parts: SiteParts, name: string, options: CallOptions): Promise<TakeOver> {
+  const preview = async (bucket: BucketRecord) => describe(parts, await survey(parts, bucket, options), options);
+  return withCurrentRoles(parts, name, preview, options);
+}
+
+/** See `Replication.takeOver`. It surveys the sites again after each step, until this site is the home. */
+export async function takeOver(parts: SiteParts, name: string, { force, isTemporary, ...options }: TakeOverOptions) {
+  const plans: TakeOver[] = [];
+  const step = async (record: BucketRecord) => {
+    const found = await survey(parts, record, options);
+    const plan = await describe(parts, found, options);
+    if (plan.kind === 'forced' && force !== true) throw homeCannotHandOver(found.bucket);
+    plans.push(plan);
+    const wasForced = plans.some(({ kind }) => kind === 'forced');
+    await carryOut(parts, found, plan, { ...options, isTemporary: isTemporary === true || wasForced });
+    return (await findBucket(parts.context.kv, name, options)).record.sites;
+  };
+  for (let steps = 0; steps < maxSteps; steps++) {
+    const sites = await withCurrentRoles(parts, name, step, options);
+    if (sites?.home === sites?.self && sites?.hold !== 'restored')
+      return plans.find(({ kind }) => kind === 'forced') ?? (plans[0] as TakeOver);
+    // This site has forced a failover and is still not the home, so another site has forced one at the same time and
+    // has won. Forcing again would overrule that site, which only the operator may decide.
+    if (plans.at(-1)?.kind === 'forced' && plans.at(-1)?.via === undefined) break;
+  }
+  const advice = 'Run `copyset status` to see which site is the home now';
+  throw new CopysetError('conflict', `The sites of bucket ${name} changed during the failover. ${advice}`);
+}
+
+async function carryOut(
+  parts: SiteParts,
+  found: Survey,
+  { kind, via }: TakeOver,
+  { isTemporary, ...options }: MoveOptions,
+) {
+  const { bucket } = found;
+  if (kind === 'none') return await finishTakeOver(parts, bucket, options);
+  if (kind === 'planned')
+    return await moveHere(parts, bucket, { ...options, isTemporary }).catch(explainFailedMove(bucket));
+  if (via === undefined) return void (await forceHere(parts, found, options));
+  const { roles } = await askAbout({ parts, bucket, site: via }, requestFailover, {}, options);
+  await adoptNewerRoles(parts, bucket, roles, options);
+}
+
+function explainFailedMove({ name, sites: { home } }: ReplicatedBucket) {
+  return (cause: unknown) => {
+    if (!isSiteFailure(cause)) throw cause;
+    const problem = `Site ${home} could not hand over bucket ${name}: ${cause.message}`;
+    const advice = `A failover is forced only if the home is silent, so stop site ${home} if you cannot repair it`;
+    throw new CopysetError(cause.code, `${problem}. ${advice}`, { cause });
+  };
+}
+
+function homeCannotHandOver({ name, sites: { home, self } }: ReplicatedBucket): CopysetError {
+  const state = home === self ? 'was restored or replaced' : 'does not answer or accepts no writes';
+  const advice = `To fail over to site ${self} anyway, and perhaps lose recent writes, add --force`;
+  return new CopysetError('precondition_failed', `Site ${home}, the home of bucket ${name}, ${state}. ${advice}`);
+}
+
+/** Creates the method with which another site asks this site, as the better successor, to take over first. */
+export function serveFailovers(parts: SiteParts): PeerMethod {
+  return answering(requestFailover, async (request, peer, options) => {
+    const bucket = await findAgreed(parts, request, peer, options);
+    return { roles: await forceHere(parts, await survey(parts, bucket, options), options) };
+  });
+}
+
+/** Runs step 1. Rejects with `conflict` if another site has newer roles. */
+async function survey(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<Survey> {
+  if (!isReplicated(bucket)) throw new CopysetError('precondition_failed', `Bucket ${bucket.name} is not replicated`);
+  const { self, home: source } = bucket.sites;
+  const copies = new Map<string, Copy>();
+  const askSite = async (site: string) => {
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket], source }, options)) ?? [];
+    if (copy === undefined) return;
+    if (haveSameRoles(copy.roles, bucket.sites)) copies.set(site, copy);
+    else await adoptNewerRoles(parts, bucket, copy.roles, options);
+  };
+  await Promise.all(sitesOf(bucket.sites).flatMap((site) => (site === self ? [] : askSite(site))));
+  const { record } = await findUnchanged(parts.context.kv, bucket, options);
+  return { bucket: record, copies: copies.set(self, await describeCopy(parts, record, source, options)) };
+}
+
+/** Decides from the survey whether a takeover is needed, whether it must be forced, and what it may lose. */
+async function describe(parts: SiteParts, found: Survey, options: CallOptions): Promise<TakeOver> {
+  const { bucket, copies } = found;
+  const { home, self, replicas } = bucket.sites;
+  const silentSites = replicas.filter((site) => !copies.has(site));
+  const ends = { bucket: bucket.name, from: home, to: self, silentSites, pendingChanges: 0, pendingBytes: 0 };
+  // A writer that fails during step 3 would hold up the new home forever, so the failover can be forced again.
+  const isStuck = home === self && bucket.sites.hold === 'taking-over' && !sourcesOf(bucket.sites).every(isWriting);
+  const report = (await readOwnReport(parts.context.kv, bucket, home, options))?.record;
+  // A planned move would fail while this site's link has stopped. The link's problem says what to do first.
+  if (isWriting(home) && report?.problem !== undefined)
+    throw new CopysetError('precondition_failed', report.problem.replace(/\.$/, ''));
+  // If the arbiter says that the standby has replaced this home, the bucket must be taken back from that site by force.
+  const rival = await findSuccessor(parts, bucket, options);
+  if (rival !== undefined && !copies.has(rival.site)) {
+    const others = silentSites.filter((site) => site !== rival.site);
+    return { ...ends, from: rival.site, silentSites: others, kind: 'forced', isLossless: false };
+  }
+  if (isWriting(home)) requireReturningStandby(found);
+  if (isWriting(home) && !isStuck) return { ...ends, kind: home === self ? 'none' : 'planned', isLossless: true };
+  const successor = home === self ? self : chooseSuccessor(found);
+  return {
+    ...ends,
+    kind: 'forced',
+    isLossless: await hasEveryWrite(parts, found, successor, options),
+    via: successor === self ? undefined : successor,
+    watermarkMs: report?.watermarkMs,
+    // A home that has lost the bucket still answers, but no longer says what this site lacks.
+    lastContactMs: needsFailover(bucket.name, report?.problem) ? undefined : report?.contactMs,
+    pendingChanges: report?.pendingChanges ?? 0,
+    pendingBytes: report?.pendingBytes ?? 0,
+  };
+
+  function isWriting(site: string): boolean {
+    return copies.get(site)?.state === 'writing';
+  }
+}
+
+/** Throws if a move to this site would make writes wait for a standby that does not answer. */
+function requireReturningStandby({ bucket: { name, sites }, copies }: Survey): void {
+  const standby = returningStandby(sites, sites.self);
+  if (standby === undefined || copies.has(standby) || sites.standby?.state === 'behind') return;
+  throw new CopysetError(
+    'precondition_failed',
+    `Writes to bucket ${name} would fail, because site ${standby} would be its standby again, and does not answer. ` +
+      `Try again when it is back, or run \`copyset failback --stay\` and then \`copyset failover ${name}\``,
+  );
+}
+
+/** Whether `site` is the ready standby, and neither the arbiter nor another replica knows of a write that it lacks. */
+async function hasEveryWrite(parts: SiteParts, { bucket, copies }: Survey, site: string, options: CallOptions) {
+  const { standby } = bucket.sites;
+  if (standby?.site !== site || standby.state !== 'ready') return false;
+  const applied = copies.get(site)?.applied;
+  // No replica gets a change before the standby has it, not even in a scan. So if a replica is ahead, the standby was
+  // restored or dismissed.
+  if (copies.values().some((copy) => (copy.applied?.sequence ?? 0) > (applied?.sequence ?? 0))) return false;
+  return !(await isStandbyOutdated(parts, { bucket, applied }, options));
+}
+
+/**
+ * Returns the best site to take over. A writer is better than a replica that only follows. Among followers, the site
+ * that has received the most is best, and then the ready standby. This site wins a tie.
+ */
+function chooseSuccessor({ bucket, copies }: Survey): string {
+  const { self, replicas, standby, home } = bucket.sites;
+  const merits = (site: string) => {
+    const { state, applied, appliedOfNext = 0 } = copies.get(site) ?? {};
+    if (state === 'writing') return [2];
+    if (state !== 'following') return [0];
+    return [1, applied?.sequence ?? 0, appliedOfNext, site === standby?.site && standby.state === 'ready' ? 1 : 0];
+  };
+  const isBetter = (left: string, right: string) =>
+    (merits(left)
+      .map((merit, at) => merit - (merits(right)[at] ?? 0))
+      .find((difference) => difference !== 0) ?? 0) > 0;
+  const best = replicas.reduce((sofar, site) => (isBetter(site, sofar) ? site : sofar), self);
+  if (merits(best)[0] === 0) throw incomplete(bucket, copies.get(home)?.state === 'restored');
+  return best;
+}
+
+/**
+ * Returns the error for a failover that finds no complete copy. With `isRestored`, the message advises a failover to
+ * the restored home, whose copy may be complete although other sites cannot see that.
+ */
+function incomplete({ name, sites: { home, self } }: ReplicatedBucket, isRestored: boolean): CopysetError {
+  const keep = `keep what this site has with \`copyset bucket replicate ${name} --stop --force\``;
+  const problem = isRestored
+    ? `This site's copy of bucket ${name} is in the middle of a scan, which cannot end because site ${home} was ` +
+      `restored from an old copy. Run \`copyset failover ${name} --force\` in ` +
+      `${home === self ? 'another site' : `site ${home}`}. If that site has no complete copy either, ${keep}`
+    : `No site that answers has a complete copy of bucket ${name}, because each is in the middle of a scan. Bring ` +
+      `site ${home} back, or ${keep}`;
+  return new CopysetError('precondition_failed', problem);
+}
+
+/** Runs steps 2 and 3, and resolves with the new roles. */
+async function forceHere(parts: SiteParts, found: Survey, options: CallOptions): Promise<BucketSites> {
+  const { bucket, copies } = found;
+  const { self, home, hold } = bucket.sites;
+  const isSurvivor = (site: string) => site !== self && site !== home && copies.get(site)?.state === 'writing';
+  // An operator who forces a failover in a restored home wants its old copy to win. The other writers have the changes
+  // that it has forgotten, so they must start over instead of sending them.
+  const survivors = hold === 'restored' ? [] : [...copies.keys()].filter(isSurvivor);
+  const isLossless = await hasEveryWrite(parts, found, self, options);
+  const lastEpoch = (await findSuccessor(parts, bucket, options))?.epoch;
+  const forced = await raiseEpoch(parts, bucket, { survivors, isLossless, lastEpoch }, options);
+  await withCurrentRoles(parts, bucket.name, (now) => finishTakeOver(parts, now, options), options);
+  return forced.sites;
+}
+
+type Conditions = {
+  readonly survivors: readonly string[];
+  readonly isLossless: boolean;
+  /** The epoch that the arbiter knows. The new epoch must be higher, even if this site has never had those roles. */
+  readonly lastEpoch?: number | undefined;
+  /** The failover is refused unless this site is the ready standby and has reached this position. */
+  readonly minSequence?: number;
+};
+
+/** Runs step 2, and resolves with the bucket's new record. */
+export function raiseEpoch(parts: SiteParts, bucket: ReplicatedBucket, conditions: Conditions, options: CallOptions) {
+  const { kv, random } = parts.context;
+  const { survivors, isLossless, lastEpoch = 0, minSequence } = conditions;
+  const plan = async (own: BucketSites) => {
+    if (own.isIncomplete === true) throw incomplete(bucket, own.hold === 'restored');
+    const key = linkKey(bucket.id, own.home);
+    const link = await readRecord(kv, linkCodec, key, options);
+    const { applied, appliedOfNext } = link?.record ?? {};
+    if (minSequence !== undefined && (!isReadyStandby(own) || (applied?.sequence ?? -1) < minSequence))
+      throw new CopysetError('precondition_failed', `This site lacks acknowledged writes of bucket ${bucket.name}`);
+    const ticket = (isWriter(own) && own.ticket) || newId<string>(random);
+    // In the middle of a batch, this copy matches no position of the old log, so no replica can continue without a
+    // scan.
+    const inherited = appliedOfNext === 0 ? applied : undefined;
+    const sites = forcedRoles(
+      { ...own, epoch: Math.max(own.epoch, lastEpoch) },
+      { inherited, survivors, ticket, isLossless },
+    );
+    return { sites, startsOver: own.hold === 'restored', also: { expect: [asRead(key, link)] } };
+  };
+  return changeSites(parts, bucket, plan, options);
+}
+
+/** Runs step 3, and then ends the hold. It does nothing unless the bucket has the hold `taking-over`. */
+export async function finishTakeOver(parts: SiteParts, bucket: BucketRecord, options: CallOptions): Promise<void> {
+  if (!isReplicated(bucket) || bucket.sites.hold !== 'taking-over') return;
+  await Promise.all(sourcesOf(bucket.sites).map((site) => collectFrom({ parts, bucket, site }, options)));
+  const plan = (sites: BucketSites) =>
+    sites.hold === 'taking-over' ? { sites: { ...sites, hold: undefined } } : undefined;
+  await changeSites(parts, bucket, plan, options);
+}
+
+/**
+ * Catches up with a surviving writer. If that site has started over since, because it was restored or because it forced
+ * a failover too and lost, it can send nothing more. It is then removed from the writers, and the call rejects with
+ * `conflict`.
+ */
+async function collectFrom(partner: Partner, options: CallOptions): Promise<void> {
+  const { parts, bucket, site } = partner;
+  try {
+    await catchUpWith(partner, options);
+  } catch (error) {
+    if (!isSiteFailure(error)) throw error;
+    const [copy] = (await askForCopies(parts, { site, buckets: [bucket] }, options)) ?? [];
+    if (copy === undefined || copy.state === 'writing' || !haveSameRoles(copy.roles, bucket.sites)) throw error;
+    const plan = (own: BucketSites) => {
+      const writers = own.writers?.filter((writer) => writer.site !== site);
+      return { sites: { ...own, writers, changeCount: own.changeCount + 1 } };
+    };
+    await changeSites(parts, bucket, plan, options);
+    throw rolesChanged(bucket.name);
+  }
+}

@@ -1,0 +1,44 @@
+/** Wraps the object store, so that its writes send their data to the standby first. data-sender.ts explains why. */
+import type { ObjectPath, ObjectStore, PartInfo, UploadPath, WriteOptions } from '../../../store/object/store.ts';
+import type { GuardParts } from '../guard.ts';
+import type { PartSender } from './part-sender.ts';
+import { WriteTransfer } from './write-transfer.ts';
+
+export function sendDataFirst(
+  parts: GuardParts & { readonly partSender: PartSender },
+  store: ObjectStore,
+): ObjectStore {
+  const { sender, partSender, exchange } = parts;
+  const write = async <O extends WriteOptions, T>(path: ObjectPath, options: O, work: (options: O) => Promise<T>) => {
+    if (exchange.isAlone) return await work(options);
+    using toStandby = new WriteTransfer(parts, sender, path);
+    return await work({ ...options, toStandby });
+  };
+  const sendPart = (upload: UploadPath, part: PartInfo) => {
+    if (!exchange.isAlone) partSender.add(upload, part);
+    return part;
+  };
+  const forgetParts = ({ bucket, id }: UploadPath) => {
+    if (!exchange.isAlone) sender.forget(bucket, id);
+  };
+  return {
+    ...store,
+    put: (bucket, key, object, options = {}) =>
+      write({ bucket, key }, options, (all) => store.put(bucket, key, object, all)),
+    copy: (from, to, options = {}) => write(to, options, (all) => store.copy(from, to, all)),
+    putPart: async (upload, number, body, options) => {
+      const part = await store.putPart(upload, number, body, options);
+      return options?.isScratch === true ? part : sendPart(upload, part);
+    },
+    copyPart: async (from, to, options) => sendPart(to, await store.copyPart(from, to, options)),
+    completeUpload: async (upload, completion, options = {}) => {
+      const info = await write(upload, options, (all) => store.completeUpload(upload, completion, all));
+      forgetParts(upload);
+      return info;
+    },
+    abortUpload: async (upload, options) => {
+      await store.abortUpload(upload, options);
+      forgetParts(upload);
+    },
+  };
+}

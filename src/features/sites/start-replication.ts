@@ -1,0 +1,247 @@
+/** Starts the jobs of bucket replication, and implements the contract in replication.ts. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { dayMs, KiB } from '../../base/units.ts';
+import { listBuckets } from '../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import { logHeadCodec, logHeadKey } from '../../store/catalog/records/bucket-log.ts';
+import type { LinkReport } from '../../store/catalog/records/link.ts';
+import { isReplicated, isWriter, readLinkReports } from '../../store/catalog/replicated.ts';
+import { readRecord, type Stored, unchanged } from '../../store/catalog/stored.ts';
+import { acceptOffer, setRoles } from './bucket-sites.ts';
+import { CatchUp, serveConfirmations } from './catch-up.ts';
+import { dropTombstones } from './drop-tombstones.ts';
+import { serveLevels } from './enable-object-lock.ts';
+import { followGroup, lossesWithout } from './follow-group.ts';
+import { type GuardParts, guardStore } from './guard.ts';
+import { deleteLeftovers, hasLog } from './housekeeping.ts';
+import { LinkSignals } from './link/link-signals.ts';
+import { offerBucket } from './link/messages.ts';
+import { serveBlocks } from './link/serve-blocks.ts';
+import { serveLinks } from './link/serve-links.ts';
+import { readStatus } from './link-status.ts';
+import { Links } from './links.ts';
+import { LogWriter } from './log/log-writer.ts';
+import { trimLog } from './log/trim-log.ts';
+import type { SiteParts } from './parts.ts';
+import { answering, type GroupView, type PeerMethod } from './peers.ts';
+import type { PartnerOptions, Replication, ReplicationLimits, ReplicationOptions } from './replication.ts';
+import { ignorePassing, withCurrentRoles } from './roles/agree.ts';
+import { serveEnlisting } from './roles/become-writer.ts';
+import { serveCopies } from './roles/copies.ts';
+import { serveMoves } from './roles/move-home.ts';
+import { RoleExchange } from './roles/role-exchange.ts';
+import { surveyGroup } from './roles/survey-group.ts';
+import { previewTakeOver, serveFailovers, takeOver } from './roles/take-over.ts';
+import { rejoin } from './run-rejoin.ts';
+import { sendDataFirst } from './standby/data-first.ts';
+import { serveData } from './standby/data-receiver.ts';
+import { DataSender } from './standby/data-sender.ts';
+import { PartSender } from './standby/part-sender.ts';
+import { stopReplicating } from './stop-replicating.ts';
+import { KeptVersionsMonitor, readKept } from './undo/kept-monitor.ts';
+import { Restorer } from './undo/restore-versions.ts';
+import { undoService } from './undo/undo-deletes.ts';
+import { unreplicatedService } from './unreplicated/service.ts';
+import { sourceFor, UnseenWrites } from './unseen-writes.ts';
+import { loadVerification, verificationMethods, verifyWhatIsDue } from './verify/start.ts';
+
+const defaultLimits: ReplicationLimits = {
+  maxLogChanges: 10_000_000,
+  keepTombstonesMs: dayMs,
+  undoWindowMs: dayMs,
+  massDeletePercent: 20,
+  maxBytesAfterCommit: 64 * KiB,
+};
+/** How often the change log is read while a replica waits for it. This pause adds to the lag of an idle link. */
+const logPauseMs = 100;
+const linksPauseMs = 1_000;
+const trimPauseMs = 2_000;
+const verifyPauseMs = { min: 1_000, max: 60_000 };
+/** The job that drops tombstones reads all of them, so it runs only a few times in their lifetime. */
+const tombstonePauseMs = { min: 1_000, max: 60 * 60_000 };
+
+type Parts = GuardParts & { readonly links: Links; readonly partSender: PartSender };
+
+export function startReplication(options: ReplicationOptions): Replication {
+  const { context, log, wallMs } = options;
+  const { kv, random } = context;
+  const stopping = new AbortController();
+  const writer = new LogWriter({ kv, random, log, wallMs, signal: stopping.signal });
+  const limits = { ...defaultLimits, ...options.limits };
+  const onNewRoles = () => jobs.links.wake();
+  const site: SiteParts = {
+    ...options,
+    limits,
+    writer,
+    stopping: stopping.signal,
+    signals: new LinkSignals(),
+    onNewRoles,
+  };
+  const parts = withComponents(site);
+  const jobs = startJobs(parts);
+  const restorer = new Restorer(parts);
+  const unseenWrites = new UnseenWrites(parts);
+  return {
+    methods: [...methodsOf(parts), ...restorer.methods],
+    undo: { ...undoService({ ...parts, restorer }), ...unreplicatedService({ ...parts, restorer }) },
+    kept: (call = {}) => readKept(parts, call),
+    replicate: async (name, change, call = {}) =>
+      setRoles(parts, { group: await requireGroup(parts, call), name, change }, call),
+    stopReplicating: (name, call = {}) => stopReplicating(parts, name, call),
+    survey: async (call = {}) => surveyGroup(parts, await requireGroup(parts, call), call),
+    lossesWithout: async (name, call = {}) => lossesWithout(parts, await requireGroup(parts, call), name, call),
+    followGroup: async (call = {}) => followGroup(parts, (await listBuckets(kv, call)).filter(isReplicated), call),
+    previewTakeOver: (name, call = {}) => previewTakeOver(parts, name, call),
+    takeOver: (name, call = {}) => takeOver(parts, name, call),
+    rejoin: (name, call = {}) => rejoin(parts, name, call),
+    verify: async function* (request, call = {}) {
+      yield* (await loadVerification()).verifySites(parts, request, call);
+    },
+    awaitForwarded: (write, call = {}) => unseenWrites.awaitOrRecord(write, call),
+    flush: (name, call = {}) => flush(parts, name, call),
+    guard: (store) => guardStore(parts, sendDataFirst(parts, store)),
+    status: async (call = {}) => {
+      // The pending changes should include the latest writes. If the catalog refuses commits, the status has older
+      // numbers.
+      await writer.catchUp(call).catch(throwIfBug);
+      return readStatus(parts, parts.links.problems(), call);
+    },
+    receivedBytes: () => parts.links.receivedBytes(),
+    stop: async () => {
+      stopping.abort(new CopysetError('closed', 'replication is stopping'));
+      await Promise.all(Object.values(jobs).map((job) => job.stop()));
+      await Promise.all([parts.links.run(undefined, []), parts.exchange.run(undefined), writer.settled()]);
+      await parts.sender.settled();
+    },
+  };
+}
+
+function withComponents(site: SiteParts): Parts {
+  const sender = new DataSender(site);
+  const senders = { sender, partSender: new PartSender(site, sender) };
+  return { ...site, ...senders, catchUp: new CatchUp(site), exchange: new RoleExchange(site), links: new Links(site) };
+}
+
+function flush(parts: Parts, name: string, { site, ...call }: PartnerOptions): Promise<void> {
+  const confirm = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket) || !isWriter(bucket.sites)) return;
+    const partner = sourceFor(bucket, site);
+    if (partner !== undefined) await parts.catchUp.waitFor(bucket, partner, call);
+  };
+  return withCurrentRoles(parts, name, confirm, call);
+}
+
+function methodsOf(parts: Parts): PeerMethod[] {
+  const accept = answering(offerBucket, async (offer, peer, call) => {
+    await acceptOffer(parts, { ...offer, self: (await requireGroup(parts, call)).self, from: peer.name }, call);
+    return {};
+  });
+  const roles = [serveCopies, serveConfirmations, serveEnlisting, serveMoves, serveFailovers, serveLevels];
+  return [
+    ...serveLinks(parts),
+    serveBlocks(parts.context.blocks),
+    ...serveData(parts, (site, bytes) => {
+      parts.links.inboundFrom(site).receivedBytes += bytes;
+    }),
+    accept,
+    ...roles.map((serve) => serve(parts)),
+    ...verificationMethods(parts),
+  ];
+}
+
+async function requireGroup({ readGroup }: SiteParts, call: CallOptions): Promise<GroupView> {
+  const group = await readGroup(call);
+  if (group !== undefined) return group;
+  throw new CopysetError(
+    'precondition_failed',
+    'This site is not connected to others. Begin with `copyset site invite`',
+  );
+}
+
+function startJobs(parts: Parts) {
+  const { context, log, writer, limits, verifyPeriodMs = 0 } = parts;
+  const { kv, clock } = context;
+  const start = (name: string, pauseMs: number, round: (call: CallOptions) => Promise<unknown>) =>
+    new BackgroundJob({ name, clock, log, pauseMs, round: async (signal) => void (await round({ signal })) });
+  // A site that is in no group stops reading its buckets once it has deleted the records that replication has left.
+  const state = { mayHaveRecords: true, mayHaveKept: true };
+  const keptMonitor = new KeptVersionsMonitor(parts);
+  const whenInUse = (round: (call: CallOptions) => Promise<void>) => async (call: CallOptions) =>
+    parts.isCoordinator() && state.mayHaveRecords ? round(call) : undefined;
+  const tombstonesMs = Math.min(tombstonePauseMs.max, Math.max(tombstonePauseMs.min, limits.keepTombstonesMs / 4));
+  return {
+    writer: start('writer of the bucket logs', logPauseMs, async (call) => writer.hasListeners && writer.catchUp(call)),
+    links: start('links', linksPauseMs, async (call) => {
+      const group = await parts.readGroup(call);
+      await parts.exchange.run(group);
+      if (group === undefined && !state.mayHaveRecords) return;
+      const buckets = (await listBuckets(kv, call)).filter(isReplicated);
+      await parts.links.run(
+        group,
+        buckets.filter(({ sites }) => group?.self.name === sites.self),
+      );
+      if (!parts.isCoordinator()) return;
+      await followGroup(parts, buckets, call);
+      if (group === undefined) await deleteLeftovers(kv, call);
+      state.mayHaveRecords = group !== undefined;
+    }),
+    trimmer: start(
+      'trimmer of the bucket logs',
+      trimPauseMs,
+      whenInUse((call) => trimLogs(parts, call)),
+    ),
+    // Kept versions outlive the replication of their bucket, and the site's membership in a group.
+    kept: start('deleted versions', trimPauseMs, async (call) => {
+      if (!parts.isCoordinator() || !(state.mayHaveRecords || state.mayHaveKept)) return;
+      state.mayHaveKept = await keptMonitor.round(call);
+    }),
+    ...(verifyPeriodMs > 0 && {
+      verifier: start(
+        'verification between sites',
+        Math.min(verifyPauseMs.max, Math.max(verifyPauseMs.min, verifyPeriodMs / 4)),
+        whenInUse((call) => verifyWhatIsDue(parts, call)),
+      ),
+    }),
+    tombstones: start(
+      'tombstones',
+      tombstonesMs,
+      whenInUse(async (call) => {
+        for (const bucket of (await listBuckets(kv, call)).filter(isReplicated))
+          await dropTombstones(parts, bucket, call).catch(ignorePassing);
+      }),
+    ),
+  };
+}
+
+async function trimLogs(parts: Parts, call: CallOptions): Promise<void> {
+  const { context, log, writer, limits, wallMs } = parts;
+  const { kv } = context;
+  const generation = (await writer.catchUp(call))?.generation;
+  const rules = { kv, log, nowMs: wallMs(), maxLogChanges: limits.maxLogChanges, isSpaceNeeded: parts.isSpaceNeeded() };
+  for (const bucket of (await listBuckets(kv, call)).filter(hasLog)) {
+    // The log is opened even if no replica has asked for it, because it counts the pending changes.
+    const stored = await readRecord(kv, logHeadCodec, logHeadKey(bucket.id), call);
+    const isOpen = stored !== undefined && stored.record.generation === generation;
+    const head = isOpen ? stored : (await writer.open(bucket.id, call)).head;
+    const reports = await readLinkReports(kv, bucket, call);
+    await forgetReplacedSites(parts, [...reports.values()], call);
+    await trimLog(rules, { bucket, head, reports }, call);
+  }
+  await deleteLeftovers(kv, call);
+}
+
+/**
+ * Deletes the reports of sites that were rebuilt. Such a site has a new number, and has none of the changes that its
+ * predecessor reported. The group is read after the reports, so that the new site's first report is not deleted.
+ */
+async function forgetReplacedSites(parts: Parts, reports: readonly Stored<LinkReport>[], call: CallOptions) {
+  const sites = (await parts.readGroup(call))?.sites ?? [];
+  for (const report of reports) {
+    const { site, siteNumber } = report.record;
+    if (siteNumber > 0 && sites.some(({ name, number }) => name === site && number !== siteNumber))
+      await parts.context.kv.commit({ expect: [unchanged(report)], delete: [report.key] }, call);
+  }
+}

@@ -1,0 +1,191 @@
+/**
+ * Undoes deletes from the site that keeps the deleted versions. docs/decisions/undo.md explains the design.
+ *
+ * 1. The site catches up with the home, so that it knows all deletes, later writes and earlier undos.
+ * 2. It counts what there is to restore. A dry run ends here.
+ * 3. It sends the versions that become current to the home, in batches.
+ * 4. It catches up again, and sends the older versions. Each of them then has a newer version above it, and so never
+ *    appears as current.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { MiB } from '../../../base/units.ts';
+import type { UndoneVersion, UndoProgress, UndoRequest, UndoService } from '../../../clients/admin/undo-service.ts';
+import { findBucket } from '../../../store/catalog/buckets.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import { versionCodec } from '../../../store/catalog/records/version.ts';
+import { isReplica, isReplicated, isWriter, sitesOf, sourcesOf } from '../../../store/catalog/replicated.ts';
+import { catchUpWith } from '../catch-up.ts';
+import { type GuardParts, seeEarlierWrites } from '../guard.ts';
+import { askAbout, isSiteFailure, withCurrentRoles } from '../roles/agree.ts';
+import { acceptDeletion, giveUp } from './kept-monitor.ts';
+import { type Decision, planUndo } from './plan-undo.ts';
+import { type Batch, type Restorer, type Result, restoreAtHome, restoreInOrder } from './restore-versions.ts';
+
+export type UndoParts = GuardParts & { readonly restorer: Restorer };
+
+export const perBatch = { versions: 256, recordBytes: MiB, contentBytes: 256 * MiB };
+const versionsPerReport = 1_000;
+
+type Counts = { -readonly [Name in Exclude<keyof UndoProgress, 'isDone' | 'versions' | 'notes'>]: number };
+
+export function undoService(parts: UndoParts): Omit<UndoService, 'handleUnreplicated'> {
+  return {
+    undoDeletes: (request, options = {}) => undoDeletes(parts, request, options),
+    forgetDeleted: async ({ bucket, prefix, dryRun }, options = {}) => {
+      // A delete that is still on its way would be kept afterwards.
+      const warning = await catchUpWithAll(parts, bucket, options);
+      const { id } = (await findBucket(parts.context.kv, bucket, options)).record;
+      const selection = { bucketId: id, prefix, dryRun, upToMs: Number.POSITIVE_INFINITY };
+      const { versions, bytes } = await giveUp(parts, selection, options);
+      if (prefix === '' && dryRun !== true) await acceptDeletion(parts, bucket, options);
+      return { versions, bytes, ...(warning !== undefined && { warning }) };
+    },
+    acceptDeletion: async ({ bucket }, options = {}) => ({ wasReported: await acceptDeletion(parts, bucket, options) }),
+  };
+}
+
+async function* undoDeletes(
+  parts: UndoParts,
+  { bucket: name, prefix, sinceMs, dryRun = false }: UndoRequest,
+  options: CallOptions,
+): AsyncGenerator<UndoProgress> {
+  const counts: Counts = { total: 0, restored: 0, restoredBytes: 0, restoredEarlier: 0, skipped: 0, failed: 0 };
+  const finished: UndoneVersion[] = [];
+  const report = () => ({ isDone: false, ...counts, versions: finished.splice(0) });
+  const finish = ({ version: { key, bytes } }: Decision, isCurrent: boolean, result: Outcome) => {
+    finished.push({ key, bytes, isCurrent, ...result });
+    counts[result.outcome] += 1;
+    if (result.outcome === 'restored') counts.restoredBytes += bytes;
+  };
+  const notes: string[] = [];
+  await catchUpWithHome(parts, name, options).catch((error: unknown) => {
+    if (!dryRun || !isSiteFailure(error)) throw error;
+    notes.push(`${error.message}.`);
+  });
+  const { record: bucket } = await findBucket(parts.context.kv, name, options);
+  const scope = { parts, bucket, prefix, sinceMs, signal: options.signal };
+
+  const passes = new Set<boolean>();
+  let seen = 0;
+  for await (const decision of planUndo(scope)) {
+    if (decision.kind === 'restore') {
+      counts.total += 1;
+      passes.add(decision.becomesCurrent);
+      if (dryRun) finish(decision, decision.becomesCurrent, { outcome: 'restored' });
+    } else if (decision.kind === 'restored-earlier') counts.restoredEarlier += 1;
+    else finish(decision, true, { outcome: 'skipped', reason: 'it was written again after the delete' });
+    if (++seen % versionsPerReport === 0) yield report();
+  }
+  const elsewhere = whereElse(bucket);
+  if (seen === 0 && elsewhere !== undefined)
+    throw new CopysetError('precondition_failed', `This site has nothing to restore. ${elsewhere}`);
+  if (elsewhere !== undefined && isReplicated(bucket)) notes.push(`${elsewhere}.`);
+
+  for (const becomesCurrent of [true, false].filter((pass) => !dryRun && passes.has(pass))) {
+    yield report();
+    for await (const batch of inBatches(planUndo(scope), becomesCurrent)) {
+      const results = await sendToHome(parts, bucket, { restorations: batch }, options);
+      for (const [at, decision] of batch.entries()) finish(decision, becomesCurrent, outcomeOf(results[at]));
+      yield report();
+    }
+    await catchUpWithHome(parts, name, options);
+  }
+  yield { ...report(), isDone: true, notes };
+}
+
+type Outcome = Pick<UndoneVersion, 'outcome' | 'reason'>;
+
+function outcomeOf(result: Result | undefined): Outcome {
+  if (result?.outcome === 'restored') return { outcome: 'restored' };
+  return { outcome: 'failed', reason: result?.reason ?? 'it changed during the undo; another run judges it again' };
+}
+
+/**
+ * Catches up with the home, and with the other writers that answer. The rest need not be waited for, because a restored
+ * version cannot hide their writes.
+ */
+export function catchUpWithHome(parts: UndoParts, name: string, options: CallOptions): Promise<void> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    if (isWriter(bucket.sites)) await seeEarlierWrites(parts, bucket, options);
+    if (!isReplica(bucket)) return;
+    const { home } = bucket.sites;
+    await catchUpWith({ parts, bucket, site: home }, options).catch((cause: unknown) => {
+      if (!isSiteFailure(cause)) throw cause;
+      const advice = `If that site is lost, first run \`copyset failover ${name} --force\` here`;
+      const message = `This command needs site ${home}, the home of bucket ${name}. ${cause.message}. ${advice}`;
+      throw new CopysetError(cause.code, message, { cause });
+    });
+  };
+  return withCurrentRoles(parts, name, attempt, options);
+}
+
+/** Resolves with a warning if a site from which this site receives deletes does not answer. */
+async function catchUpWithAll(parts: UndoParts, name: string, options: CallOptions): Promise<string | undefined> {
+  const attempt = async (bucket: BucketRecord) => {
+    if (!isReplicated(bucket)) return;
+    for (const site of sourcesOf(bucket.sites)) await catchUpWith({ parts, bucket, site }, options);
+  };
+  try {
+    await withCurrentRoles(parts, name, attempt, options);
+    return undefined;
+  } catch (error) {
+    if (!isSiteFailure(error)) throw error;
+    const advice = 'Run the command again when the link works';
+    return `${error.message}. Deletes may still be on their way, and this site will keep their versions. ${advice}.`;
+  }
+}
+
+/** If the deletes may have been made in this site, says where they can be undone. */
+function whereElse(bucket: BucketRecord): string | undefined {
+  const { name } = bucket;
+  if (!isReplicated(bucket))
+    return `Only a replica keeps deleted versions, and bucket ${name} is not replicated. A backup may have them`;
+  if (isReplica(bucket) && !isWriter(bucket.sites)) return undefined;
+  const others = sitesOf(bucket.sites).filter((site) => site !== bucket.sites.self);
+  const where = `Run the same command in site ${others.join(' or ')}`;
+  return `The versions that were deleted in site ${bucket.sites.self} are kept by the other sites. ${where}`;
+}
+
+type Planned = Extract<Decision, { kind: 'restore' }>;
+
+async function* inBatches(decisions: AsyncIterable<Decision>, becomesCurrent: boolean): AsyncGenerator<Planned[]> {
+  let batch: Planned[] = [];
+  let recordBytes = 0;
+  let contentBytes = 0;
+  for await (const decision of decisions) {
+    if (decision.kind !== 'restore' || decision.becomesCurrent !== becomesCurrent) continue;
+    batch.push(decision);
+    recordBytes += versionCodec.encode(decision.version).byteLength;
+    contentBytes += decision.version.bytes;
+    if (batch.length < perBatch.versions && recordBytes < perBatch.recordBytes && contentBytes < perBatch.contentBytes)
+      continue;
+    yield batch;
+    batch = [];
+    recordBytes = 0;
+    contentBytes = 0;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+/**
+ * Has the home commit the restorations. The home may have moved since the plan was made, which does no harm, because
+ * every restoration has its own condition.
+ */
+export function sendToHome(
+  parts: UndoParts,
+  planned: BucketRecord,
+  { restorations, isInOrder = false }: Pick<Batch, 'restorations' | 'isInOrder'>,
+  options: CallOptions,
+) {
+  const question = isInOrder ? restoreInOrder : restoreAtHome;
+  const request = { restorations, keepsHistory: planned.versioning === 'enabled' };
+  const attempt = async (bucket: BucketRecord): Promise<readonly Result[]> => {
+    if (bucket.id !== planned.id) throw new CopysetError('not_found', `bucket ${bucket.name} was deleted`);
+    if (!isReplica(bucket)) return await parts.restorer.restore({ ...request, bucket, isInOrder }, options);
+    return (await askAbout({ parts, bucket, site: bucket.sites.home }, question, request, options)).results;
+  };
+  return withCurrentRoles(parts, planned.name, attempt, options);
+}

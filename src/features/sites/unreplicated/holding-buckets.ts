@@ -1,0 +1,102 @@
+/** Names and finds the local buckets that hold the writes which were set aside, and removes writes from them. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { equalBytes, hex, utf8 } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { sha256 } from '../../../base/hash.ts';
+import { listBuckets, removeBucket } from '../../../store/catalog/buckets.ts';
+import { planUsage } from '../../../store/catalog/quotas.ts';
+import { type BucketRecord, bucketCodec, bucketKey } from '../../../store/catalog/records/bucket.ts';
+import type { VersionRecord } from '../../../store/catalog/records/version.ts';
+import { readRecord, type Stored, transact, unchanged } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+import { setAsideSuffix } from '../../../store/object/names.ts';
+
+/** `original` is the bucket to which the writes were made. It is missing if this site cannot tell which one that is. */
+export type Holding = { readonly holder: BucketRecord; readonly original: BucketRecord | undefined };
+
+const maxStemLength = 63 - setAsideSuffix.length;
+const digestLength = 8;
+
+/** Returns the usual name of the holder of `bucket`. A name that is cut gets a digest, to stay unique. */
+export function setAsideBucketName(bucket: string): string {
+  if (bucket.length <= maxStemLength) return bucket + setAsideSuffix;
+  const digest = hex(sha256(utf8(bucket))).slice(0, digestLength);
+  return `${cut(bucket, maxStemLength - digestLength - 1)}-${digest}${setAsideSuffix}`;
+}
+
+/**
+ * Returns the name of the holder that takes the writes of `bucket` now. The usual name may be taken by the holder of a
+ * deleted bucket, or of one that was named to match a digest. Sharing it would restore the writes into that bucket.
+ */
+export async function findHolderName(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<string> {
+  const read = async (name: string) => (await readRecord(kv, bucketCodec, bucketKey(name), options))?.record;
+  const usual = setAsideBucketName(bucket.name);
+  const spare = `${cut(bucket.name, maxStemLength - bucket.id.length - 1)}-${bucket.id}${setAsideSuffix}`;
+  if ((await read(spare))?.setAsideFrom === bucket.id) return spare;
+  const holder = await read(usual);
+  return holder?.isRootOnly === true && !isHolderOf(holder, bucket) ? spare : usual;
+}
+
+/**
+ * A holder that an earlier release has made, or that comes from a backup, lacks the id of its bucket. Its name must fit
+ * then, and it must not be older than the bucket.
+ */
+export function isHolderOf(holder: BucketRecord, bucket: BucketRecord): boolean {
+  if (holder.isRootOnly !== true || bucket.isRootOnly === true) return false;
+  if (holder.setAsideFrom !== undefined) return holder.setAsideFrom === bucket.id;
+  const names = [setAsideBucketName(bucket.name), cut(bucket.name, maxStemLength) + setAsideSuffix];
+  return names.includes(holder.name) && bucket.createdAtMs <= holder.createdAtMs;
+}
+
+function cut(name: string, length: number): string {
+  return name.slice(0, length).replace(/[.-]+$/, '');
+}
+
+/**
+ * Returns the holders of set-aside writes. `name` may be that of a holder or of its original bucket; without a name,
+ * all holders are returned. Rejects with `not_found` for an unknown name.
+ */
+export async function findHoldings(kv: Kv, name: string | undefined, options: CallOptions): Promise<Holding[]> {
+  const buckets = await listBuckets(kv, options);
+  const holders = buckets.filter(({ isRootOnly }) => isRootOnly === true);
+  const all = holders.map((holder) => ({ holder, original: findOriginal(holder, buckets) }));
+  if (name === undefined) return all;
+  const names = [name, setAsideBucketName(name)];
+  // The holder disappears with its last write, and a repeated command must not fail then.
+  if (!name.endsWith(setAsideSuffix) && !buckets.some((bucket) => names.includes(bucket.name)))
+    throw new CopysetError('not_found', `bucket ${name} does not exist`, { details: { what: 'bucket' } });
+  return all.filter(({ holder, original }) =>
+    original === undefined ? names.includes(holder.name) : [holder.name, original.name].includes(name),
+  );
+}
+
+/**
+ * Returns the bucket to which a holder belongs. Earlier releases stored no id and added no digest, so the name of such
+ * a holder can fit several buckets. The result is undefined then.
+ */
+function findOriginal(holder: BucketRecord, buckets: readonly BucketRecord[]) {
+  const found = buckets.filter((bucket) => isHolderOf(holder, bucket));
+  return found.length === 1 ? found[0] : undefined;
+}
+
+/**
+ * Removes a write unless it has changed since it was read, and resolves with whether it is gone. The caller must have
+ * checked its lock.
+ */
+export function removeHeld(kv: Kv, holder: BucketRecord, held: Stored<VersionRecord>, options: CallOptions) {
+  const attempt = async () => {
+    const now = await kv.get(held.key, options);
+    if (now === undefined || !equalBytes(now.value, held.value)) return { commit: {}, value: now === undefined };
+    const usage = await planUsage(kv, holder, { removed: [held.record] }, options);
+    const commit = { expect: [unchanged(held), ...usage.expect], put: usage.put, delete: [held.key, ...usage.delete] };
+    return { commit, value: true };
+  };
+  return transact(kv, attempt, options);
+}
+
+/** Deletes the holder if it is empty. A rejoin that is still running creates it again when it needs it. */
+export async function removeIfEmpty(kv: Kv, { name }: BucketRecord, options: CallOptions): Promise<void> {
+  await removeBucket(kv, name, options).catch((error: unknown) => {
+    if (!isCopysetError(error, 'not_empty', 'not_found')) throw error;
+  });
+}

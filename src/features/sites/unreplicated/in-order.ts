@@ -1,0 +1,50 @@
+/** Sorts the writes that were set aside by the order in which they were made. */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { BucketRecord } from '../../../store/catalog/records/bucket.ts';
+import {
+  type VersionName,
+  type VersionRecord,
+  versionCodec,
+  versionsIn,
+} from '../../../store/catalog/records/version.ts';
+import { realIdOf } from '../../../store/catalog/stamps.ts';
+import { scanRecords } from '../../../store/catalog/stored.ts';
+import type { Kv } from '../../../store/kv/kv.ts';
+
+type Sorted = Pick<VersionRecord, keyof VersionName | 'isDeleteMarker' | 'undoOf'>;
+
+export const sortedDecoder = versionCodec.only('key', 'stamp', 'site', 'isDeleteMarker', 'undoOf');
+
+/** The catalog is sorted by key, not by time. Each pass over it finds the next writes, up to this many. */
+const defaultWindow = 100_000;
+
+/** Whether the marker stands for the removal of the version whose id it has. A rejoin makes such markers. */
+export function isLostRemoval(version: Sorted): boolean {
+  return version.isDeleteMarker && version.undoOf === realIdOf(version);
+}
+
+/** Yields the names of the writes under the prefix, oldest first. Lost removals have no time, and come last. */
+export async function* inOrder(
+  kv: Kv,
+  holder: BucketRecord,
+  { prefix, window = defaultWindow, ...options }: CallOptions & { readonly prefix: string; readonly window?: number },
+): AsyncGenerator<VersionName> {
+  for (let after: Sorted | undefined; ; ) {
+    let oldest: Sorted[] = [];
+    for await (const { record } of scanRecords(kv, sortedDecoder, versionsIn(holder.id, prefix), options)) {
+      if (after === undefined || compare(record, after) > 0) oldest.push(record);
+      if (oldest.length >= 2 * window) oldest = oldest.sort(compare).slice(0, window);
+    }
+    oldest = oldest.sort(compare).slice(0, window);
+    yield* oldest;
+    if (oldest.length < window) return;
+    after = oldest.at(-1);
+  }
+}
+
+/** Sorts writes oldest first. Of two versions with the same stamp, the version with the lower `site` is newer. */
+export function compare(left: Sorted, right: Sorted): number {
+  const byKey = Number(left.key > right.key) - Number(left.key < right.key);
+  const byKind = Number(isLostRemoval(left)) - Number(isLostRemoval(right));
+  return byKind || left.stamp - right.stamp || right.site - left.site || byKey;
+}

@@ -1,0 +1,45 @@
+/** Connects verification to a site. Most of its code is loaded only when it first runs. */
+
+import { present } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { listBuckets } from '../../../store/catalog/buckets.ts';
+import { isReplicated } from '../../../store/catalog/replicated.ts';
+import type { SiteParts } from '../parts.ts';
+import type { PeerMethod } from '../peers.ts';
+import { keepSchedule } from './results.ts';
+
+const methodNames = ['', '-ranges', '-list', '-versions', '-resend', '-restore', '-result'].map(
+  (end) => `verify${end}`,
+);
+
+/** A simulation calls this first, because simulated time does not wait for an import. */
+export const loadVerification = once(async () => ({
+  ...(await import('./verify.ts')),
+  ...(await import('./serve.ts')),
+}));
+
+function once<T>(load: () => Promise<T>): () => Promise<T> {
+  let loading: Promise<T> | undefined;
+  return () => {
+    loading ??= load();
+    return loading;
+  };
+}
+
+export function verificationMethods(parts: SiteParts): PeerMethod[] {
+  return methodNames.map((name) => ({
+    name,
+    async *answer(peer, request, options) {
+      const method = (await loadVerification()).serveVerification(parts).find((each) => each.name === name);
+      yield* present(method, `the method ${name}`).answer(peer, request, options);
+    },
+  }));
+}
+
+/** Verifies each replica in this site whose period has ended. A scheduled verification never repairs. */
+export async function verifyWhatIsDue(parts: SiteParts, options: CallOptions): Promise<void> {
+  for (const bucket of (await listBuckets(parts.context.kv, options)).filter(isReplicated)) {
+    if (!parts.isCoordinator() || !(await keepSchedule(parts, bucket, options))) continue;
+    await (await loadVerification()).verifyOwnCopy(parts, bucket, { ...options, repair: false });
+  }
+}

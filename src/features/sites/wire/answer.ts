@@ -1,0 +1,170 @@
+/** Answers one call of a peer: checks it, reads its message, and sends what the method yields. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Bandwidth } from '../../../base/async/bandwidth.ts';
+import { Semaphore } from '../../../base/async/semaphore.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import { KiB, MiB } from '../../../base/units.ts';
+import { maxMessageBytes, type Peer, type PeerMethod } from '../peers.ts';
+import { complete, encodeError, fields, limitMethod, protocolVersion, stallMs } from './protocol.ts';
+import { type Patience, piecesOf, unlessStalled } from './stall.ts';
+
+export type Caller = {
+  readonly key: Uint8Array;
+  readonly peer: Peer;
+  /** If this list is given, the caller is not a member of the group and may call only these methods. */
+  readonly onlyMethods?: readonly string[] | undefined;
+  /** An edge has the limits of a member, and loses its running calls when it is removed. */
+  readonly isEdge?: boolean | undefined;
+};
+
+/** A guest makes a few short calls, such as the one that uses up its invitation. */
+export function isGuest({ onlyMethods, isEdge }: Caller): boolean {
+  return onlyMethods !== undefined && isEdge !== true;
+}
+
+/** The most bulk answers to one peer. This is far below its limit of connections, so other calls always find room. */
+const maxBulkAnswers = 512;
+/** Messages up to this size are limited only by the number of connections. */
+const smallMessageBytes = 16 * KiB;
+const maxPieceBytes = 256 * KiB;
+/** A caller may pause reading for this many stall timeouts. On a slow link, the socket's buffer alone takes minutes. */
+const unreadStalls = 20;
+/** An upload may pause for this many stall timeouts. That is longer than the S3 API waits for its clients. */
+const uploadStalls = 4;
+
+/** The resources that the calls of one peer share. */
+export class PeerShare {
+  readonly bandwidth: Bandwidth;
+  readonly bulkAnswers = new Semaphore('bulk answers to one site', maxBulkAnswers, 0);
+  readonly messageBytes = new Semaphore('memory for the messages of one site', 64 * MiB, 256);
+
+  constructor(bandwidth: Bandwidth) {
+    this.bandwidth = bandwidth;
+  }
+}
+
+export type Answering = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly methods: ReadonlyMap<string, PeerMethod>;
+  readonly share: PeerShare;
+  /** Throws `site.refused` if the caller's key is no longer valid. */
+  readonly checkCaller: () => Caller;
+};
+
+/** Answers the call. It never rejects, but sends any error to the caller. */
+export async function answerCall(request: IncomingMessage, response: ServerResponse, answering: Answering) {
+  const gone = new AbortController();
+  response.once('close', () => gone.abort(new CopysetError('request.aborted', 'The calling site has gone')));
+  const patience = { clock: answering.clock, ms: stallMs, signal: gone.signal };
+  response.writeHead(200, { 'transfer-encoding': 'chunked' }).flushHeaders();
+  let outcome = complete;
+  try {
+    await run({ request, response, patience }, answering);
+  } catch (thrown) {
+    const error = toCopysetError(thrown);
+    if (gone.signal.aborted) return;
+    if (error.kind === 'bug') answering.log.error('Cannot answer another site', { method: request.url, error });
+    outcome = encodeError(error);
+  }
+  response.addTrailers({ [fields.outcome]: outcome });
+  response.end();
+  // The rest of a refused message is dropped. The connection counts as idle, so this cannot go on for long.
+  request.removeAllListeners('readable').resume();
+}
+
+type Call = { readonly request: IncomingMessage; readonly response: ServerResponse; readonly patience: Patience };
+
+async function run(call: Call, answering: Answering): Promise<void> {
+  const { request, patience } = call;
+  const { share } = answering;
+  const { signal } = patience;
+  const caller = answering.checkCaller();
+  checkVersion(request, caller.peer);
+  const limit = Number(request.headers[fields.limit]);
+  if (caller.onlyMethods === undefined) share.bandwidth.requested = limit > 0 ? limit : undefined;
+  if (request.url === `/${limitMethod}`) return;
+  const method = findMethod(request, caller, answering.methods);
+  const bytes = messageBytes(request);
+  using held = new DisposableStack();
+  if (method.isBulk === true) held.use(await share.bulkAnswers.acquire(1, { signal }));
+  if (bytes > smallMessageBytes) held.use(await share.messageBytes.acquire(bytes, { signal }));
+  const { message, upload } = await readMessage(call, bytes);
+  for await (const piece of method.answer(caller.peer, message, {
+    signal,
+    upload,
+    address: request.socket.remoteAddress,
+  })) {
+    for (let rest = piece; rest.byteLength > 0; ) {
+      const wanted = Math.min(rest.byteLength, maxPieceBytes);
+      const allowed = method.isBulk === true ? await share.bandwidth.take(wanted, { signal }) : wanted;
+      answering.checkCaller();
+      await send(call, rest.subarray(0, allowed));
+      rest = rest.subarray(allowed);
+    }
+  }
+}
+
+function checkVersion({ headers }: IncomingMessage, { name }: Peer): void {
+  const version = String(headers[fields.version] ?? 'none').slice(0, 20);
+  if (version === String(protocolVersion)) return;
+  const versions = `Site ${name} uses protocol version ${version}, but the site that it called uses ${protocolVersion}`;
+  throw new CopysetError('site.refused', `${versions}. Upgrade the site that has the older release`);
+}
+
+function findMethod({ method: verb, url = '' }: IncomingMessage, caller: Caller, methods: Answering['methods']) {
+  const name = url.slice(1, 100);
+  if (caller.onlyMethods?.includes(name) === false)
+    throw new CopysetError(
+      'site.refused',
+      'The calling site is not a member of the group; `copyset site ls` there says why',
+    );
+  const method = verb === 'POST' ? methods.get(name) : undefined;
+  if (method !== undefined) return method;
+  throw new CopysetError('site.refused', `The site that was called does not know the call "${name}". Upgrade it`);
+}
+
+function messageBytes({ headers }: IncomingMessage): number {
+  const bytes = Number(headers[fields.messageBytes] ?? headers['content-length']);
+  if (Number.isInteger(bytes) && bytes >= 0 && bytes <= maxMessageBytes) return bytes;
+  throw new CopysetError('request.too_large', `A message must declare a length of at most ${maxMessageBytes} bytes`);
+}
+
+async function readMessage({ request, patience }: Call, bytes: number) {
+  const pieces: AsyncIterator<Uint8Array> = request[Symbol.asyncIterator]();
+  const message = new Uint8Array(bytes);
+  let rest: Uint8Array = new Uint8Array(0);
+  for (let at = 0; at < bytes; ) {
+    const next = await unlessStalled(pieces.next(), patience).catch(cutOff);
+    if (next.done === true) throw new CopysetError('request.invalid', 'A message is shorter than its declared length');
+    message.set(next.value.subarray(0, bytes - at), at);
+    rest = next.value.subarray(bytes - at);
+    at += next.value.byteLength;
+  }
+  const upload = async function* () {
+    if (rest.byteLength > 0) yield rest;
+    try {
+      yield* piecesOf({ [Symbol.asyncIterator]: () => pieces }, { ...patience, ms: uploadStalls * patience.ms });
+    } catch (error) {
+      cutOff(error);
+    }
+  };
+  return { message, upload: upload() };
+}
+
+function cutOff(cause: unknown): never {
+  throw isCopysetError(cause) ? cause : new CopysetError('request.aborted', 'The calling site has gone', { cause });
+}
+
+/** Resolves when the bytes have been copied, so that a method may reuse the memory that it has yielded. */
+async function send({ response, patience }: Call, bytes: Uint8Array): Promise<void> {
+  const written = new Promise<void>((resolve) => response.write(bytes, () => resolve()));
+  try {
+    await unlessStalled(written, { ...patience, ms: unreadStalls * patience.ms });
+  } catch (error) {
+    response.destroy();
+    throw error;
+  }
+}

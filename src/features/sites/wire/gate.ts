@@ -1,0 +1,99 @@
+/**
+ * Turns accepted sockets into authenticated ones. Anyone can connect, so the number of handshakes and their duration
+ * are limited. When there are too many, the oldest handshake of the busiest address is closed; otherwise idle
+ * connections could lock out the peers.
+ */
+import type { Socket } from 'node:net';
+import { TLSSocket, type TLSSocketOptions } from 'node:tls';
+import { type Clock, settlesWithin } from '../../../base/clock.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import { newSecureContext } from './protocol.ts';
+
+export const maxHandshakes = 512;
+/** The keys are read again at most this often. */
+const refreshPauseMs = 50;
+
+/** What the other end of a connection has proven to know. */
+export type Proof = { readonly identity: string; readonly key: Uint8Array };
+
+type GateOptions = {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly handshakeMs: number;
+  readonly findKey: (identity: string) => Uint8Array | undefined;
+  readonly refreshKeys: () => Promise<void>;
+  readonly onSecure: (socket: TLSSocket, proof: Proof) => void;
+};
+
+export class Gate {
+  readonly #options: GateOptions;
+  readonly #secureContext = newSecureContext();
+  /** The sockets whose handshake has not ended, oldest first. */
+  readonly #strangers = new Set<Socket>();
+  /** Resolves when the next refresh may start. */
+  #pause: Promise<unknown> = Promise.resolve();
+  /** The refresh that has not started yet. All connections that arrive before it starts wait for it. */
+  #nextRefresh: Promise<void> | undefined;
+
+  constructor(options: GateOptions) {
+    this.#options = options;
+  }
+
+  /** The socket must be paused. Never rejects. */
+  async admit(socket: Socket): Promise<void> {
+    const { clock, handshakeMs } = this.#options;
+    if (this.#strangers.size >= maxHandshakes) this.#closeOne();
+    this.#strangers.add(socket);
+    const cancel = clock.timer(handshakeMs, () => socket.destroy());
+    const leave = () => {
+      cancel();
+      this.#strangers.delete(socket);
+    };
+    // Errors need no handling, because a `close` event follows each one.
+    socket.on('error', () => undefined).once('close', leave);
+    // The keys that are already known must keep working while the catalog does not answer.
+    await settlesWithin(this.#refresh(), handshakeMs / 10, { clock });
+    if (!socket.destroyed) this.#startTls(socket, leave);
+  }
+
+  close(): void {
+    for (const socket of this.#strangers) socket.destroy();
+  }
+
+  /** The listener has no certificate, so the handshake succeeds only with a known key. */
+  #startTls(socket: Socket, leave: () => void): void {
+    let proof: Proof | undefined;
+    const pskCallback = (_: unknown, identity: string) => {
+      const key = this.#options.findKey(identity);
+      proof = key && { identity, key };
+      return key ?? null;
+    };
+    const options = { isServer: true, secureContext: this.#secureContext, pskCallback };
+    const secure = new TLSSocket(socket, options as TLSSocketOptions);
+    secure.on('error', () => secure.destroy());
+    secure.once('secure', () => {
+      if (proof === undefined || !secure.isSessionReused()) return void secure.destroy();
+      leave();
+      this.#options.onSecure(secure, proof);
+    });
+  }
+
+  #refresh(): Promise<void> {
+    const { clock, log, refreshKeys } = this.#options;
+    this.#nextRefresh ??= this.#pause.then(() => {
+      this.#nextRefresh = undefined;
+      const done = refreshKeys().catch((error: unknown) => log.debug('Cannot read the keys of other sites', { error }));
+      this.#pause = Promise.all([done, clock.sleep(refreshPauseMs)]);
+      return done;
+    });
+    return this.#nextRefresh;
+  }
+
+  /** Closes the oldest connection of the address that has the most. */
+  #closeOne(): void {
+    const groups = Map.groupBy(this.#strangers, ({ remoteAddress }) => remoteAddress).values();
+    const [oldest] = groups.reduce((most, group) => (group.length > most.length ? group : most));
+    oldest?.destroy();
+    this.#strangers.delete(oldest as Socket);
+  }
+}

@@ -1,0 +1,109 @@
+/** Checks a target that is new or comes from another site, and stores a new one. */
+
+import { type CallOptions, LinkedAbort } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { newId } from '../../base/ids.ts';
+import type { NewTarget } from '../../clients/admin/target-service.ts';
+import { findBucket } from '../../store/catalog/buckets.ts';
+import { allTargets, type TargetRecord, targetCodec, targetKey } from '../../store/catalog/records/target.ts';
+import { asRead, collectRecords, scanRecords } from '../../store/catalog/stored.ts';
+import { checkKey } from '../../store/object/names.ts';
+import { parallelSystemCalls } from './copier.ts';
+import type { TargetParts } from './parts.ts';
+import type { Place } from './place.ts';
+import { locate, overlaps, refuseOwnPlace, withoutLinks } from './places/location.ts';
+import { openPlace } from './places/open-place.ts';
+import { shownUrl } from './status.ts';
+
+/** Each target reads the whole change log. */
+const maxTargets = 64;
+
+export async function addTarget(parts: TargetParts, input: NewTarget, options: CallOptions): Promise<TargetRecord> {
+  const { kv, random } = parts;
+  const { name, bucket, url, prefix = '', deletes = false, overwrites = false, bytesPerSecond } = input;
+  if (prefix !== '') checkKey(prefix);
+  const { id: bucketId } = (await findBucket(kv, bucket, options)).record;
+  const all = await Array.fromAsync(scanRecords(kv, targetCodec, allTargets, options));
+  const earlier = all.find(({ record }) => record.name === name);
+  const { id = newId<string>(random), scans = 0 } = earlier?.record ?? {};
+  const settings = { name, bucket, bucketId, prefix, url, deletes, overwrites, bytesPerSecond };
+  const target = { ...earlier?.record, ...settings, id, scans: scans + 1 };
+  const others = all.map(({ record }) => record);
+  await refuseClashes(parts, target, others);
+  await prepare(parts, target, options);
+  const key = targetKey(name);
+  const commit = { expect: [asRead(key, earlier)], put: [{ key, value: targetCodec.encode(target) }] };
+  if ((await kv.commit(commit, options)).committed) return target;
+  throw new CopysetError('conflict', `Target ${name} was changed meanwhile; try again`);
+}
+
+/**
+ * Rejects unless this site could copy to a target of another site. A directory must have the marker of that target, so
+ * that a directory which only has the same path is not mistaken for it.
+ */
+export async function checkMove(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
+  await refuseClashes(parts, target, await collectRecords(parts.kv, targetCodec, allTargets, options));
+  try {
+    await withPlace(parts, target, (place) => place.checkReachable(), options);
+  } catch (cause) {
+    throwIfBug(cause);
+    const reason = isCopysetError(cause, 'disk.not_found')
+      ? `it lacks the marker of target ${target.name}, so it is another directory or is not mounted`
+      : toCopysetError(cause).message;
+    throw new CopysetError('request.invalid', `Cannot use ${shownUrl(target.url)} from this site: ${reason}`, {
+      cause,
+    });
+  }
+}
+
+async function refuseClashes(parts: TargetParts, target: TargetRecord, all: readonly TargetRecord[]): Promise<void> {
+  if (all.filter(({ name }) => name !== target.name).length >= maxTargets)
+    throw new CopysetError('request.too_large', `A store can have at most ${maxTargets} targets`);
+  refuseOwnPlace(locate(await withoutLinks(target.url)), await Promise.all(parts.ownPlaces().map(withoutLinks)));
+  for (const other of all) await refuseClash(target, other);
+}
+
+/** The records of copies are valid for one place, and two targets must not write the same names. */
+async function refuseClash(target: TargetRecord, other: TargetRecord): Promise<void> {
+  const [here, there] = [locate(await withoutLinks(target.url)), locate(await withoutLinks(other.url))];
+  if (other.name === target.name) {
+    const isSamePlace = overlaps(here, there) && here.names.length === there.names.length;
+    if (isSamePlace && other.bucketId === target.bucketId && other.prefix === target.prefix) return;
+    const problem =
+      other.bucket === target.bucket && other.bucketId !== target.bucketId
+        ? `Target ${other.name} belongs to a bucket ${other.bucket} that was deleted`
+        : `Target ${other.name} copies s3://${other.bucket}/${other.prefix} to ${shownUrl(other.url)}`;
+    const hint = `choose another name, or first run \`copyset target rm ${other.name}\``;
+    throw new CopysetError('already_exists', problem, { details: { hint } });
+  }
+  const written = (location: typeof here, { prefix }: TargetRecord) => ({
+    ...location,
+    names: [...location.names, ...prefix.split('/').slice(0, -1)],
+  });
+  if (here.server === there.server && overlaps(written(here, target), written(there, other)))
+    throw new CopysetError('request.invalid', `Target ${other.name} writes to the same place; choose another path`);
+}
+
+export async function prepare(parts: TargetParts, target: TargetRecord, options: CallOptions): Promise<void> {
+  const explain = (cause: unknown) => {
+    throwIfBug(cause);
+    // The usual hints of the error codes speak of this store, and `access.denied` would blame the caller's key.
+    const hint = 'the bucket or the parent directory must exist, and the server must be able to write there';
+    const problem = `Cannot use ${shownUrl(target.url)}: ${toCopysetError(cause).message}`;
+    throw new CopysetError('request.invalid', problem, { cause, details: { hint } });
+  };
+  await withPlace(parts, target, (place) => place.create().catch(explain), options);
+}
+
+async function withPlace(
+  parts: TargetParts,
+  target: TargetRecord,
+  use: (place: Place) => Promise<void>,
+  options: CallOptions,
+) {
+  using call = new LinkedAbort(options.signal);
+  const systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
+  using place = await openPlace(parts, target, { signal: call.signal, systemCalls });
+  await use(place);
+}

@@ -1,0 +1,178 @@
+/**
+ * Works through the backlog of a target, many keys at a time, and decides what a failure means:
+ *
+ * - If a trial write fails too, the whole target is in trouble. It is opened again after a pause, with the credentials
+ *   that its file has then.
+ * - If the target is full, writes pause, but deletes go on.
+ * - Otherwise the failure belongs to the object. After a few attempts it is set aside, so that it delays no other one.
+ */
+import { LinkedAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { InFlight } from '../../base/async/promises.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import { type CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../base/errors.ts';
+import { isSourceChanged } from '../../clients/transfer/source.ts';
+import type { TargetProgress } from '../../store/catalog/records/target.ts';
+import type { Backlog, Due } from './backlog.ts';
+import { type CopyContext, KeyCopy } from './key-copy.ts';
+import type { TargetParts } from './parts.ts';
+import type { Place } from './place.ts';
+import { openPlace } from './places/open-place.ts';
+
+export type Trouble = Pick<TargetProgress, 'trouble' | 'problem'>;
+
+type Context = TargetParts &
+  Pick<CopyContext, 'target' | 'bucket' | 'ledger' | 'bandwidth'> & {
+    /**
+     * Called if the target's bucket does not exist. One that is created later under its name has none of the copies.
+     */
+    readonly onMissing: () => void;
+  };
+type Again = Parameters<Backlog['finish']>[1];
+
+const parallelKeys = 16;
+/** A file system that hangs blocks one thread for each call, and the volumes need those threads, too. */
+export const parallelSystemCalls = 4;
+const maxFailures = 3;
+const firstPauseMs = 250;
+const maxPauseMs = 10_000;
+/** An object that does not fit may have been sent almost completely, so it waits longer. */
+const maxUnfitPauseMs = 60_000;
+const idleCheckMs = 30_000;
+
+export class Copier {
+  readonly #context: Context;
+  readonly #backlog: Backlog;
+  readonly #systemCalls = new Semaphore('calls of a file system', parallelSystemCalls, Number.POSITIVE_INFINITY);
+  #outage: Trouble | undefined;
+  #outages = 0;
+  /** The keys for which the target had no room, with the error messages. */
+  readonly #unfit = new Map<string, string>();
+  #full = { pauses: 0, untilMs: 0 };
+  #wakeUp = Promise.withResolvers<void>();
+
+  constructor(context: Context, backlog: Backlog, outage: Trouble | undefined) {
+    this.#context = context;
+    this.#backlog = backlog;
+    this.#outage = outage;
+  }
+
+  get trouble(): Trouble | undefined {
+    const [problem] = this.#unfit.values();
+    return this.#outage ?? (problem === undefined ? undefined : { trouble: 'full', problem });
+  }
+
+  /** Call this when keys were added, and a few times each second. */
+  wake(): void {
+    this.#wakeUp.resolve();
+  }
+
+  /** Rejects when the signal aborts. */
+  async run(signal: AbortSignal): Promise<never> {
+    for (;;) {
+      using session = new LinkedAbort(signal);
+      const error = toCopysetError(await this.#runSession(session).catch((thrown: unknown) => thrown));
+      throwIfAborted(signal);
+      throwIfBug(error);
+      this.#outage = troubleOf(error);
+      if (error.code === 'not_found') this.#context.onMissing();
+      await this.#context.clock.sleep(pauseAfter(this.#outages++, maxPauseMs), { signal });
+    }
+  }
+
+  /** Uses one connection to the target, until the target fails. */
+  async #runSession(session: LinkedAbort): Promise<never> {
+    const { clock, target } = this.#context;
+    const { signal } = session;
+    using place = await openPlace(this.#context, target, { signal, systemCalls: this.#systemCalls });
+    await place.begin();
+    await checkWritable(place);
+    this.#outage = undefined;
+    signal.addEventListener('abort', () => this.wake(), { once: true });
+    const context = { ...this.#context, place, signal };
+    const running = new InFlight();
+    try {
+      for (let checkedMs = clock.monotonicMs(); !signal.aborted; await this.#wakeUp.promise) {
+        this.#wakeUp = Promise.withResolvers();
+        for (let next = this.#take(); next !== undefined; next = this.#take())
+          void running.track(this.#work(context, next.key, next.due, session));
+        if (clock.monotonicMs() - checkedMs < idleCheckMs) continue;
+        if (this.#backlog.runningCount === 0) await place.checkReachable();
+        checkedMs = clock.monotonicMs();
+      }
+    } catch (error) {
+      session.abort(error);
+    }
+    await running.settled();
+    throw signal.reason;
+  }
+
+  #take() {
+    if (this.#backlog.runningCount >= parallelKeys) return undefined;
+    const nowMs = this.#context.clock.monotonicMs();
+    const isFull = nowMs < this.#full.untilMs;
+    return this.#backlog.take(({ notBeforeMs = 0, bytes }) => nowMs >= notBeforeMs && !(isFull && bytes > 0));
+  }
+
+  async #work(context: CopyContext, key: string, due: Due, session: LinkedAbort): Promise<void> {
+    let again: Again = {};
+    try {
+      again = await this.#attempt(context, key, due);
+    } catch (error) {
+      session.abort(error);
+    }
+    if (again === undefined) this.#unfit.delete(key);
+    this.#backlog.finish(key, again);
+    this.wake();
+  }
+
+  /** Resolves with undefined if the key is finished, and rejects if the target is in trouble. */
+  async #attempt(context: CopyContext, key: string, due: Due): Promise<Again> {
+    const copy = await KeyCopy.open(context, key);
+    let problem: string | undefined;
+    try {
+      problem = await copy.run();
+      this.#outages = 0;
+      if (problem === undefined && due.bytes > 0) this.#full = { pauses: 0, untilMs: 0 };
+    } catch (thrown) {
+      throwIfAborted(context.signal);
+      throwIfBug(thrown);
+      const error = toCopysetError(thrown);
+      const [nowMs, failures] = [context.clock.monotonicMs(), (due.failures ?? 0) + 1];
+      if (isSourceChanged(error)) return { notBeforeMs: nowMs + firstPauseMs };
+      if (error.code === 'disk.full') {
+        this.#noteFull(key, error, nowMs);
+        return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxUnfitPauseMs) };
+      }
+      await checkWritable(context.place);
+      if (failures < maxFailures) return { failures, notBeforeMs: nowMs + pauseAfter(failures, maxPauseMs) };
+      problem = error.message;
+    }
+    if (problem !== undefined) await copy.setAside(problem, due.sinceMs);
+    return undefined;
+  }
+
+  #noteFull(key: string, { message }: CopysetError, nowMs: number): void {
+    this.#unfit.set(key, message);
+    const { pauses, untilMs } = this.#full;
+    if (nowMs >= untilMs) this.#full = { pauses: pauses + 1, untilMs: nowMs + pauseAfter(pauses, maxPauseMs) };
+  }
+}
+
+/** A full target passes this check, because deletes can still help it. */
+async function checkWritable(place: Place): Promise<void> {
+  await place.checkWritable().catch((error: unknown) => {
+    if (!isCopysetError(error, 'disk.full')) throw error;
+  });
+}
+
+function troubleOf({ code, message, details }: CopysetError): Trouble {
+  if (code === 'disk.full') return { trouble: 'full', problem: message };
+  // A service that knows the key and forbids the request says so. Other denials mean that the key is wrong.
+  const isForbidden = code === 'access.denied' && (details.status === undefined || details.s3 === 'AccessDenied');
+  const isReadOnly = code === 'read_only' || isForbidden || details.hdfs === 'AccessControlException';
+  return { trouble: isReadOnly ? 'read-only' : 'unreachable', problem: message };
+}
+
+function pauseAfter(failures: number, maxMs: number): number {
+  return Math.min(maxMs, firstPauseMs * 2 ** failures);
+}

@@ -1,0 +1,195 @@
+/**
+ * Makes the target equal to the current state of one object key. Repeating that does no harm.
+ *
+ * Copyset may replace or delete only what it has written, also after a crash. And a request that has failed, or that a
+ * deposed coordinator has sent, may still arrive after later ones. So each change has three steps:
+ *
+ * 1. A commit announces the change. It stores the origin of the new object, and a retry record with a *doubt*.
+ * 2. The target is changed.
+ * 3. A commit stores the result, and removes the doubt.
+ *
+ * A doubt that an earlier attempt has left stays for a month. The key is compared again and again meanwhile, at growing
+ * intervals, so a late request is undone.
+ */
+import { dayMs } from '../../base/units.ts';
+import type { Content } from '../../clients/transfer/copy-version.ts';
+import { findReplaceable } from '../../store/catalog/find-version.ts';
+import type { BucketRecord } from '../../store/catalog/records/bucket.ts';
+import type { CopyRecord, RetryRecord, TargetRecord } from '../../store/catalog/records/target.ts';
+import type { VersionRecord } from '../../store/catalog/records/version.ts';
+import type { KeyRecords, Ledger } from './ledger.ts';
+import type { TargetParts } from './parts.ts';
+import type { Found, Place, Write } from './place.ts';
+import { contentOf, partBytes, type Reading } from './store-source.ts';
+
+export type CopyContext = Reading &
+  Pick<TargetParts, 'kv' | 'clock'> & {
+    readonly target: TargetRecord;
+    readonly bucket: BucketRecord;
+    readonly ledger: Ledger;
+    readonly place: Place;
+  };
+
+const doubtLastsMs = 30 * dayMs;
+const minRetryMs = 1_000;
+const maxRetryMs = 15 * 60_000;
+
+/** A retry that is further away than any pause was planned by a clock that was ahead. */
+export function isRetryDue(
+  { dueMs, doubtMs }: { dueMs: number; doubtMs?: number | undefined },
+  nowMs: number,
+): boolean {
+  return dueMs <= nowMs || dueMs - nowMs > (doubtMs === undefined ? maxRetryMs : doubtLastsMs);
+}
+const maxAttemptsKept = 16;
+
+export class KeyCopy {
+  readonly #context: CopyContext;
+  readonly #key: string;
+  #records: KeyRecords;
+  /** The doubt that an earlier attempt has left. */
+  readonly #earlierDoubtMs: number | undefined;
+
+  private constructor(context: CopyContext, key: string, records: KeyRecords) {
+    this.#context = context;
+    this.#key = key;
+    this.#records = records;
+    this.#earlierDoubtMs = records.retry?.doubtMs;
+  }
+
+  static async open(context: CopyContext, key: string): Promise<KeyCopy> {
+    return new KeyCopy(context, key, await context.ledger.read(key));
+  }
+
+  /** Resolves with the reason if the object cannot be copied. The caller must then call `setAside`. */
+  async run(): Promise<string | undefined> {
+    const current = await this.#findCurrent(this.#key);
+    if (current !== undefined) return await this.#copy(current);
+    await this.#remove();
+    return undefined;
+  }
+
+  /** Records that the object is not copied, and when to try again. `sinceMs` is explained in `RetryRecord`. */
+  async setAside(problem: string, sinceMs: number): Promise<void> {
+    const { copy, retry } = this.#records;
+    const nowMs = this.#nowMs();
+    const failures = (retry?.failures ?? 0) + 1;
+    const dueMs = nowMs + Math.min(maxRetryMs, minRetryMs * 2 ** (failures - 1));
+    const earliestMs = Math.min(sinceMs, retry?.sinceMs ?? nowMs);
+    await this.#store({ copy, retry: { ...retry, key: this.#key, dueMs, problem, sinceMs: earliestMs, failures } });
+  }
+
+  async #findCurrent(key: string): Promise<VersionRecord | undefined> {
+    const { kv, bucket, signal } = this.#context;
+    const current = (await findReplaceable(kv, bucket, key, { signal })).current?.record;
+    return current?.isDeleteMarker ? undefined : current;
+  }
+
+  async #copy(record: VersionRecord): Promise<string | undefined> {
+    const { target, place } = this.#context;
+    if (record.encryption?.kind === 'sse-c') return "it is encrypted with a client's key (SSE-C)";
+    const content = contentOf(target, record, this.#context);
+    const found = await place.find(this.#key, content);
+    if (found?.obstacle !== undefined) return found.obstacle;
+    const version = `${record.stamp} ${record.site}`;
+    const verdict = found === undefined ? 'outdated' : await this.#judge(found, version, content);
+    if (verdict === 'foreign' && !target.overwrites)
+      return 'another program has written an object with this name at the target';
+    const written =
+      found !== undefined && verdict === 'equal'
+        ? found
+        : await place.write({
+            content,
+            replaces: found,
+            announce: (origin) => this.#announce(origin),
+            uploads: this.#uploads(),
+          });
+    await this.#settle({ version, origin: written.origin, etag: written.etag });
+    return undefined;
+  }
+
+  async #judge(found: Found, version: string, content: Content): Promise<'equal' | 'outdated' | 'foreign'> {
+    const { copy } = this.#records;
+    if (copy?.version === version && copy.origin === found.origin && copy.etag === found.etag) return 'equal';
+    const looksEqual = found.origin === (await this.#context.place.originOf(content));
+    // An earlier target or an export may have written the object. A bare ETag is no evidence for that.
+    if (copy === undefined && looksEqual && found.origin !== found.etag) return 'equal';
+    if (!isOwn(found, copy)) return 'foreign';
+    return looksEqual && found.isSigned === true ? 'equal' : 'outdated';
+  }
+
+  async #remove(): Promise<void> {
+    const { target, place } = this.#context;
+    const { copy } = this.#records;
+    if (copy === undefined || !target.deletes) return await this.#settle(copy);
+    const find = () => place.find(this.#key, undefined);
+    // A missing bucket or an unmounted disk looks like a missing object, and may have returned just before the check.
+    const found = (await find()) ?? (await place.checkReachable().then(find));
+    // The record of an object that another program has edited stays, because only it reveals the edit.
+    if (found !== undefined && !isOwn(found, copy)) return await this.#settle(found.isSigned ? copy : undefined);
+    if (found !== undefined) await this.#announce(found.origin);
+    await place.remove(this.#key, found, async (key) => (await this.#findCurrent(key)) !== undefined);
+    await this.#settle(undefined);
+  }
+
+  async #announce(origin: string): Promise<void> {
+    const { copy, retry } = this.#records;
+    const [key, nowMs] = [this.#key, this.#nowMs()];
+    const attempts = [...(copy?.attempts ?? []).filter((each) => each !== origin), origin].slice(-maxAttemptsKept);
+    await this.#store({
+      copy: { ...copy, key, version: undefined, attempts },
+      retry: { ...retry, key, dueMs: nowMs + minRetryMs, doubtMs: nowMs },
+    });
+  }
+
+  /** Stores what the target has now. */
+  async #settle(state: Pick<CopyRecord, 'version' | 'origin' | 'etag' | 'attempts'> | undefined): Promise<void> {
+    const { copy: before } = this.#records;
+    const [key, nowMs, doubtMs] = [this.#key, this.#nowMs(), this.#earlierDoubtMs];
+    if (before?.uploadId !== undefined) await this.#context.place.abandonUpload(key, before.uploadId);
+    const retry: RetryRecord | undefined =
+      doubtMs === undefined || nowMs - doubtMs > doubtLastsMs
+        ? undefined
+        : { key, doubtMs, dueMs: nowMs + Math.max(minRetryMs, Math.floor((nowMs - doubtMs) / 2)) };
+    const { version, origin, etag } = state ?? {};
+    const attempts = retry === undefined ? state?.attempts : before?.attempts;
+    const isSame =
+      before?.uploadId === undefined &&
+      version === before?.version &&
+      origin === before?.origin &&
+      etag === before?.etag &&
+      attempts === before?.attempts;
+    const copy = origin === undefined && attempts === undefined ? undefined : { key, version, origin, etag, attempts };
+    await this.#store({ copy: isSame && copy !== undefined ? before : copy, retry });
+  }
+
+  /** The unfinished upload is in the catalog, so that any coordinator can resume it. */
+  #uploads(): Write['uploads'] {
+    const store = (uploadId?: string, uploadVersion?: string) =>
+      this.#store({ ...this.#records, copy: { ...this.#records.copy, key: this.#key, uploadId, uploadVersion } });
+    return {
+      find: async () => {
+        const { uploadId, uploadVersion: version = '' } = this.#records.copy ?? {};
+        return uploadId === undefined ? undefined : { uploadId, version, partBytes };
+      },
+      keep: (_, { uploadId, version }) => store(uploadId, version),
+      forget: () => store(),
+    };
+  }
+
+  async #store(records: KeyRecords): Promise<void> {
+    await this.#context.ledger.write(this.#key, this.#records, records);
+    this.#records = records;
+  }
+
+  #nowMs(): number {
+    return Math.floor(this.#context.clock.wallMs());
+  }
+}
+
+/** Whether Copyset has written the object, and no other program has changed it since. */
+function isOwn(found: Found, copy: CopyRecord | undefined): boolean {
+  // Some clients keep the metadata when they edit an object.
+  if (found.origin === copy?.origin) return found.etag === copy.etag;
+  return found.isSigned === true || copy?.attempts?.includes(found.origin) === true;
+}

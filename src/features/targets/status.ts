@@ -1,0 +1,48 @@
+/** Describes targets from their records in the catalog, so all nodes give the same answer. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { TargetStatus } from '../../clients/admin/target-service.ts';
+import {
+  type TargetProgress,
+  type TargetRecord,
+  targetProgressCodec,
+  targetProgressKey,
+} from '../../store/catalog/records/target.ts';
+import { readRecord } from '../../store/catalog/stored.ts';
+import type { Kv } from '../../store/kv/kv.ts';
+
+/** The progress of a target whose scan has not begun. */
+export const noProgress: TargetProgress = {
+  ...{ revision: 0, incarnation: '', scans: 0, scanAfter: '', watermarkMs: 0, handledMs: 0 },
+  ...{ pendingObjects: 0, pendingBytes: 0, uncopiedObjects: 0 },
+};
+
+const explanations = {
+  unreachable: (reason: string) => `is unreachable: ${reason}. Copying continues when it is back.`,
+  full: (reason: string) => `is full: ${reason}. Copying continues when it has space.`,
+  'read-only': (reason: string) => `refuses writes: ${reason}. Copying continues when it accepts them.`,
+  paused: (reason: string) => `is paused, because ${reason}.`,
+};
+
+export async function readStatus(kv: Kv, target: TargetRecord, options: CallOptions): Promise<TargetStatus> {
+  const { id, name, bucket, prefix, url, deletes, overwrites, scans } = target;
+  const stored = (await readRecord(kv, targetProgressCodec, targetProgressKey(id), options))?.record ?? noProgress;
+  const progress = stored.scans === scans ? stored : { ...stored, scanAfter: '', watermarkMs: 0, handledMs: 0 };
+  const { trouble, problem = '', scanAfter, pendingObjects, pendingBytes, uncopiedObjects } = progress;
+  return {
+    ...{ name, bucket, prefix, url: shownUrl(url), deletes, overwrites, limitBytesPerSecond: target.bytesPerSecond },
+    state: trouble ?? (scanAfter !== undefined ? 'scanning' : pendingObjects > 0 ? 'catching-up' : 'in-sync'),
+    problem: trouble && `Target ${name} ${explanations[trouble](problem.replace(/\.$/, ''))}`,
+    watermarkMs: progress.watermarkMs || undefined,
+    handledMs: progress.handledMs || undefined,
+    ...{ pendingObjects, pendingBytes, uncopiedObjects },
+  };
+}
+
+/** Leaves out the user and the names of the files with secrets. */
+export function shownUrl(url: string): string {
+  if (url.startsWith('/')) return url;
+  const [place = '', query] = url.split('?');
+  const endpoint = new URLSearchParams(query).get('endpoint');
+  return endpoint === null ? place : `${place}?endpoint=${endpoint}`;
+}

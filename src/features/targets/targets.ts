@@ -1,0 +1,175 @@
+/**
+ * Implements the admin calls about foreign targets, and runs one job for each target. In a site of several nodes, the
+ * coordinator runs them. The code that copies is loaded only if the store has a target.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { StoreStatus } from '../../clients/admin/contract.ts';
+import { addIssues } from '../../clients/admin/issues.ts';
+import type { TargetService, TargetStatus } from '../../clients/admin/target-service.ts';
+import { targetIssues } from '../../clients/admin/target-service.ts';
+import {
+  allTargetStates,
+  allTargets,
+  retriesAt,
+  retryCodec,
+  statesOfTarget,
+  type TargetRecord,
+  targetCodec,
+  targetKey,
+  targetOfState,
+  targetRunKey,
+} from '../../store/catalog/records/target.ts';
+import {
+  collectRecords,
+  readRecord,
+  type Stored,
+  scanRecords,
+  transact,
+  unchanged,
+} from '../../store/catalog/stored.ts';
+import type { TargetChecks } from '../sites/attachments/attachments.ts';
+import { deleteRange } from '../sites/log/trim-log.ts';
+import type { TargetParts } from './parts.ts';
+import { readStatus } from './status.ts';
+
+const pauseMs = 1_000;
+const cleanUpPauseMs = 60_000;
+
+export class Targets {
+  readonly #parts: TargetParts;
+  readonly #manager: BackgroundJob;
+  readonly #cleaner: BackgroundJob;
+  /** The jobs that this process runs, by the name of the target. */
+  readonly #jobs = new Map<string, BackgroundJob>();
+
+  constructor(parts: TargetParts) {
+    this.#parts = parts;
+    const { clock, log } = parts;
+    this.#manager = new BackgroundJob({
+      name: 'targets',
+      clock,
+      log,
+      pauseMs,
+      round: (signal) => this.#manage({ signal }),
+    });
+    this.#cleaner = new BackgroundJob({
+      ...{ name: 'records of removed targets', clock, log, pauseMs: cleanUpPauseMs },
+      round: (signal) => this.#cleanUp({ signal }),
+    });
+  }
+
+  get service(): TargetService {
+    const { kv } = this.#parts;
+    const find = (name: string, options: CallOptions) => this.#find(name, options);
+    return {
+      addTarget: async (input, options = {}) => {
+        const { addTarget } = await import('./add-target.ts');
+        const target = await addTarget(this.#parts, input, options);
+        this.#manager.wake();
+        return await readStatus(kv, target, options);
+      },
+      listTargets: (_, options = {}) => this.#list(options),
+      listUncopied: async function* ({ name }, options = {}) {
+        const { id, bucket } = (await find(name, options)).record;
+        for await (const { record } of scanRecords(kv, retryCodec, retriesAt(id), options))
+          if (record.problem !== undefined) yield { bucket, key: record.key, problem: record.problem };
+      },
+      limitTarget: ({ name, bytesPerSecond }, options = {}) =>
+        this.#change(name, (target) => ({ ...target, bytesPerSecond }), options),
+      scanTarget: ({ name }, options = {}) =>
+        this.#change(name, (target) => ({ ...target, scans: target.scans + 1 }), options),
+      removeTarget: ({ name }, options = {}) => this.#remove(name, options),
+    };
+  }
+
+  get checks(): TargetChecks {
+    const load = () => import('./add-target.ts');
+    return {
+      check: async (target, options) => (await load()).checkMove(this.#parts, target, options),
+      prepare: async (target, options) => (await load()).prepare(this.#parts, target, options),
+    };
+  }
+
+  /** Adds the targets and their problems to the status of the store. */
+  async addTo(status: StoreStatus, options: CallOptions): Promise<StoreStatus> {
+    const targets = await this.#list(options);
+    const issues = targets.flatMap((target) => targetIssues(target, this.#parts.clock.wallMs()));
+    return addIssues({ ...status, targets }, issues);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([this.#manager.stop(), this.#cleaner.stop()]);
+    await Promise.all([...this.#jobs.values()].map((job) => job.stop()));
+  }
+
+  async #list(options: CallOptions): Promise<TargetStatus[]> {
+    const { kv } = this.#parts;
+    const targets = await collectRecords(kv, targetCodec, allTargets, options);
+    return await Promise.all(targets.map((target) => readStatus(kv, target, options)));
+  }
+
+  async #find(name: string, options: CallOptions): Promise<Stored<TargetRecord>> {
+    const stored = await readRecord(this.#parts.kv, targetCodec, targetKey(name), options);
+    if (stored !== undefined) return stored;
+    throw new CopysetError('not_found', `There is no target ${name}`, {
+      details: { hint: '`copyset target ls` lists the targets' },
+    });
+  }
+
+  async #change(name: string, change: (target: TargetRecord) => TargetRecord, options: CallOptions) {
+    const { kv } = this.#parts;
+    const attempt = async () => {
+      const stored = await this.#find(name, options);
+      const value = change(stored.record);
+      const put = [{ key: stored.key, value: targetCodec.encode(value) }];
+      return { commit: { expect: [unchanged(stored)], put }, value };
+    };
+    return await readStatus(kv, await transact(kv, attempt, options), options);
+  }
+
+  /** Deleting the token ends the run, on whichever node it is. */
+  async #remove(name: string, options: CallOptions): Promise<TargetStatus> {
+    const { kv } = this.#parts;
+    const attempt = async () => {
+      const stored = await this.#find(name, options);
+      const commit = { expect: [unchanged(stored)], delete: [stored.key, targetRunKey(stored.record.id)] };
+      return { commit, value: await readStatus(kv, stored.record, options) };
+    };
+    const status = await transact(kv, attempt, options);
+    this.#manager.wake();
+    return status;
+  }
+
+  async #manage(options: CallOptions): Promise<void> {
+    const { kv, clock, log, isCoordinator, whenCurrent } = this.#parts;
+    await whenCurrent(options);
+    const targets = isCoordinator() ? await collectRecords(kv, targetCodec, allTargets, options) : [];
+    for (const [name, job] of this.#jobs) {
+      if (targets.some((target) => target.name === name)) continue;
+      await job.stop();
+      this.#jobs.delete(name);
+      this.#cleaner.wake();
+    }
+    for (const { name } of targets.filter((target) => !this.#jobs.has(target.name))) {
+      const { runTarget } = await import('./run-target.ts');
+      const round = (signal: AbortSignal) => runTarget(this.#parts, name, signal);
+      this.#jobs.set(name, new BackgroundJob({ name: `target ${name}`, clock, log, pauseMs, round }));
+    }
+  }
+
+  /** A target exists before its other records, and its id is never used again. So they are read in the other order. */
+  async #cleanUp(options: CallOptions): Promise<void> {
+    const { kv, isCoordinator } = this.#parts;
+    for (let { from } = allTargetStates; isCoordinator(); ) {
+      const [first] = (await kv.range({ ...allTargetStates, from, limit: 1 }, options)).entries;
+      if (first === undefined) return;
+      const id = targetOfState(first.key);
+      const targets = await collectRecords(kv, targetCodec, allTargets, options);
+      if (!targets.some((target) => target.id === id)) await deleteRange(kv, statesOfTarget(id), [], options);
+      from = statesOfTarget(id).to;
+    }
+  }
+}

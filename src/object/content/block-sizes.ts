@@ -1,7 +1,0 @@
-/** The size thresholds that decide how a block is cached and sent. */
-import { KiB, MiB } from '../../base/units.ts';
-
-/** Blocks up to this size are kept in the memory cache. */
-export const maxCachedBytes = MiB;
-/** Blocks of at least this size are sent directly from the page cache if possible. */
-export const minSharedBytes = 64 * KiB;

@@ -1,0 +1,42 @@
+import { expect, test } from 'vitest';
+import { systemClock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { seededRandom } from '../../base/random.ts';
+import { allEndedTokens } from '../catalog/records/ended-tokens.ts';
+import { type Kv, withCommit } from '../kv/kv.ts';
+import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { EndedTokens } from './ended-tokens.ts';
+
+const newKv = () => new MemoryKv({ random: seededRandom(1) });
+const start = (kv: Kv, nowMs = 0) =>
+  new EndedTokens({ kv, clock: { ...systemClock, wallMs: () => nowMs }, onFailure: () => undefined });
+const token = (number: number, owner = 'ann') => ({ owner, id: `id ${number}`, expiresAtMs: 1_000 + number });
+const strict = { mustWork: false };
+
+test('of two nodes that end a token at once, one succeeds', async () => {
+  const kv = newKv();
+  const results = await Promise.all([start(kv), start(kv)].map((node) => node.end(token(1), {})));
+  expect(results.filter(Boolean)).toHaveLength(1);
+});
+
+test('ending many tokens brings none back and ends none of another owner, and expired ones are deleted', async () => {
+  const kv = newKv();
+  for (let number = 1; number <= 150; number++) await start(kv).end(token(number), {});
+  const asked = [token(1), token(150), token(151), token(1, 'bob')];
+  expect(await Promise.all(asked.map((each) => start(kv).has(each, strict)))).toEqual([true, true, false, false]);
+  await start(kv, 2_000).end(token(5_000, 'bob'), {});
+  expect((await kv.range({ ...allEndedTokens, limit: 10 })).entries).toHaveLength(1);
+});
+
+test('while the catalog fails, a process goes by what it can read and what it remembers', async () => {
+  const kv = newKv();
+  await start(kv).end(token(1), {});
+  const fail = () => Promise.reject(new CopysetError('kv.unreachable', 'the database is down'));
+  const readOnly = start(withCommit(kv, fail));
+  const results = [];
+  for (const number of [1, 2, 2]) results.push(await readOnly.end(token(number), {}));
+  expect(results).toEqual([false, true, false]);
+  const down = start({ ...withCommit(kv, fail), get: fail });
+  expect(await down.has(token(3), { mustWork: true })).toBe(false);
+  await expect(down.has(token(3), strict)).rejects.toThrow('down');
+});

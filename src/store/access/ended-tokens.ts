@@ -1,0 +1,112 @@
+/**
+ * Remembers the tokens that have ended before they expire: used sign-in links and closed sessions of the console. They
+ * are in the catalog, so that all nodes and later starts refuse them. The console must also work while the catalog does
+ * not, so each process keeps its own in memory as well.
+ */
+import { type CallOptions, raceAbort, throwIfAborted } from '../../base/async/abort.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { type Clock, deadline } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import { sha256 } from '../../base/hash.ts';
+import { RecentIds } from '../../base/recent-ids.ts';
+import {
+  allEndedTokens,
+  type EndedTokensRecord,
+  endedTokensCodec,
+  endedTokensKey,
+} from '../catalog/records/ended-tokens.ts';
+import { asRead, commitEach, readRecord, transact } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
+
+/** One owner cannot push out the tokens of another. */
+export type Token = { readonly owner: string; readonly id: string; readonly expiresAtMs: number };
+
+type Parts = {
+  readonly kv: Kv;
+  readonly clock: Clock;
+  /** Called when the catalog has failed, and only the memory of this process decides. */
+  readonly onFailure: (error: unknown) => void;
+};
+
+const maxTokensPerOwner = 100;
+const sweptRecords = 100;
+const catalogTimeoutMs = 3_000;
+
+export class EndedTokens {
+  readonly #parts: Parts;
+  readonly #own = new RecentIds({ idsPerOwner: maxTokensPerOwner, owners: 1_000 });
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+  }
+
+  /** Rejects if the catalog does not answer, unless the token `mustWork` without it. */
+  async has(token: Token, { mustWork, ...options }: CallOptions & { readonly mustWork: boolean }): Promise<boolean> {
+    if (this.#own.has(token.owner, token.id)) return true;
+    const read = async (call: CallOptions) =>
+      includes((await readRecord(this.#parts.kv, endedTokensCodec, keyOf(token), call))?.record, token);
+    return mustWork ? ((await this.#ifCatalogWorks(read, options)) ?? false) : read(options);
+  }
+
+  /** Resolves with false if the token had ended before. Of several calls at the same time, only one gets true. */
+  async end(token: Token, options: CallOptions): Promise<boolean> {
+    const isNewHere = !this.#own.has(token.owner, token.id);
+    this.#own.add(token.owner, token.id);
+    const isNew = await this.#ifCatalogWorks((call) => this.#store(token, call), options);
+    if (isNew === true) await this.#ifCatalogWorks((call) => this.#sweep(call), options);
+    return isNewHere && isNew !== false;
+  }
+
+  async #store(token: Token, options: CallOptions): Promise<boolean> {
+    const { kv, clock } = this.#parts;
+    const key = keyOf(token);
+    const first = await readRecord(kv, endedTokensCodec, key, options);
+    // A catalog that rejects writes can still tell that the token has ended.
+    if (includes(first?.record, token)) return false;
+    const attempt = async () => {
+      const stored = await readRecord(kv, endedTokensCodec, key, options);
+      if (includes(stored?.record, token)) return { commit: {}, value: false };
+      const value = endedTokensCodec.encode(withToken(stored?.record, token, clock.wallMs()));
+      return { commit: { expect: [asRead(key, stored)], put: [{ key, value }], isEssential: true }, value: true };
+    };
+    return transact(kv, attempt, options);
+  }
+
+  /** Deletes records whose tokens have all expired. */
+  async #sweep(options: CallOptions): Promise<void> {
+    const { kv, clock } = this.#parts;
+    const { entries } = await kv.range({ ...allEndedTokens, limit: sweptRecords }, options);
+    const deletions = entries
+      .filter(({ value }) => endedTokensCodec.decode(value).tokens.every((each) => each.expiresAtMs < clock.wallMs()))
+      .map(({ key, value }) => ({ expect: [{ kind: 'value', key, value } as const], delete: [key] }));
+    await commitEach(kv, deletions, options);
+  }
+
+  async #ifCatalogWorks<T>(work: (call: CallOptions) => Promise<T>, options: CallOptions): Promise<T | undefined> {
+    using limit = deadline(this.#parts.clock, catalogTimeoutMs, 'checking a token in the catalog', options);
+    try {
+      return await raceAbort(work({ signal: limit.signal }), limit.signal);
+    } catch (error) {
+      throwIfAborted(options.signal);
+      throwIfBug(error);
+      this.#parts.onFailure(error);
+      return undefined;
+    }
+  }
+}
+
+function keyOf({ owner }: Token): Uint8Array {
+  return endedTokensKey(sha256(utf8(owner)));
+}
+
+function includes(record: EndedTokensRecord | undefined, { id, expiresAtMs }: Token): boolean {
+  return record !== undefined && (expiresAtMs <= record.throughMs || record.tokens.some((each) => each.id === id));
+}
+
+function withToken(record: EndedTokensRecord | undefined, { id, expiresAtMs }: Token, nowMs: number) {
+  const valid = record?.tokens.filter((each) => each.expiresAtMs >= nowMs) ?? [];
+  const all = [...valid, { id, expiresAtMs: Math.ceil(expiresAtMs) }];
+  all.sort((left, right) => left.expiresAtMs - right.expiresAtMs);
+  const throughMs = Math.max(record?.throughMs ?? 0, all.at(-maxTokensPerOwner - 1)?.expiresAtMs ?? 0);
+  return { tokens: all.slice(-maxTokensPerOwner), throughMs };
+}

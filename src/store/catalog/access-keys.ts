@@ -1,0 +1,127 @@
+/** Access keys. A key with a parent works only while the parent exists and is enabled. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Kv } from '../kv/kv.ts';
+import {
+  type AccessKeyRecord,
+  accessKeyCodec,
+  accessKeyKey,
+  accessKeyRange,
+  isRoleId,
+  roleName,
+} from './records/access-key.ts';
+import { absent, collectRecords, commitEach, readRecord, type Stored, transact, unchanged } from './stored.ts';
+
+/**
+ * The maximum length of the chain of a key, its parent, the parent's parent and so on. Every request reads the whole
+ * chain.
+ */
+const maxChainLength = 4;
+
+export async function addAccessKey(kv: Kv, record: AccessKeyRecord, options: CallOptions = {}): Promise<void> {
+  await transact(
+    kv,
+    async () => {
+      const ancestors = record.parent === undefined ? [] : await readChain(kv, record.parent, options);
+      if (ancestors.length >= maxChainLength)
+        throw new CopysetError('request.invalid', `At most ${maxChainLength} keys can be created under one another`);
+      const key = accessKeyKey(record.accessKeyId);
+      if (isRoleId(record.accessKeyId) && (await readRecord(kv, accessKeyCodec, key, options)) !== undefined)
+        throw new CopysetError('already_exists', `Role ${roleName(record.accessKeyId)} exists already`);
+      const put = [{ key, value: accessKeyCodec.encode(record) }];
+      return { commit: { expect: [absent(key), ...ancestors.map(unchanged)], put }, value: undefined };
+    },
+    options,
+  );
+}
+
+/** Returns the key and its ancestors, nearest first. The result is empty if any of them is missing or disabled. */
+export async function findKeyChain(
+  kv: Pick<Kv, 'get'>,
+  accessKeyId: string,
+  options: CallOptions = {},
+): Promise<readonly AccessKeyRecord[]> {
+  try {
+    const chain = (await readChain(kv, accessKeyId, options)).map(({ record }) => record);
+    return chain.some(isRefused) ? [] : chain;
+  } catch (error) {
+    if (error instanceof CopysetError && error.code === 'not_found') return [];
+    throw error;
+  }
+}
+
+export function isRefused({ isDisabled, isDisabledHere }: AccessKeyRecord): boolean {
+  return isDisabled === true || isDisabledHere === true;
+}
+
+async function readChain(
+  kv: Pick<Kv, 'get'>,
+  accessKeyId: string,
+  options: CallOptions,
+): Promise<Stored<AccessKeyRecord>[]> {
+  const chain: Stored<AccessKeyRecord>[] = [];
+  for (let id: string | undefined = accessKeyId; id !== undefined; id = chain.at(-1)?.record.parent) {
+    chain.push(await findAccessKey(kv, id, options));
+  }
+  return chain;
+}
+
+/** Rejects with `not_found`. */
+export async function findAccessKey(
+  kv: Pick<Kv, 'get'>,
+  accessKeyId: string,
+  options: CallOptions,
+): Promise<Stored<AccessKeyRecord>> {
+  const stored = await readRecord(kv, accessKeyCodec, accessKeyKey(accessKeyId), options);
+  if (stored !== undefined) return stored;
+  if (isRoleId(accessKeyId)) {
+    const message = `Role ${roleName(accessKeyId)} does not exist; \`copyset role ls\` shows the names`;
+    throw new CopysetError('not_found', message, { details: { what: 'role' } });
+  }
+  throw new CopysetError('not_found', `Access key ${accessKeyId} does not exist; \`copyset key ls\` shows the ids`, {
+    details: { what: 'access_key' },
+  });
+}
+
+/** The result includes the roles. */
+export function listAccessKeys(kv: Kv, options: CallOptions = {}): Promise<AccessKeyRecord[]> {
+  return collectRecords(kv, accessKeyCodec, accessKeyRange, options);
+}
+
+type KeyChange = Partial<
+  Pick<AccessKeyRecord, 'policy' | 'isDisabled' | 'isDisabledHere' | 'encryptedSecret' | 'trust'>
+>;
+
+export async function changeAccessKey(
+  kv: Kv,
+  accessKeyId: string,
+  change: KeyChange | ((record: AccessKeyRecord) => KeyChange),
+  options: CallOptions = {},
+): Promise<AccessKeyRecord> {
+  return transact(
+    kv,
+    async () => {
+      const stored = await findAccessKey(kv, accessKeyId, options);
+      const value = { ...stored.record, ...(typeof change === 'function' ? change(stored.record) : change) };
+      const put = [{ key: stored.key, value: accessKeyCodec.encode(value) }];
+      return { commit: { expect: [unchanged(stored)], put }, value };
+    },
+    options,
+  );
+}
+
+/**
+ * Removes the key and all keys that were created under it. Resolves with the removed keys, starting with the given key.
+ */
+export async function removeAccessKey(
+  kv: Kv,
+  accessKeyId: string,
+  options: CallOptions = {},
+): Promise<readonly AccessKeyRecord[]> {
+  const removed = [(await findAccessKey(kv, accessKeyId, options)).record];
+  const all = await listAccessKeys(kv, options);
+  for (const { accessKeyId: parent } of removed) removed.push(...all.filter((each) => each.parent === parent));
+  const deletions = removed.map((record) => ({ delete: [accessKeyKey(record.accessKeyId)] }));
+  await commitEach(kv, deletions, options);
+  return removed;
+}

@@ -1,0 +1,243 @@
+/**
+ * Grants, renews and releases the locks of applications. Each of these is one commit at the bucket's home.
+ *
+ * 1. A grant writes the lock's record, and takes the next token from the site's ledger.
+ * 2. A renewal changes the record. The coordinator deletes a record that has not changed for its TTL.
+ * 3. Locks do not survive a move, a failover or a restore. The first request after that begins a new term, and closes
+ *    the bucket with a lock that nobody renews. When that expires, every earlier holder has noticed its loss.
+ *
+ * fences.ts checks tokens, and lock-tokens.ts explains why they increase.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { compareBytes, successor } from '../../base/bytes.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Commit, Kv, Put } from '../kv/kv.ts';
+import { findBucket } from './buckets.ts';
+import { type Fence, isInForce, type LockState, readLock, requireHeld } from './fences.ts';
+import { groupFormatLevel } from './format-level.ts';
+import { grantorOf, nextTerm, termAfter, tokenAt } from './lock-tokens.ts';
+import { readSiteState } from './nodes.ts';
+import {
+  type AppLockRecord,
+  appLockCodec,
+  appLockKey,
+  appLocksIn,
+  type LockLedger,
+  type LockTerm,
+  lockLedgerCodec,
+  lockLedgerKey,
+} from './records/app-lock.ts';
+import { type BucketRecord, bucketCodec } from './records/bucket.ts';
+import { storeCodec, storeKey } from './records/store-entry.ts';
+import { isReplicated, requireHome } from './replicated.ts';
+import { asRead, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+
+/** `wallMs` must follow the system clock, because sites compare it. */
+export type LockCatalog = { readonly kv: Kv; readonly wallMs: Clock['wallMs'] };
+
+export type LockRequest = Pick<AppLockRecord, 'name' | 'ttlMs' | 'holder'> & {
+  readonly bucket: string;
+  readonly owner: string;
+  readonly maxLocks: number;
+};
+
+/** The name of the lock that closes a bucket. */
+const wholeBucket = '';
+
+/** Rejects with `conflict` if the lock is held. A holder that asks again gets its own grant, renewed. */
+export async function acquireLock(catalog: LockCatalog, request: LockRequest, options: CallOptions) {
+  const { kv } = catalog;
+  const { name, ttlMs, owner, holder } = request;
+  const attempt = async () => {
+    const { bucket, term, state } = await readInTerm(catalog, request, options);
+    const expect = [unchanged(bucket), ...state.expect];
+    const held = state.lock?.record;
+    if (held !== undefined) {
+      const isOwn = holder !== undefined && held.holder === holder && held.owner === owner;
+      if (!isOwn || !isInForce(held, bucket.record, state.store)) throw heldBy(held);
+      return renewal(held, expect);
+    }
+    const [ledger] = await Promise.all([
+      readLedger(kv, options),
+      refuseIfClosed(kv, bucket.record, options),
+      refuseOlderNodes(kv, options),
+    ]);
+    refuseAtLimit(ledger.record, request);
+    const wallMs = Math.floor(catalog.wallMs());
+    const token = 1 + Math.max(ledger.record.lastToken, state.store?.tokenBase ?? 0, term.reached, tokenAt(wallMs));
+    const lock = { bucketId: bucket.record.id, name, token, ttlMs, renewals: 0, acquiredAtMs: wallMs, owner, holder };
+    const after = termAfter(term, { token, ttlMs, wallMs });
+    const put = [
+      lockPut(lock),
+      ledgerPut({ ...counted(ledger.record, owner, 1), lastToken: token }),
+      ...(after === term ? [] : [termPut(bucket, after)]),
+    ];
+    return { commit: { expect: [...expect, ledger.expectation], put }, value: lock };
+  };
+  return await transact<AppLockRecord>(kv, attempt, options);
+}
+
+export type HeldLock = Fence & { readonly bucket: string };
+
+/** Rejects with `precondition_failed` if the lock was lost. */
+export function renewLock(catalog: LockCatalog, held: HeldLock, options: CallOptions): Promise<AppLockRecord> {
+  const attempt = async () => {
+    const { bucket, state } = await readInTerm(catalog, held, options);
+    return renewal(requireHeld(state, bucket.record, held).record, [unchanged(bucket), ...state.expect]);
+  };
+  return transact(catalog.kv, attempt, options);
+}
+
+/** Rejects with `precondition_failed` if the lock was lost. */
+export function releaseLock(catalog: LockCatalog, held: HeldLock, options: CallOptions): Promise<void> {
+  const attempt = async () => {
+    const { bucket, state } = await readInTerm(catalog, held, options);
+    const removal = await planRemoval(catalog.kv, [requireHeld(state, bucket.record, held)], options);
+    return { commit: { ...removal, expect: [unchanged(bucket), ...removal.expect] }, value: undefined };
+  };
+  return transact(catalog.kv, attempt, options);
+}
+
+/** Deletes up to 32 locks, except those that have changed since they were read. */
+export async function expireLocks(kv: Kv, locks: readonly Stored<AppLockRecord>[], options: CallOptions) {
+  const attempt = async () => {
+    const now = await Promise.all(locks.map(({ key }) => kv.get(key, options)));
+    const silent = locks.filter(({ value }, at) => now[at] !== undefined && compareBytes(now[at].value, value) === 0);
+    return { commit: silent.length === 0 ? {} : await planRemoval(kv, silent, options), value: undefined };
+  };
+  await transact(kv, attempt, options);
+}
+
+export type LockQuery = { readonly prefix: string; readonly after: string; readonly limit: number };
+
+/** Returns the locks that are held, sorted by name. */
+export async function listLocks(kv: Kv, name: string, { prefix, after, limit }: LockQuery, options: CallOptions) {
+  const bucket = (await findBucket(kv, name, options)).record;
+  requireHome(bucket);
+  const store = (await readRecord(kv, storeCodec, storeKey, options))?.record;
+  const { from, to } = appLocksIn(bucket.id, prefix);
+  const next = successor(appLockKey(bucket.id, after));
+  const locks: AppLockRecord[] = [];
+  const range = { from: compareBytes(next, from) > 0 ? next : from, to, pageSize: limit };
+  for await (const { record } of scanRecords(kv, appLockCodec, range, options)) {
+    if (isInForce(record, bucket, store)) locks.push(record);
+    if (locks.length === limit) break;
+  }
+  return locks;
+}
+
+/** Returns the number of locks that are held in this site. */
+export async function countLocks(kv: Kv, options: CallOptions): Promise<number> {
+  return (await readLedger(kv, options)).record.held.reduce((sum, { count }) => sum + count, 0);
+}
+
+type InTerm = { readonly bucket: Stored<BucketRecord>; readonly term: LockTerm; readonly state: LockState };
+
+/** Reads a bucket and one of its locks, and begins a term first if this catalog has none yet. */
+async function readInTerm(
+  catalog: LockCatalog,
+  path: Pick<HeldLock, 'bucket' | 'name'>,
+  options: CallOptions,
+): Promise<InTerm> {
+  const { kv } = catalog;
+  const read = async () => {
+    const bucket = await findBucket(kv, path.bucket, options);
+    requireHome(bucket.record);
+    const state = await readLock(kv, bucket.record, path.name, options);
+    const term = bucket.record.lockTerm;
+    return { bucket, state, term: term?.grantor === grantorOf(state.store, bucket.record) ? term : undefined };
+  };
+  const begin = async () => {
+    const found = await read();
+    return { commit: found.term === undefined ? await planTerm(catalog, found, options) : {}, value: undefined };
+  };
+  let found = await read();
+  if (found.term === undefined) {
+    await transact(kv, begin, options);
+    found = await read();
+  }
+  if (found.term === undefined) throw new CopysetError('busy', `the home of bucket ${path.bucket} keeps changing`);
+  return { ...found, term: found.term };
+}
+
+async function planTerm(catalog: LockCatalog, { bucket, state }: Omit<InTerm, 'term'>, options: CallOptions) {
+  const { record } = bucket;
+  const wallMs = Math.floor(catalog.wallMs());
+  const { lastToken } = (await readLedger(catalog.kv, options)).record;
+  const term = nextTerm(record, { grantor: grantorOf(state.store, record), lastToken, wallMs });
+  const { floor: token, longestTtlMs: ttlMs } = term;
+  const closing = { bucketId: record.id, name: wholeBucket, token, ttlMs, renewals: 0, acquiredAtMs: wallMs };
+  const put = [termPut(bucket, term), ...(ttlMs > 0 ? [lockPut(closing)] : [])];
+  return { expect: [unchanged(bucket), ...state.expect], put };
+}
+
+function renewal(held: AppLockRecord, expect: Commit['expect'] = []) {
+  const lock = { ...held, renewals: held.renewals + 1 };
+  return { commit: { expect, put: [lockPut(lock)] }, value: lock };
+}
+
+async function planRemoval(kv: Kv, locks: readonly Stored<AppLockRecord>[], options: CallOptions) {
+  const ledger = await readLedger(kv, options);
+  const owners = locks.flatMap(({ record }) => record.owner ?? []);
+  return {
+    expect: [...locks.map(unchanged), ledger.expectation],
+    put: [ledgerPut(owners.reduce((sofar, owner) => counted(sofar, owner, -1), ledger.record))],
+    delete: locks.map(({ key }) => key),
+  };
+}
+
+async function readLedger(kv: Kv, options: CallOptions) {
+  const stored = await readRecord(kv, lockLedgerCodec, lockLedgerKey, options);
+  const record: LockLedger = stored?.record ?? { lastToken: 0, held: [] };
+  return { record, expectation: asRead(lockLedgerKey, stored) };
+}
+
+function countOf({ held }: LockLedger, owner: string): number {
+  return held.find((each) => each.owner === owner)?.count ?? 0;
+}
+
+function counted(ledger: LockLedger, owner: string, change: number): LockLedger {
+  const count = countOf(ledger, owner) + change;
+  const others = ledger.held.filter((each) => each.owner !== owner);
+  return { ...ledger, held: count > 0 ? [...others, { owner, count }] : others };
+}
+
+function ledgerPut(ledger: LockLedger): Put {
+  return { key: lockLedgerKey, value: lockLedgerCodec.encode(ledger) };
+}
+
+function lockPut(lock: AppLockRecord): Put {
+  return { key: appLockKey(lock.bucketId, lock.name), value: appLockCodec.encode(lock) };
+}
+
+function termPut({ key, record }: Stored<BucketRecord>, lockTerm: LockTerm): Put {
+  const count = isReplicated(record) && { settingsCount: (record.settingsCount ?? 0) + 1 };
+  return { key, value: bucketCodec.encode({ ...record, ...count, lockTerm }) };
+}
+
+function heldBy({ name, holder = 'another client' }: AppLockRecord): CopysetError {
+  return new CopysetError('conflict', `Lock ${name} is held by ${holder}`, { details: { what: 'lock' } });
+}
+
+/** The grant need not expect the absence of this record, because only a commit that changes the bucket writes it. */
+async function refuseIfClosed(kv: Kv, { id, name }: BucketRecord, options: CallOptions): Promise<void> {
+  const closing = await readRecord(kv, appLockCodec, appLockKey(id, wholeBucket), options);
+  if (closing === undefined) return;
+  const problem = `Bucket ${name} has a new home or was restored, so its earlier locks must expire first`;
+  const message = `${problem}; that takes up to ${closing.record.ttlMs / 1000} s`;
+  throw new CopysetError('conflict', message, { details: { what: 'lock' } });
+}
+
+/** A node of an older version would ignore fences. All versions that support this format level know them. */
+async function refuseOlderNodes(kv: Kv, options: CallOptions): Promise<void> {
+  const { nodes } = await readSiteState(kv, options);
+  if (nodes.every(({ heartbeat }) => (heartbeat.formatLevel ?? 1) >= groupFormatLevel)) return;
+  throw new CopysetError('unsupported', 'Locks can be used when all nodes of the site have been upgraded');
+}
+
+function refuseAtLimit(ledger: LockLedger, { owner, maxLocks }: LockRequest): void {
+  if (countOf(ledger, owner) < maxLocks) return;
+  const message = `This access key holds ${maxLocks} locks, which is the limit; release some, or use another key`;
+  throw new CopysetError('request.too_large', message, { details: { what: 'lock' } });
+}

@@ -1,0 +1,136 @@
+/**
+ * Creates, changes and deletes buckets. If deleting a bucket races with a write to it, exactly one of the two succeeds.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { successor } from '../../base/bytes.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { Kv } from '../kv/kv.ts';
+import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from './records/bucket.ts';
+import { movePut } from './records/move.ts';
+import { quotaShareKeys } from './records/quota-share.ts';
+import { versionsIn } from './records/version.ts';
+import { isReplicated } from './replicated.ts';
+import {
+  absent,
+  collectRecords,
+  emptyRange,
+  readRecord,
+  type Stored,
+  scanRecords,
+  transact,
+  unchanged,
+} from './stored.ts';
+import { removeUploadsOf } from './uploads.ts';
+
+export async function addBucket(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<void> {
+  const key = bucketKey(bucket.name);
+  const result = await kv.commit({ expect: [absent(key)], put: [{ key, value: bucketCodec.encode(bucket) }] }, options);
+  if (!result.committed) throw new CopysetError('already_exists', `bucket ${bucket.name} already exists`);
+}
+
+export async function findBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<Stored<BucketRecord>> {
+  const stored = await readRecord(kv, bucketCodec, bucketKey(name), options);
+  if (stored === undefined)
+    throw new CopysetError('not_found', `bucket ${name} does not exist`, { details: { what: 'bucket', bucket: name } });
+  return stored;
+}
+
+/** Replaces the record of the bucket with the result of `change`, and returns the new record. */
+export async function changeBucket(
+  kv: Kv,
+  name: string,
+  change: (bucket: BucketRecord) => BucketRecord,
+  options: CallOptions = {},
+): Promise<BucketRecord> {
+  return transact(
+    kv,
+    async () => {
+      const stored = await findBucket(kv, name, options);
+      const value = change(stored.record);
+      const put = [{ key: stored.key, value: bucketCodec.encode(value) }];
+      return { commit: { expect: [unchanged(stored)], put }, value };
+    },
+    options,
+  );
+}
+
+export type BucketPlacement = Pick<BucketRecord, 'classId' | 'copies' | 'writeQuorum'>;
+
+/**
+ * Assigns another placement class to a bucket, and records that its objects must be moved to that class. `mark` must be
+ * a new stamp.
+ */
+export async function placeBucket(
+  kv: Kv,
+  name: string,
+  { placement, mark }: { readonly placement: BucketPlacement; readonly mark: number },
+  options: CallOptions = {},
+): Promise<BucketRecord> {
+  return transact(
+    kv,
+    async () => {
+      const stored = await findBucket(kv, name, options);
+      const value = { ...stored.record, ...placement };
+      const put = [{ key: stored.key, value: bucketCodec.encode(value) }, movePut(value, mark)];
+      return { commit: { expect: [unchanged(stored)], put }, value };
+    },
+    options,
+  );
+}
+
+/** Removes a bucket that has no objects. As in S3, unfinished uploads do not prevent this; they are aborted. */
+export async function removeBucket(kv: Kv, name: string, options: CallOptions = {}): Promise<void> {
+  const id = await transact(
+    kv,
+    async () => {
+      const bucket = await findBucket(kv, name, options);
+      if (isReplicated(bucket.record))
+        throw new CopysetError(
+          'not_empty',
+          `bucket ${name} is replicated; run \`copyset bucket replicate ${name} --stop\` before you delete it. ` +
+            'If its objects were deleted by mistake, `copyset undo` in a replica brings them back',
+          { details: { what: 'replicated' } },
+        );
+      const versions = versionsIn(bucket.record.id);
+      const { entries } = await kv.range({ ...versions, limit: 1 }, options);
+      if (entries.length > 0)
+        throw new CopysetError(
+          'not_empty',
+          `bucket ${name} has objects or old versions; \`copyset rm -r --versions s3://${name}\` deletes them`,
+        );
+      const expect = [unchanged(bucket), emptyRange(versions)];
+      const shares = bucket.record.quotaBytes === undefined ? [] : quotaShareKeys(bucket.record.id);
+      return { commit: { expect, delete: [bucket.key, ...shares] }, value: bucket.record.id };
+    },
+    options,
+  );
+  // The bucket is already gone. If this cleanup fails, garbage collection removes the remaining uploads.
+  await removeUploadsOf(kv, id, options).catch(throwIfBug);
+}
+
+export async function isEmpty(kv: Kv, { id }: BucketRecord, options: CallOptions = {}): Promise<boolean> {
+  return (await kv.range({ ...versionsIn(id), limit: 1 }, options)).entries.length === 0;
+}
+
+export function listBuckets(kv: Kv, options: CallOptions = {}): Promise<BucketRecord[]> {
+  return collectRecords(kv, bucketCodec, bucketRange, options);
+}
+
+/** The first `limit` buckets whose names have the prefix and follow `after`. The limit may be infinite. */
+export type BucketPage = {
+  readonly prefix: string;
+  readonly after: string;
+  readonly limit: number;
+  readonly hidesRootOnly: boolean;
+};
+
+export async function listBucketPage(kv: Kv, page: BucketPage, options: CallOptions = {}): Promise<BucketRecord[]> {
+  const { prefix, after, limit, hidesRootOnly } = page;
+  const from = after < prefix ? bucketKey(prefix) : successor(bucketKey(after));
+  const buckets: BucketRecord[] = [];
+  for await (const { record } of scanRecords(kv, bucketCodec, { ...bucketRange, from, pageSize: limit }, options)) {
+    if (!record.name.startsWith(prefix)) break;
+    if (!(hidesRootOnly && record.isRootOnly === true) && buckets.push(record) === limit) break;
+  }
+  return buckets;
+}

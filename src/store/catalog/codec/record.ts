@@ -1,0 +1,146 @@
+/**
+ * The encoding of catalog records, which older and newer releases must be able to read. A record is a version byte,
+ * followed by any number of fields with this layout:
+ *
+ *     tag     varint
+ *     length  varint
+ *     value   `length` bytes
+ *
+ * Tags are frozen. Unknown fields are preserved and written back. The version byte increases only when older programs
+ * would misread the record, so a record with a newer version is rejected.
+ */
+import { ByteReader, ByteWriter } from '../../../base/byte-stream.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { memoize } from '../../../base/memoize.ts';
+import type { FieldCodec } from './fields.ts';
+
+type Field<T> = { readonly tag: number; readonly codec: FieldCodec<T>; readonly optional: boolean };
+type Fields = Readonly<Record<string, Field<never>>>;
+
+export type UnknownField = { readonly tag: number; readonly bytes: Uint8Array };
+
+type RequiredValues<F> = {
+  readonly [K in keyof F as F[K] extends RequiredField<infer _> ? K : never]: F[K] extends Field<infer T> ? T : never;
+};
+type OptionalValues<F> = {
+  readonly [K in keyof F as F[K] extends OptionalField<infer _> ? K : never]?: F[K] extends Field<infer T>
+    ? T | undefined
+    : never;
+};
+
+/** The record type that a table of fields describes. */
+export type RecordOf<F> = RequiredValues<F> & OptionalValues<F> & { readonly unknownFields?: readonly UnknownField[] };
+
+export type RequiredField<T> = Field<T> & { readonly optional: false };
+export type OptionalField<T> = Field<T> & { readonly optional: true };
+
+export function required<T>(tag: number, codec: FieldCodec<T>): RequiredField<T> {
+  return { tag, codec, optional: false };
+}
+
+export function optional<T>(tag: number, codec: FieldCodec<T>): OptionalField<T> {
+  return { tag, codec, optional: true };
+}
+
+export type RecordDecoder<R> = { decode(bytes: Uint8Array): R };
+export type RecordCodec<R> = RecordDecoder<R> & { encode(record: R): Uint8Array };
+
+export type RecordDefinition<R> = RecordCodec<R> & {
+  /** Decodes only these fields, for long scans. The result must not be written back. */
+  only<const K extends keyof R & string>(...names: readonly K[]): RecordDecoder<Pick<R, K>>;
+};
+
+/**
+ * A codec for records with these fields; `name` appears in error messages. `versionOf` can choose an older version for
+ * records that older programs read correctly.
+ */
+export function defineRecord<F extends Readonly<Record<string, Field<unknown>>>>(
+  name: string,
+  version: number,
+  fields: F,
+  versionOf: (record: RecordOf<F>) => number = () => version,
+): RecordDefinition<RecordOf<F>> {
+  const table = fields as unknown as Fields;
+  const known = Object.entries(table).map(([key, field]) => ({ key, ...field }) as KnownField);
+  const all = definitionOf(name, version, known, { keepsUnknown: true });
+  return {
+    encode: (record) => encodeRecord(versionOf(record), known, record as Readonly<Record<string, unknown>>),
+    decode: (bytes) => decodeRecord(all, bytes) as RecordOf<F>,
+    only: (...names) => {
+      const selected = known.filter(({ key }) => (names as readonly string[]).includes(key));
+      const selection = definitionOf(name, version, selected, { keepsUnknown: false });
+      return { decode: (bytes) => decodeRecord(selection, bytes) as never };
+    },
+  };
+}
+
+function definitionOf(
+  name: string,
+  version: number,
+  fields: readonly KnownField[],
+  { keepsUnknown }: { readonly keepsUnknown: boolean },
+): Definition {
+  const required = fields.filter(({ optional }) => !optional).map(({ key }) => key);
+  return { name, version, required, byTag: new Map(fields.map((field) => [field.tag, field])), keepsUnknown };
+}
+
+function encodeRecord(
+  version: number,
+  fields: readonly KnownField[],
+  record: Readonly<Record<string, unknown>>,
+): Uint8Array {
+  const writer = new ByteWriter().byte(version);
+  for (const { key, tag, codec, optional } of fields) {
+    const value = record[key];
+    if (value !== undefined) writer.varint(tag).within(codec, value);
+    else if (!optional) throw new CopysetError('bug', `a record cannot be stored without its field ${key}`);
+  }
+  for (const unknown of (record.unknownFields as readonly UnknownField[] | undefined) ?? []) {
+    writer.varint(unknown.tag).block(unknown.bytes);
+  }
+  return writer.finish();
+}
+
+type KnownField = Field<unknown> & { readonly key: string };
+type Definition = {
+  readonly name: string;
+  readonly version: number;
+  readonly required: readonly string[];
+  readonly byTag: ReadonlyMap<number, KnownField>;
+  /** If false, fields that are not in the table are skipped. */
+  readonly keepsUnknown: boolean;
+};
+
+function decodeRecord({ name, version, required, byTag, keepsUnknown }: Definition, bytes: Uint8Array) {
+  const reader = new ByteReader(bytes);
+  rejectNewer(name, version, reader.byte());
+  const record: Record<string, unknown> = {};
+  const unknownFields: UnknownField[] = [];
+  while (reader.at < reader.end) {
+    const tag = reader.varint();
+    const field = byTag.get(tag);
+    if (field !== undefined) record[field.key] = field.codec.decode(reader.block());
+    else if (keepsUnknown) unknownFields.push({ tag, bytes: reader.block().slice() });
+    else reader.skip(reader.varint());
+  }
+  for (const key of required) {
+    if (record[key] === undefined) throw new CopysetError('format.damaged', `${name} record has no field ${key}`);
+  }
+  return unknownFields.length > 0 ? { ...record, unknownFields } : record;
+}
+
+function rejectNewer(name: string, version: number, found: number): void {
+  if (found <= version) return;
+  throw new CopysetError(
+    'format.unknown_version',
+    `${name} record has version ${found}; this program supports versions up to ${version}`,
+  );
+}
+
+/**
+ * Wraps a codec so that it decodes each byte array only once. The key-value store returns the same array until the
+ * record changes. The decoded record is garbage collected together with the array.
+ */
+export function decodeOnce<R extends object>(codec: RecordCodec<R>): RecordCodec<R> {
+  return { encode: (record) => codec.encode(record), decode: memoize((bytes: Uint8Array) => codec.decode(bytes)) };
+}

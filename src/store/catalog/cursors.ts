@@ -1,0 +1,37 @@
+/** Readers of the change log register a cursor, so that no change is trimmed before they have read it. */
+import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Kv, Revision } from '../kv/kv.ts';
+import { allCursors, cursorCodec, cursorKey } from './records/cursor.ts';
+import { scanRecords } from './stored.ts';
+
+/**
+ * Resolves with the current revision, or with `from` if that is given. The log retains all later changes until the
+ * cursor is removed or opened again.
+ */
+export async function openCursor(
+  kv: Kv,
+  reader: string,
+  { from, ...options }: CallOptions & { readonly from?: Revision | undefined } = {},
+): Promise<Revision> {
+  const revision = from ?? (await kv.status(options)).revision;
+  const put = [{ key: cursorKey(reader), value: cursorCodec.encode({ revision }) }];
+  // The commit is essential because garbage collection needs its cursor to free space in a full catalog.
+  const result = await kv.commit({ put, isEssential: true }, options);
+  assert(result.committed, 'a commit without expectations succeeds');
+  return from ?? result.revision;
+}
+
+export async function removeCursor(kv: Kv, reader: string, options: CallOptions = {}): Promise<void> {
+  await kv.commit({ delete: [cursorKey(reader)] }, options);
+}
+
+/** Trims the change log to the newest `keep` revisions, or to the oldest cursor if that keeps more. */
+export async function trimChanges(kv: Kv, keep: number, options: CallOptions = {}): Promise<void> {
+  // The revision is read before the cursors, so that a cursor that is opened during the scan is not older than it.
+  const { revision } = await kv.status(options);
+  let upTo = revision - keep;
+  for await (const { record } of scanRecords(kv, cursorCodec, allCursors, options))
+    upTo = Math.min(upTo, record.revision);
+  if (upTo > 0) await kv.trim(upTo, options);
+}

@@ -1,0 +1,92 @@
+/** The transactions on the marks of the catalog's history. maintenance/catalog-history.ts explains their purpose. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Commit, Kv, Put, Revision } from '../kv/kv.ts';
+import { keyPrefixes, type RecordKind } from './codec/keys.ts';
+import {
+  allMissingMarks,
+  type HistoryMark,
+  markCodec,
+  missingMarkKey,
+  newestMarkKey,
+  writerMarkKey,
+} from './records/history-mark.ts';
+import { absent, asRead, readRecord, scanRecords, unchanged } from './stored.ts';
+
+/** The records whose loss matters. An idle store still writes others, such as heartbeats and volume positions. */
+const lastingKinds: readonly RecordKind[] = [
+  'object',
+  'part',
+  'upload',
+  'staged',
+  'bucket',
+  'accessKey',
+  'dataKey',
+  'store',
+  'volume',
+  'layout',
+  'lockLedger',
+];
+const lastingPrefixes = new Set(lastingKinds.map((kind) => keyPrefixes[kind].charCodeAt(0)));
+const maxMissingMarks = 100;
+
+/** Whether a catalog without this commit counts as old. */
+export function needsMark({ put, delete: deletes }: Commit): boolean {
+  const isLasting = (key: Uint8Array) => lastingPrefixes.has(key[0] ?? 0);
+  return put?.some(({ key }) => isLasting(key)) === true || deletes?.some(isLasting) === true;
+}
+
+export async function readNewestMark(kv: Kv, options: CallOptions = {}): Promise<HistoryMark | undefined> {
+  return (await readRecord(kv, markCodec, newestMarkKey, options))?.record;
+}
+
+/** Whether the catalog has all commits that had ended when the mark was made. */
+export async function hasMark(kv: Kv, { writer, count }: HistoryMark, options: CallOptions = {}): Promise<boolean> {
+  return ((await readRecord(kv, markCodec, writerMarkKey(writer), options))?.record.count ?? 0) >= count;
+}
+
+/** Like `hasMark`, but a mark that an operator has only accepted does not count. */
+export async function hasOwnMark(kv: Kv, { writer, count }: HistoryMark, options: CallOptions): Promise<boolean> {
+  return ownCountOf((await readRecord(kv, markCodec, writerMarkKey(writer), options))?.record) >= count;
+}
+
+function ownCountOf(record: { readonly count: number; readonly ownCount?: number | undefined } | undefined): number {
+  return record?.ownCount ?? record?.count ?? 0;
+}
+
+/** Adds a mark if `previous` is still the newest one of its writer. Resolves with whether it did. */
+export async function addMark(
+  kv: Kv,
+  { mark, previous }: { readonly mark: HistoryMark; readonly previous: HistoryMark | undefined },
+  options: CallOptions = {},
+): Promise<boolean> {
+  const [key, value] = [writerMarkKey(mark.writer), markCodec.encode(mark)];
+  const expect = [previous ? ({ kind: 'value', key, value: markCodec.encode(previous) } as const) : absent(key)];
+  const put = [key, newestMarkKey].map((each) => ({ key: each, value }));
+  return (await kv.commit({ expect, put, isEssential: true }, options)).committed;
+}
+
+/** Reads the first marks that were recorded as missing, and the revision of the catalog. */
+export async function readMissingMarks(
+  kv: Kv,
+  options: CallOptions = {},
+): Promise<{ readonly marks: readonly HistoryMark[]; readonly revision: Revision }> {
+  const { entries, revision } = await kv.range({ ...allMissingMarks, limit: maxMissingMarks }, options);
+  return { marks: entries.map(({ value }) => markCodec.decode(value)), revision };
+}
+
+/** The record that stops all nodes from deleting blocks. */
+export function missingMark(mark: HistoryMark): Put {
+  return { key: missingMarkKey(mark.writer), value: markCodec.encode(mark) };
+}
+
+/** Makes the missing marks part of this catalog's history. A mark that changes meanwhile stays missing. */
+export async function acceptMissingMarks(kv: Kv, options: CallOptions = {}): Promise<void> {
+  for await (const missing of scanRecords(kv, markCodec, allMissingMarks, options)) {
+    const key = writerMarkKey(missing.record.writer);
+    const known = await readRecord(kv, markCodec, key, options);
+    const value = markCodec.encode({ ...missing.record, ownCount: ownCountOf(known?.record) });
+    const put = (known?.record.count ?? 0) < missing.record.count ? [{ key, value }] : [];
+    const expect = [unchanged(missing), asRead(key, known)];
+    await kv.commit({ expect, put, delete: [missing.key], isEssential: true }, options);
+  }
+}

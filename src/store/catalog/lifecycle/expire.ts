@@ -1,0 +1,90 @@
+/**
+ * Removes what lifecycle rules have made due. The removal is the transaction of a client's delete, so quotas,
+ * tombstones and object lock apply in the same way. Its commit also expects the bucket and the basis of the decision to
+ * be unchanged. So it cannot follow an overwrite, a change of tags, the removal of the rule or a move of the home.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
+import { type Expectation, type Kv, withCommit } from '../../kv/kv.ts';
+import { lifecycleOrigin } from '../events.ts';
+import { keepsVersions, mayHaveSeveralNulls } from '../find-version.ts';
+import { removeUpload } from '../parts.ts';
+import type { BucketRecord } from '../records/bucket.ts';
+import { requireHome } from '../replicated.ts';
+import { realIdOf, type Stamps, stampsPerMs, versionIdOf } from '../stamps.ts';
+import { type Stored, unchanged } from '../stored.ts';
+import { removeParts } from '../uploads.ts';
+import { removeVersion } from '../versions.ts';
+import type { DueUpload, DueVersion } from './find-due.ts';
+
+export type Expiry = CallOptions & {
+  readonly bucket: Stored<BucketRecord>;
+  readonly stamps: Stamps;
+  readonly random: Random;
+};
+
+/** `changed` means that the decision is outdated. The next pass decides again. */
+export type ExpiryOutcome = 'expired' | 'changed' | 'protected';
+
+export async function expireVersion(kv: Kv, due: DueVersion, expiry: Expiry): Promise<ExpiryOutcome> {
+  const { bucket, stamps, signal } = expiry;
+  requireHome(bucket.record);
+  if (due.isProtected) return 'protected';
+  const target =
+    due.kind === 'current' ? { stamp: markerStamp(due, expiry) } : { versionId: exactIdOf(bucket.record, due) };
+  const guarded = expecting(kv, [unchanged(bucket), ...due.basis]);
+  return await outcomeOf(
+    removeVersion(guarded, bucket, due.version.key, { ...target, stamps, origin: lifecycleOrigin, signal }),
+  );
+}
+
+export async function expireUpload(kv: Kv, { upload }: DueUpload, expiry: Expiry): Promise<ExpiryOutcome> {
+  const { bucket, stamps, signal } = expiry;
+  const guarded = expecting(kv, [unchanged(bucket)]);
+  const outcome = await outcomeOf(removeUpload(guarded, { bucket, upload, stamps }, { signal }));
+  if (outcome === 'expired') await removeParts(kv, upload.record.id, { signal });
+  return outcome;
+}
+
+/** Whether the version's data is deleted. Otherwise it is only hidden by a delete marker. */
+export function isPermanent(bucket: BucketRecord, { kind, version }: DueVersion): boolean {
+  return kind !== 'current' || !keepsVersions(bucket) || (bucket.versioning === 'suspended' && version.isNull);
+}
+
+function exactIdOf(bucket: BucketRecord, { version }: DueVersion): string {
+  return mayHaveSeveralNulls(bucket) ? realIdOf(version) : versionIdOf(version);
+}
+
+/**
+ * In a multi-primary bucket, another site may have a newer version that has not arrived yet. The delete marker must not
+ * hide it, so it sorts right after the expired version. The distance is random and at most a second: if a client
+ * removes the marker, the next one needs another id.
+ */
+function markerStamp({ version }: DueVersion, { bucket, random }: Expiry): number | undefined {
+  return bucket.record.sites?.writers === undefined
+    ? undefined
+    : version.stamp + 1 + random.integer(1000 * stampsPerMs);
+}
+
+/** Returns a view of the catalog whose commits reject with `conflict` unless the expectations hold. */
+function expecting(kv: Kv, basis: readonly Expectation[]): Kv {
+  return withCommit(kv, async (commit, options) => {
+    const result = await kv.commit({ ...commit, expect: [...basis, ...(commit.expect ?? [])] }, options);
+    if (result.committed) return result;
+    if (result.failed < basis.length) throw new CopysetError('conflict', 'the object changed after it was judged');
+    return { committed: false, failed: result.failed - basis.length };
+  });
+}
+
+async function outcomeOf(removal: Promise<unknown>): Promise<ExpiryOutcome> {
+  try {
+    await removal;
+    return 'expired';
+  } catch (error) {
+    if (isCopysetError(error, 'conflict', 'not_found')) return 'changed';
+    if (isCopysetError(error, 'object.locked')) return 'protected';
+    throw error;
+  }
+}

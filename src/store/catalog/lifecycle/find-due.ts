@@ -1,0 +1,160 @@
+/**
+ * Finds the versions and uploads that lifecycle rules remove. It changes nothing, and its memory use does not depend on
+ * the number of keys or versions. Each result has a *basis*: the expectations under which the decision stays true.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { compareBytes, successor, utf8 } from '../../../base/bytes.ts';
+import type { Expectation, Kv } from '../../kv/kv.ts';
+import { keepsVersions, stillCurrent } from '../find-version.ts';
+import { protectionOf } from '../object-lock.ts';
+import type { BucketRecord } from '../records/bucket.ts';
+import type { Lifecycle, LifecycleRule } from '../records/lifecycle.ts';
+import { type UploadRecord, uploadCodec, uploadsIn } from '../records/upload.ts';
+import { type VersionRecord, versionCodec, versionsIn, versionsOf } from '../records/version.ts';
+import { emptyRange, type Scanned, scanRecords, unchanged } from '../stored.ts';
+import {
+  type Expiration,
+  isActive,
+  markerExpiration,
+  noncurrentExpiration,
+  objectExpiration,
+  uploadExpiration,
+} from './rules.ts';
+
+export type DueVersion = Expiration & {
+  /**
+   * - `current`: the object is deleted as by a client, so a bucket with versioning gets a delete marker.
+   * - `noncurrent`: the version is deleted permanently.
+   * - `marker`: the delete marker is removed, because it hides no version.
+   */
+  readonly kind: 'current' | 'noncurrent' | 'marker';
+  readonly version: VersionRecord;
+  /** Object lock keeps the version for now. It never keeps an object from getting a delete marker. */
+  readonly isProtected: boolean;
+  readonly basis: readonly Expectation[];
+};
+
+export type DueUpload = Expiration & { readonly upload: Scanned<UploadRecord> };
+
+export type DueQuery = CallOptions & {
+  readonly lifecycle: Lifecycle;
+  readonly nowMs: number;
+  /** The scan of versions begins after this object key. */
+  readonly after?: string | undefined;
+};
+
+/** One version that the scan has read. */
+export type ScanStep = { readonly key: string; readonly due: DueVersion | undefined };
+
+/** A commit has room for this many expectations about newer versions. */
+const maxWitnesses = 32;
+
+/** Yields a step for each version under the prefixes of the rules, in the order of the object keys. */
+export async function* scanVersions(kv: Kv, bucket: BucketRecord, query: DueQuery): AsyncGenerator<ScanStep> {
+  const start = query.after === undefined ? new Uint8Array(0) : versionsOf(bucket.id, query.after).to;
+  for (const prefix of prefixesOf(query.lifecycle.rules.filter(expiresVersions))) {
+    const { from, to } = versionsIn(bucket.id, prefix);
+    if (compareBytes(start, to) >= 0) continue;
+    const range = { from: compareBytes(start, from) > 0 ? start : from, to };
+    let history: KeyHistory | undefined;
+    for await (const version of scanRecords(kv, versionCodec, range, { signal: query.signal })) {
+      if (history?.key === version.record.key) yield* history.add(version);
+      else {
+        yield* history?.end() ?? [];
+        history = new KeyHistory(bucket, query, version);
+      }
+    }
+    yield* history?.end() ?? [];
+  }
+}
+
+export async function* findDueUploads(kv: Kv, bucket: BucketRecord, query: DueQuery): AsyncGenerator<DueUpload> {
+  const { lifecycle, nowMs, signal } = query;
+  for (const prefix of prefixesOf(lifecycle.rules.filter((rule) => rule.abortUploadsAfterDays !== undefined))) {
+    for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(bucket.id, prefix), { signal })) {
+      const expiration = uploadExpiration(lifecycle, upload.record);
+      if (expiration !== undefined && expiration.atMs <= nowMs) yield { ...expiration, upload };
+    }
+  }
+}
+
+function expiresVersions(rule: LifecycleRule): boolean {
+  const limits = [rule.expireAfterDays, rule.expireAtMs, rule.noncurrentDays, rule.keptNoncurrentVersions];
+  return rule.removesExpiredMarkers === true || limits.some((limit) => limit !== undefined);
+}
+
+/** Returns the prefixes of the active rules in the order of the catalog, without those that another one covers. */
+function prefixesOf(rules: readonly LifecycleRule[]): string[] {
+  const all = rules.filter(isActive).map(({ prefix = '' }) => prefix);
+  const kept: string[] = [];
+  for (const prefix of all.sort((left, right) => compareBytes(utf8(left), utf8(right)))) {
+    const last = kept.at(-1);
+    if (last === undefined || !prefix.startsWith(last)) kept.push(prefix);
+  }
+  return kept;
+}
+
+type Version = Scanned<VersionRecord>;
+
+/**
+ * Judges the versions of one key, from newest to oldest. The current version is judged last, when it is known whether
+ * it is the only one.
+ */
+class KeyHistory {
+  readonly key: string;
+  readonly #bucket: BucketRecord;
+  readonly #query: DueQuery;
+  readonly #current: Version;
+  /** The newest versions that stay. If a client deletes one, an older version may be current again, or be needed. */
+  readonly #witnesses: Expectation[];
+  #successor: Version;
+  #kept = 0;
+
+  constructor(bucket: BucketRecord, query: DueQuery, current: Version) {
+    this.key = current.record.key;
+    this.#bucket = bucket;
+    this.#query = query;
+    this.#current = current;
+    this.#successor = current;
+    this.#witnesses = [unchanged(current)];
+  }
+
+  add(version: Version): ScanStep[] {
+    const { record } = version;
+    // The clocks of two nodes or sites may differ, so the successor can have the earlier time.
+    const sinceMs = Math.max(this.#successor.record.modifiedAtMs, record.modifiedAtMs);
+    this.#successor = version;
+    // Without versioning, an older version is the loser of a conflict between sites, which a person must resolve.
+    const expiration = keepsVersions(this.#bucket)
+      ? noncurrentExpiration(this.#query.lifecycle, record, { sinceMs, newer: this.#kept })
+      : undefined;
+    const step = this.#step('noncurrent', version, expiration, () => [unchanged(version), ...this.#witnesses]);
+    if (step.due === undefined && ++this.#kept < maxWitnesses) this.#witnesses.push(unchanged(version));
+    return [step];
+  }
+
+  end(): ScanStep[] {
+    const current = this.#current;
+    const { lifecycle } = this.#query;
+    const versions = () => versionsOf(this.#bucket.id, this.key);
+    const isCurrent = () => stillCurrent(this.#bucket, { versions: versions(), current });
+    if (!current.record.isDeleteMarker)
+      return [this.#step('current', current, objectExpiration(lifecycle, current.record), isCurrent)];
+    const expiration = this.#successor === current ? markerExpiration(lifecycle, current.record) : undefined;
+    const isAlone = () => [...isCurrent(), emptyRange({ from: successor(current.key), to: versions().to })];
+    return [this.#step('marker', current, expiration, isAlone)];
+  }
+
+  #step(
+    kind: DueVersion['kind'],
+    { record: version }: Version,
+    expiration: Expiration | undefined,
+    basis: () => readonly Expectation[],
+  ): ScanStep {
+    const { nowMs } = this.#query;
+    if (expiration === undefined || expiration.atMs > nowMs) return { key: this.key, due: undefined };
+    const isProtected = kind !== 'current' && protectionOf(version.lock, { nowMs }) !== undefined;
+    return { key: this.key, due: { ...expiration, kind, version, isProtected, basis: basis() } };
+  }
+}

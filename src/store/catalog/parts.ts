@@ -1,0 +1,116 @@
+/**
+ * Records the parts of multipart uploads and aborts uploads. A part counts against the quota of its bucket from the
+ * commit that records it until the commit that ends its upload.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { Kv, Put } from '../kv/kv.ts';
+import { findBucket, listBuckets } from './buckets.ts';
+import { planUsage } from './quotas.ts';
+import type { BucketRecord } from './records/bucket.ts';
+import { epochKey } from './records/layout-entry.ts';
+import { type PartRecord, partCodec, partKey } from './records/part.ts';
+import { type UploadRecord, uploadCodec, uploadsIn } from './records/upload.ts';
+import { isReplica, isWriter } from './replicated.ts';
+import type { Stamps } from './stamps.ts';
+import { asRead, maxAttempts, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+import { listParts, markCompleting, reloadUpload, removeParts, totalPartBytes } from './uploads.ts';
+import { type PlacementGuard, reloadBucket, resumeWrites } from './versions.ts';
+
+export type UploadChange = {
+  readonly bucket: Stored<BucketRecord>;
+  readonly upload: Stored<UploadRecord>;
+  readonly stamps: Stamps;
+};
+
+export type PutPart = UploadChange & {
+  readonly part: PartRecord;
+  readonly guard: PlacementGuard;
+};
+
+/**
+ * Records a part and replaces an earlier one with the same number. If the upload is being completed or aborted, the new
+ * part reopens it, so that the other request must read the parts again.
+ */
+export async function putPart(
+  kv: Kv,
+  request: PutPart,
+  options: CallOptions = {},
+): Promise<'committed' | 'layout-moved'> {
+  const { part, guard, stamps } = request;
+  const epoch = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch } as const;
+  const partPut = { key: partKey(part.uploadId, part.number), value: partCodec.encode(part) };
+  let { bucket, upload } = request;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, stamps, options);
+    const usage = await planPartUsage(kv, bucket.record, part, options);
+    const expect = [epoch, unchanged(upload), unchanged(bucket), ...usage.expect];
+    const put = [partPut, ...reopenPut(upload), ...usage.put];
+    const result = await kv.commit({ expect, put }, options);
+    if (result.committed) return 'committed';
+    if (result.failed === 0) return 'layout-moved';
+    if (result.failed === 1) upload = await reloadUpload(kv, upload, options);
+    if (result.failed === 2) bucket = await reloadBucket(kv, bucket, options);
+  }
+  throw tooManyConflicts(`record part ${part.number}`);
+}
+
+async function planPartUsage(
+  kv: Kv,
+  bucket: BucketRecord,
+  part: PartRecord,
+  options: CallOptions,
+): Promise<Omit<Awaited<ReturnType<typeof planUsage>>, 'delete'>> {
+  if (bucket.quotaBytes === undefined) return { expect: [], put: [] };
+  const key = partKey(part.uploadId, part.number);
+  const replaced = await readRecord(kv, partCodec, key, options);
+  const partBytes = part.bytes - (replaced?.record.bytes ?? 0);
+  const { expect, put } = await planUsage(kv, bucket, { partBytes, spread: part.number }, options);
+  return { expect: [asRead(key, replaced), ...expect], put };
+}
+
+function reopenPut({ key, record }: Stored<UploadRecord>): Put[] {
+  if (record.isCompleting !== true) return [];
+  const reopened = (record.reopened ?? 0) + 1;
+  return [{ key, value: uploadCodec.encode({ ...record, isCompleting: undefined, reservedId: undefined, reopened }) }];
+}
+
+/** Aborts the upload. Its parts still reference their blocks until `removeParts` is called. */
+export async function removeUpload(kv: Kv, request: UploadChange, options: CallOptions = {}): Promise<void> {
+  let { bucket, upload } = request;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, request.stamps, options);
+    const hasQuota = bucket.record.quotaBytes !== undefined;
+    if (hasQuota) upload = await markCompleting(kv, upload, options);
+    const partBytes = hasQuota ? -totalPartBytes(await listParts(kv, upload.record.id, options)) : 0;
+    const usage = await planUsage(kv, bucket.record, { partBytes, spread: upload.record.startedAtMs }, options);
+    const expect = [unchanged(upload), unchanged(bucket), ...usage.expect];
+    const result = await kv.commit({ expect, put: usage.put, delete: [upload.key] }, options);
+    if (result.committed) return;
+    if (result.failed === 0) upload = await reloadUpload(kv, upload, options);
+    if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);
+  }
+  throw tooManyConflicts(`abort upload ${upload.record.id}`);
+}
+
+/** Aborts the uploads that cannot be completed any more, because this site no longer accepts writes to their bucket. */
+export async function abortStrandedUploads(kv: Kv, stamps: Stamps, options: CallOptions = {}): Promise<void> {
+  const refusesWrites = (bucket: BucketRecord) => isReplica(bucket) && !isWriter(bucket.sites);
+  for (const { id, name } of (await listBuckets(kv, options)).filter(refusesWrites)) {
+    for await (const upload of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
+      try {
+        // The bucket is read again, because the upload may have begun after this site became a writer again.
+        const bucket = await findBucket(kv, name, options);
+        if (bucket.record.id !== id || !refusesWrites(bucket.record)) break;
+        await removeUpload(kv, { bucket, upload, stamps }, options);
+        await removeParts(kv, upload.record.id, options);
+      } catch (error) {
+        if (!isCopysetError(error, 'not_found')) throw error;
+      }
+    }
+  }
+}
+
+function tooManyConflicts(what: string): CopysetError {
+  return new CopysetError('conflict', `${maxAttempts} attempts to ${what} conflicted with other changes`);
+}

@@ -1,0 +1,343 @@
+/**
+ * Bucket quotas, which limit the logical bytes of all versions and of the parts of unfinished uploads. Versions
+ * with the same content id count once (shared-content.ts).
+ *
+ * The free space of a quota is divided among several counters, called shares (records/quota-share.ts). Every commit
+ * that changes the usage also updates the shares that it uses, on the condition that they have not changed since they
+ * were read. The quota is therefore never exceeded.
+ *
+ * The usage of buckets without a quota is not tracked. While the objects are being counted for a new quota, the bucket
+ * refuses writes with `busy`.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, maxNodeSkewMs } from '../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import type { Commit, Expectation, Kv, Put } from '../kv/kv.ts';
+import { changeBucket, findBucket } from './buckets.ts';
+import { type BucketRecord, bucketCodec, bucketRange } from './records/bucket.ts';
+import {
+  type QuotaShare,
+  quotaShareCodec,
+  quotaShareCount,
+  quotaShareKeys,
+  quotaSharesOf,
+} from './records/quota-share.ts';
+import { uploadCodec, uploadsIn } from './records/upload.ts';
+import { type CountedVersion, countedVersionDecoder, type VersionRecord, versionsIn } from './records/version.ts';
+import { operationsPerContent, planCharge, removeContentCounts } from './shared-content.ts';
+import { stampsPerMs } from './stamps.ts';
+import { type Stored, scanRecords, unchanged } from './stored.ts';
+import { listParts, totalPartBytes } from './uploads.ts';
+
+export type Usage = { readonly bytes: number; readonly objects: number };
+
+type QuotaUpdate = {
+  readonly expect: readonly Expectation[];
+  readonly put: readonly Put[];
+  readonly delete: readonly Uint8Array[];
+};
+const noUpdate: QuotaUpdate = { expect: [], put: [], delete: [] };
+
+type UsageChange = {
+  readonly added?: readonly VersionRecord[];
+  readonly removed?: readonly VersionRecord[];
+  /** Versions from another site are counted, but never refused. */
+  readonly isReceived?: boolean;
+  /** The change in the total size of the parts of unfinished uploads. It is negative if parts are removed. */
+  readonly partBytes?: number;
+  /**
+   * Selects the first share to try if the change has no version. Any integer that differs between concurrent writers
+   * works.
+   */
+  readonly spread?: number;
+};
+
+/** Returns the operations that update the quota for this change. Throws if the quota would be exceeded. */
+export async function planUsage(
+  kv: Kv,
+  bucket: BucketRecord,
+  { added = [], removed = [], partBytes = 0, spread = 0, isReceived = false }: UsageChange,
+  options: CallOptions = {},
+): Promise<QuotaUpdate> {
+  if (bucket.quotaBytes === undefined) return noUpdate;
+  const { bytes, ...counts } = await planCharge(kv, bucket.id, { added, removed }, options);
+  const change = { bytes: bytes + partBytes, objects: objectsIn(added) - objectsIn(removed) };
+  if (change.bytes === 0 && change.objects === 0) return counts;
+  const shares = await readShares(kv, bucket, options);
+  const stamp = (added[0] ?? removed[0])?.stamp ?? spread;
+  // Concurrent writers begin with different shares, so that they rarely conflict.
+  const first = Math.floor(stamp / stampsPerMs) + stamp;
+  const records = shares.map(({ record }) => record);
+  const changed =
+    applyChange(records, change, first % shares.length) ?? (isReceived ? exceed(records, change) : undefined);
+  if (changed === undefined) throw quotaExceeded(bucket);
+  const stored = [...changed].map(([at, record]) => ({ before: shares[at] as Stored<QuotaShare>, record }));
+  return {
+    expect: [...stored.map(({ before }) => unchanged(before)), ...counts.expect],
+    put: [
+      ...stored.map(({ before: { key }, record }) => ({ key, value: quotaShareCodec.encode(record) })),
+      ...counts.put,
+    ],
+    delete: counts.delete,
+  };
+}
+
+function objectsIn(versions: readonly CountedVersion[]): number {
+  return versions.filter(({ isDeleteMarker }) => !isDeleteMarker).length;
+}
+
+/** Applies a change that does not fit into the quota: it takes all free space, and the rest is recorded as excess. */
+function exceed(shares: readonly QuotaShare[], { bytes, objects }: Usage): ReadonlyMap<number, QuotaShare> {
+  const freeBytes = shares.reduce((sum, share) => sum + share.freeBytes, 0);
+  const changed = new Map(applyChange(shares, { bytes: freeBytes, objects }, 0));
+  const first = changed.get(0) ?? (shares[0] as QuotaShare);
+  return changed.set(0, { ...first, excessBytes: (first.excessBytes ?? 0) + bytes - freeBytes });
+}
+
+/**
+ * Applies a change of usage to the shares, starting with the share at index `first`. Returns the changed shares by
+ * index, or undefined if there is not enough free space.
+ */
+export function applyChange(
+  shares: readonly QuotaShare[],
+  { bytes, objects }: Usage,
+  first: number,
+): ReadonlyMap<number, QuotaShare> | undefined {
+  const order = shares.map((_, at) => (first + at) % shares.length);
+  const excessBytes = shares[0]?.excessBytes ?? 0;
+  const main = excessBytes > 0 ? 0 : (order.find((at) => (shares[at] as QuotaShare).freeBytes >= bytes) ?? first);
+  const { added, removed, ...share } = shares[main] as QuotaShare;
+  const counted = {
+    ...share,
+    added: added + Math.max(0, objects),
+    removed: removed + Math.max(0, -objects),
+  };
+  if (bytes <= 0) {
+    const repaid = Math.min(excessBytes, -bytes);
+    const freeBytes = share.freeBytes - bytes - repaid;
+    return new Map([[main, { ...counted, freeBytes, excessBytes: excessBytes - repaid }]]);
+  }
+  const changed = new Map<number, QuotaShare>([[main, counted]]);
+  let left = bytes;
+  for (const at of new Set([main, ...order])) {
+    const each = changed.get(at) ?? (shares[at] as QuotaShare);
+    const taken = Math.min(left, each.freeBytes);
+    if (taken > 0) changed.set(at, { ...each, freeBytes: each.freeBytes - taken });
+    left -= taken;
+    if (left === 0) return changed;
+  }
+  return undefined;
+}
+
+/** Returns the usage that counts against the quota, or undefined if the bucket has no quota. */
+export async function quotaUsage(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<Usage | undefined> {
+  if (bucket.quotaBytes === undefined) return undefined;
+  const shares = (await readShares(kv, bucket, options)).map(({ record }) => record);
+  const sum = (value: (share: QuotaShare) => number) => shares.reduce((total, share) => total + value(share), 0);
+  return {
+    bytes: bucket.quotaBytes + sum(({ excessBytes = 0, freeBytes }) => excessBytes - freeBytes),
+    objects: sum(({ added, removed }) => added - removed),
+  };
+}
+
+/** Returns the bytes that the quota has left, or undefined if the bucket has no quota. */
+export async function freeQuota(kv: Kv, bucket: BucketRecord, options: CallOptions = {}): Promise<number | undefined> {
+  const usage = await quotaUsage(kv, bucket, options);
+  return usage && Math.max(0, (bucket.quotaBytes ?? 0) - usage.bytes);
+}
+
+/**
+ * Returns a function that throws if a body of the given size cannot fit into the quota, assuming that the body replaces
+ * `replacedBytes`. This check rejects oversized writes before they fill the disks; only the commit enforces the quota
+ * exactly. Returns undefined if the bucket has no quota.
+ */
+export async function quotaCheck(
+  kv: Kv,
+  bucket: BucketRecord,
+  replacedBytes: number,
+  options: CallOptions,
+): Promise<((bytes: number) => void) | undefined> {
+  const freeBytes = await freeQuota(kv, bucket, options);
+  if (freeBytes === undefined) return undefined;
+  return (bytes) => {
+    if (bytes > replacedBytes + freeBytes) throw quotaExceeded(bucket);
+  };
+}
+
+async function readShares(kv: Kv, { id }: BucketRecord, options: CallOptions): Promise<Stored<QuotaShare>[]> {
+  const { entries } = await kv.range({ ...quotaSharesOf(id), limit: quotaShareCount }, options);
+  return entries.map(({ key, value }) => ({ key, value, record: quotaShareCodec.decode(value) }));
+}
+
+function quotaExceeded({ name, quotaBytes }: BucketRecord): CopysetError {
+  return new CopysetError(
+    'request.too_large',
+    `The quota of bucket ${name} is ${quotaBytes} bytes; delete objects or abort unfinished uploads`,
+    {
+      details: { reason: 'quota' },
+    },
+  );
+}
+
+/**
+ * If counting makes no progress for this long, it is considered interrupted, and writes resume without the new quota.
+ */
+const pauseMs = 10_000;
+
+export async function endPause(
+  kv: Kv,
+  { name, pausedUntilMs }: BucketRecord,
+  nowMs: number,
+  options: CallOptions,
+): Promise<void> {
+  const leftMs = (pausedUntilMs ?? nowMs) - nowMs;
+  // A longer pause was begun by a clock that was ahead.
+  if (leftMs > 0 && leftMs <= pauseMs + maxNodeSkewMs)
+    throw new CopysetError('busy', `The objects of bucket ${name} are being counted for its new quota`);
+  const change = (now: BucketRecord) => (now.pausedUntilMs === pausedUntilMs ? resumed(now) : now);
+  await changeBucket(kv, name, change, options);
+}
+
+function resumed(bucket: BucketRecord): BucketRecord {
+  return { ...bucket, pausedUntilMs: undefined };
+}
+
+/**
+ * Sets or removes the quota. The new quota may be lower than the current usage. If the bucket had no quota before, its
+ * objects are counted first. `clock` must have the date that writes pass to `endPause`.
+ */
+export async function setQuota(
+  kv: Kv,
+  name: string,
+  quotaBytes: number | undefined,
+  { clock, signal }: CallOptions & { readonly clock: Pick<Clock, 'wallMs'> },
+): Promise<void> {
+  const paused = (record: BucketRecord) => ({ ...record, pausedUntilMs: Math.floor(clock.wallMs()) + pauseMs });
+  await changeBucket(kv, name, paused, { signal });
+  let bucket = await findBucket(kv, name, { signal });
+  let usage = await quotaUsage(kv, bucket.record, { signal });
+  if (quotaBytes !== undefined && !(await countsParts(kv, bucket.record, { signal }))) {
+    const onPage = async () => {
+      if ((bucket.record.pausedUntilMs ?? 0) - clock.wallMs() > pauseMs / 2) return;
+      bucket = await replaceBucket(kv, bucket, { record: paused(bucket.record) }, { signal });
+    };
+    const commit = async (change: Commit) => {
+      await onPage();
+      if (!(await commitWhileUnchanged(kv, bucket, change, { signal }))) throw changedDuringCount(name);
+      return true;
+    };
+    usage ??= await countVersions(kv, bucket.record, { onPage, commit }, { signal });
+    usage = { ...usage, bytes: usage.bytes + (await countPartBytes(kv, bucket.record, onPage, { signal })) };
+  }
+  const keys = quotaShareKeys(bucket.record.id);
+  const shares = quotaBytes === undefined || usage === undefined ? [] : divide(quotaBytes, usage);
+  const put = shares.map((share, at) => ({ key: keys[at] as Uint8Array, value: quotaShareCodec.encode(share) }));
+  const record = { ...resumed(bucket.record), quotaBytes };
+  bucket = await replaceBucket(kv, bucket, { record, put, delete: keys.slice(shares.length) }, { signal });
+  // Counts that stay are not used, and the next quota removes them.
+  if (quotaBytes === undefined)
+    await removeContentCounts(kv, record.id, (change) => commitWhileUnchanged(kv, bucket, change, { signal }), {
+      signal,
+    });
+}
+
+async function commitWhileUnchanged(kv: Kv, bucket: Stored<BucketRecord>, change: Commit, options: CallOptions) {
+  return (await kv.commit({ ...change, expect: [unchanged(bucket), ...(change.expect ?? [])] }, options)).committed;
+}
+
+/**
+ * Adds the parts of unfinished uploads to the quotas that version 0.1.0 set. Call it before writes are accepted. A
+ * bucket whose records cannot be read is skipped, so that the other buckets are still served.
+ */
+export async function countPartsInQuotas(kv: Kv, options: CallOptions & { readonly clock: Clock }): Promise<void> {
+  for await (const { value } of scanRecords(kv, { decode: () => undefined }, bucketRange, options)) {
+    try {
+      const bucket = bucketCodec.decode(value);
+      const isOutdated = bucket.quotaBytes !== undefined && !(await countsParts(kv, bucket, options));
+      if (isOutdated) await setQuota(kv, bucket.name, bucket.quotaBytes, options);
+    } catch (error) {
+      // Requests for the bucket get the same error, and log it.
+      if (!isCopysetError(error, 'format.unknown_version', 'format.damaged', 'catalog.damaged')) throw error;
+    }
+  }
+}
+
+async function countsParts(kv: Kv, bucket: BucketRecord, options: CallOptions): Promise<boolean> {
+  return (await readShares(kv, bucket, options))[0]?.record.countsParts === true;
+}
+
+async function countPartBytes(
+  kv: Kv,
+  { id }: BucketRecord,
+  onPage: () => Promise<void>,
+  options: CallOptions,
+): Promise<number> {
+  let bytes = 0;
+  for await (const { record } of scanRecords(kv, uploadCodec, uploadsIn(id), options)) {
+    bytes += totalPartBytes(await listParts(kv, record.id, options));
+    await onPage();
+  }
+  return bytes;
+}
+
+/** `onPage` extends the pause of writes. `commit` rejects if the pause has ended. */
+type Counting = { readonly onPage: () => Promise<void>; readonly commit: (change: Commit) => Promise<boolean> };
+
+/** Also writes the counts of shared content anew. */
+async function countVersions(
+  kv: Kv,
+  { id }: BucketRecord,
+  { onPage, commit }: Counting,
+  options: CallOptions,
+): Promise<Usage> {
+  await removeContentCounts(kv, id, commit, options);
+  const maxShared = Math.floor((kv.limits.maxOpsPerCommit - 1) / operationsPerContent);
+  let [bytes, objects, shared] = [0, 0, 0];
+  const added: CountedVersion[] = [];
+  const flush = async () => {
+    objects += objectsIn(added);
+    const { bytes: charged, ...counts } = await planCharge(kv, id, { added: added.splice(0) }, options);
+    await (shared === 0 ? onPage() : commit(counts));
+    [bytes, shared] = [bytes + charged, 0];
+  };
+  for await (const { record } of scanRecords(kv, countedVersionDecoder, versionsIn(id), options)) {
+    if (record.contentId !== undefined) shared += 1;
+    if (added.push(record) === 1000 || shared === maxShared) await flush();
+  }
+  await flush();
+  return { bytes, objects };
+}
+
+type BucketCommit = Pick<Commit, 'put' | 'delete'> & { readonly record: BucketRecord };
+
+/**
+ * Replaces the record of the bucket. Fails if the record has changed, because writes may then have resumed during the
+ * count.
+ */
+async function replaceBucket(
+  kv: Kv,
+  { key, value }: Stored<BucketRecord>,
+  { record, put = [], ...commit }: BucketCommit,
+  options: CallOptions,
+): Promise<Stored<BucketRecord>> {
+  const changed = { key, value: bucketCodec.encode(record) };
+  const expect = [{ kind: 'value', key, value } as const];
+  const { committed } = await kv.commit({ ...commit, expect, put: [changed, ...put] }, options);
+  if (committed) return { ...changed, record };
+  throw changedDuringCount(record.name);
+}
+
+function changedDuringCount(name: string): CopysetError {
+  return new CopysetError('conflict', `Bucket ${name} was changed while its objects were counted; try again`);
+}
+
+function divide(quotaBytes: number, { bytes, objects }: Usage): QuotaShare[] {
+  const free = Math.max(0, quotaBytes - bytes);
+  return Array.from({ length: quotaShareCount }, (_, at) => ({
+    freeBytes: Math.floor(free / quotaShareCount) + (at < free % quotaShareCount ? 1 : 0),
+    ...(at === 0 && bytes > quotaBytes ? { excessBytes: bytes - quotaBytes } : {}),
+    added: at === 0 ? objects : 0,
+    removed: 0,
+    countsParts: true,
+  }));
+}

@@ -1,0 +1,149 @@
+/** A bucket and its settings. It is found by name; its content is stored under its id. */
+
+import { cannedAcls, objectOwnerships } from '../../../base/acl.ts';
+import type { BucketId } from '../../../base/ids.ts';
+import {
+  enumField,
+  type FieldCodec,
+  flagField,
+  idField,
+  listField,
+  recordField,
+  textField,
+  textMapField,
+  uintField,
+} from '../codec/fields.ts';
+import { keyOf, rangeOf, textKey } from '../codec/keys.ts';
+import { decodeOnce, defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { lockTermField } from './app-lock.ts';
+import { bucketSitesField } from './bucket-sites.ts';
+import { bucketEncryptionField } from './encryption.ts';
+import { lifecycleCodec } from './lifecycle.ts';
+import { objectLockField } from './object-lock.ts';
+
+/**
+ * The stored value that turns MD5 ETags off. Version 0.1.0 stored 0 in every bucket and had no way to change it, so 0
+ * means "on".
+ */
+const md5Off = 2;
+const md5EtagsField: FieldCodec<boolean> = {
+  write: (writer, isOn) => writer.byte(isOn ? 0 : md5Off),
+  decode: (bytes) => bytes[0] !== md5Off,
+};
+
+const restoreFields = {
+  snapshot: required(1, textField),
+  /** The name of the bucket in the snapshot, and the prefix of the objects that are restored. */
+  bucket: required(2, textField),
+  prefix: required(3, textField),
+  /** The restore has created this bucket. Clients cannot add versions until it has ended. */
+  isNew: optional(4, flagField),
+};
+
+export type BucketRestore = RecordOf<typeof restoreFields>;
+
+const notificationFields = {
+  id: required(1, textField),
+  webhook: required(2, textField),
+  arn: required(3, textField),
+  events: required(4, listField(textField)),
+  prefix: optional(5, textField),
+  suffix: optional(6, textField),
+};
+
+const unseenWriteFields = {
+  /** A random id, which is replaced whenever another write is added to the entry. */
+  id: required(1, idField<string>()),
+  /** The site that has answered the write. */
+  site: required(2, textField),
+  key: required(3, textField),
+  isPrefix: optional(4, flagField),
+};
+
+export type UnseenWrite = RecordOf<typeof unseenWriteFields>;
+
+/** clients/hub/format/owners.ts explains these fields. */
+const hubOwnerFields = {
+  name: required(1, textField),
+  state: required(2, enumField(['local', 'upstream', 'mixed'])),
+  by: optional(3, textField),
+};
+
+const hubOwnersFields = {
+  entries: required(1, listField(recordField(defineRecord('owner in a hub', 1, hubOwnerFields)))),
+  isRestricted: optional(2, flagField),
+};
+
+const fields = {
+  id: required(1, idField<BucketId>()),
+  name: required(2, textField),
+  createdAtMs: required(3, uintField),
+  /** The number of replicas of each block (M). */
+  copies: required(4, uintField),
+  /** The number of replicas that must be durable before a write is acknowledged (W). */
+  writeQuorum: required(5, uintField),
+  /** The size of the blocks into which objects are split. */
+  blockBytes: required(6, uintField),
+  md5Etags: required(7, md5EtagsField),
+  /** The versioning state. The default is `never`. */
+  versioning: optional(8, enumField(['never', 'enabled', 'suspended'])),
+  tags: optional(9, textMapField),
+  /** Policy, CORS configuration and public access block as the client sent them. */
+  policy: optional(10, textField),
+  cors: optional(11, textField),
+  publicAccessBlock: optional(12, textField),
+  lifecycle: optional(36, recordField(lifecycleCodec)),
+  /** The canned ACL of the bucket. The default is `private`. */
+  acl: optional(13, enumField(cannedAcls)),
+  /** The object ownership setting. The default is BucketOwnerPreferred. */
+  ownership: optional(14, enumField(objectOwnerships)),
+  /** Limit for the logical bytes of all versions. */
+  quotaBytes: optional(15, uintField),
+  /** Writes are refused until this time, because the objects are being counted for a new quota. */
+  pausedUntilMs: optional(16, uintField),
+  /** The placement class of the bucket. It is set only if the bucket has a placement rule. */
+  classId: optional(17, uintField),
+  /** The ownership controls were deleted. `ownership` is then ObjectWriter, which has the same effect. */
+  isOwnershipDeleted: optional(18, flagField),
+  /** This field is set if the bucket is or once was replicated. */
+  sites: optional(19, bucketSitesField),
+  /** Only the root key may use the bucket. */
+  isRootOnly: optional(20, flagField),
+  /** The bucket holds the writes that a rejoin has set aside from the bucket with this id. */
+  setAsideFrom: optional(58, idField<BucketId>()),
+  /** How often the settings that all sites share have changed while the bucket was replicated. */
+  settingsCount: optional(21, uintField),
+  /** A restore into this bucket that is running or was interrupted. */
+  restore: optional(22, recordField(defineRecord('restore of a bucket', 1, restoreFields))),
+  /** The snapshot and the bucket from which this one was created, if it lacks some of their versions. */
+  partlyRestoredFrom: optional(23, textField),
+  /** This field is set once an application has asked for a lock in the bucket. */
+  lockTerm: optional(30, lockTermField),
+  /** This field is set if the bucket has object lock, which cannot be turned off. */
+  objectLock: optional(33, objectLockField),
+  /** The `settingsCount` at which the home began to turn object lock on. See features/sites/enable-object-lock.ts. */
+  lockPreparedAt: optional(34, uintField),
+  /** The encryption of new objects whose requests ask for none. */
+  encryption: optional(31, bucketEncryptionField),
+  /** The rules that select which events are sent to which webhook. */
+  notifications: optional(39, listField(recordField(defineRecord('notification rule', 1, notificationFields)))),
+  /** The forwarded writes that this site's copy may still lack. See catalog/unseen-writes.ts. */
+  unseenWrites: optional(50, listField(recordField(defineRecord('unseen write', 1, unseenWriteFields)))),
+  /** Which owners of repositories are local. */
+  hubOwners: optional(55, recordField(defineRecord('owners of a hub', 1, hubOwnersFields))),
+};
+
+export type BucketRecord = RecordOf<typeof fields>;
+/** Older programs reject version 2. They would store objects unencrypted. */
+export const bucketCodec = decodeOnce(defineRecord('bucket', 2, fields, ({ encryption }) => (encryption ? 2 : 1)));
+
+/** Returns the placement class of new objects. Without a placement rule, the class id equals the number of copies. */
+export function classOf({ classId, copies }: Pick<BucketRecord, 'classId' | 'copies'>): number {
+  return classId ?? copies;
+}
+
+export function bucketKey(name: string): Uint8Array {
+  return keyOf('bucket', textKey(name));
+}
+
+export const bucketRange = rangeOf('bucket');

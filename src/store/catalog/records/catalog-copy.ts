@@ -1,0 +1,25 @@
+/** The state of the copy of the catalog that a volume in a storage engine keeps. All nodes report it from here. */
+import type { VolumeId } from '../../../base/ids.ts';
+import { textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  triedAtMs: required(1, uintField),
+  /** Why the last attempt failed. */
+  failure: optional(2, textField),
+  /** The last time at which the copy was known to be up to date. */
+  currentAtMs: optional(3, uintField),
+  /** When the copy was last written, and the catalog's newest mark before that, as `WRITER COUNT`. */
+  writtenAtMs: optional(4, uintField),
+  mark: optional(5, textField),
+  /** Identifies the root key from which the copy's key is derived. */
+  rootKeyId: optional(6, textField),
+};
+
+export type CatalogCopyRecord = RecordOf<typeof fields>;
+export const catalogCopyCodec = defineRecord('catalog copy', 1, fields);
+
+export function catalogCopyKey(volume: VolumeId): Uint8Array {
+  return keyOf('catalogCopy', idKey(volume));
+}

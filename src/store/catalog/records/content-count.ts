@@ -1,0 +1,15 @@
+/** Says how many versions with one content id are charged to a bucket's quota as one. See ../shared-content.ts. */
+import type { BucketId } from '../../../base/ids.ts';
+import { uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, required } from '../codec/record.ts';
+
+export const contentCountCodec = defineRecord('count of shared content', 1, { versions: required(1, uintField) });
+
+export function contentCountKey(bucket: BucketId, contentId: Uint8Array): Uint8Array {
+  return keyOf('contentCount', idKey(bucket), contentId);
+}
+
+export function contentCountsOf(bucket: BucketId): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('contentCount', idKey(bucket));
+}

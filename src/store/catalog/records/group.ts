@@ -1,0 +1,159 @@
+/**
+ * The records of a site that belongs to a group of sites. docs/decisions/groups.md explains how they are used, and
+ * features/sites/group/invariants.ts asserts their invariants.
+ */
+import { utf8 } from '../../../base/bytes.ts';
+import { bytesField, flagField, idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import { descendingKey, idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { keyStampField } from './access-key.ts';
+
+const id = idField<string>();
+
+const siteFields = {
+  id: required(1, id),
+  name: required(2, textField),
+  /** A number from 1 to 255. */
+  number: required(3, uintField),
+  /** The host and port of each node. */
+  addresses: required(4, listField(textField)),
+  joinedAtMs: required(5, uintField),
+  /** A removed site stays in the list, so that its number is not used again and it cannot return. */
+  isRemoved: optional(6, flagField),
+  /** The site's X25519 key as DER, from which the other sites compute their pair keys. */
+  publicKey: required(7, bytesField),
+  /** The id of the home that let the site join. The site that founded the group lacks this field. */
+  admittedBy: optional(8, id),
+  /** The site was removed with `--force`, which also takes it out of the buckets whose standby it was. */
+  isForcedOut: optional(9, flagField),
+  /** The highest format level that all nodes of the site support, as the site has last reported it. */
+  formatLevel: optional(20, uintField),
+};
+
+export type SiteEntry = RecordOf<typeof siteFields>;
+export const siteEntryCodec = defineRecord('site', 1, siteFields);
+
+const invitationFields = {
+  id: required(1, id),
+  /** The name that the joining site gets. */
+  name: required(2, textField),
+  expiresAtMs: required(3, uintField),
+  /** The id of the site that is removed when the invitation is used. */
+  replaces: optional(4, id),
+  /** The id of the site that has used the invitation. That site can use it again until its join is complete. */
+  usedBy: optional(5, id),
+};
+
+const limitFields = { site: required(1, textField), bytesPerSecond: required(2, uintField) };
+
+const groupFields = {
+  id: required(1, id),
+  /** The ids of this site and of the group's home. Invariant: `self` never changes, and `sites` lists both. */
+  self: required(2, id),
+  home: required(3, id),
+  /**
+   * Every site that has ever joined. Invariant: the home never deletes an entry, and never takes back a removal. The
+   * other sites replace their lists with the home's.
+   */
+  sites: required(4, listField(recordField(siteEntryCodec))),
+  /** The `GroupSecrets`, encrypted with this site's data key. */
+  encryptedSecrets: required(5, bytesField),
+  /** The open invitations. Invariant: only the home has invitations. */
+  invitations: required(6, listField(recordField(defineRecord('invitation', 1, invitationFields)))),
+  /** The bandwidth limits that were set at this site. */
+  limits: required(7, listField(recordField(defineRecord('bandwidth limit', 1, limitFields)))),
+  /**
+   * The number of the term, which rises whenever the home moves. Invariant: the term, which is ordered by `epoch` and
+   * then by `home`, never falls.
+   */
+  epoch: required(8, uintField),
+  /** Only at the home: the name of the site from which a failover has moved the home. */
+  formerHome: optional(9, textField),
+};
+
+export type GroupRecord = RecordOf<typeof groupFields>;
+export const groupCodec = defineRecord('group', 1, groupFields);
+export const groupKey = keyOf('group', textKey('g'));
+
+const secretFields = {
+  /** The root key of all sites. */
+  accessKeyId: required(1, textField),
+  secretAccessKey: required(2, textField),
+  /** This site's private key and the keys of its invitations are derived from this secret. No other site has it. */
+  siteSecret: required(3, textField),
+  /** The key that this site shares with the site that admitted it. */
+  admissionKey: optional(4, bytesField),
+  /** Whether the keys between sites also depend on the root key. They do once the root key has been replaced. */
+  isBoundToRootKey: optional(5, flagField),
+};
+
+export type GroupSecrets = RecordOf<typeof secretFields>;
+export const groupSecretsCodec = defineRecord('group secrets', 1, secretFields);
+export const groupSecretsLabel = utf8('copyset group secrets');
+
+const changeFields = {
+  /** The home counts its changes of the site list and of the access keys. */
+  counter: required(1, uintField),
+  /** A random id. A restored home uses counters again, but with other nonces. */
+  nonce: required(2, id),
+  atMs: required(3, uintField),
+  /** The ids of the access keys that were created, changed or deleted. */
+  accessKeyIds: optional(4, listField(textField)),
+  /** The home that made the change, and its epoch. */
+  home: required(5, id),
+  epoch: required(6, uintField),
+};
+
+export type GroupChange = RecordOf<typeof changeFields>;
+export const groupChangeCodec = defineRecord('group change', 1, changeFields);
+
+export function groupChangeKey(groupId: string, counter: number): Uint8Array {
+  return keyOf('group', textKey('h'), idKey(groupId), descendingKey(counter));
+}
+
+export function groupChangeRange(groupId: string) {
+  return rangeOf('group', textKey('h'), idKey(groupId));
+}
+
+const mergedFields = { site: required(1, id), nonce: required(2, id) };
+
+const positionFields = {
+  /** The home's latest change. At another site, it is the latest change of which that site may have copied anything. */
+  latest: required(1, recordField(groupChangeCodec)),
+  /** The latest change up to which this site has everything. It is absent at the home and before the first copy. */
+  copied: optional(2, recordField(groupChangeCodec)),
+  /** After a restore, the home has taken back its forgotten changes up to this counter from another site. */
+  recoveredTo: optional(3, uintField),
+  /** A random id that is renewed to fence running copies: their commits expect this record, and so fail. */
+  recoveryId: optional(4, id),
+  /**
+   * The version vector: for each site that has been the home, the stamp up to which this site has that home's changes
+   * of keys. It is absent before the first complete copy. Invariant: a home's next change is later than its own stamp.
+   */
+  seen: optional(5, listField(keyStampField)),
+  /**
+   * Only at the home: the sites whose changes it has merged in this term, each with the nonce of that site's latest
+   * change.
+   */
+  merged: optional(6, listField(recordField(defineRecord('merged site', 1, mergedFields)))),
+};
+
+export type GroupPosition = RecordOf<typeof positionFields>;
+export const groupPositionCodec = defineRecord('group position', 1, positionFields);
+export const groupPositionKey = keyOf('group', textKey('p'));
+
+const listenerFields = {
+  /** The name of the node. It is empty for a store on one machine. */
+  node: required(1, textField),
+  /** The host and port that other sites call. */
+  address: required(2, textField),
+  /** The port at which the node listens. The node tries to get it again after a restart. */
+  port: required(3, uintField),
+};
+
+export const siteListenerCodec = defineRecord('site listener', 1, listenerFields);
+export const siteListenerRange = rangeOf('group', textKey('n'));
+
+export function siteListenerKey(node: string): Uint8Array {
+  return keyOf('group', textKey('n'), textKey(node));
+}

@@ -1,0 +1,77 @@
+/**
+ * A site *keeps* the versions that another site's deletes remove, so that the deletes can be undone (site/undo). The
+ * value of a kept version is its version record with `removedAtMs`.
+ */
+import type { BucketId } from '../../../base/ids.ts';
+import { idField, listField, recordField, textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf, terminator, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import { type VersionName, versionKeyParts } from './version.ts';
+
+const versionPart = Uint8Array.of(0);
+const tallyPart = Uint8Array.of(1);
+
+export function keptKey(bucket: BucketId, version: VersionName): Uint8Array {
+  return keyOf('undo', versionPart, ...versionKeyParts(bucket, version));
+}
+
+/** The kept versions of a bucket, or those whose key starts with `prefix`. */
+export function keptIn(bucket: BucketId, prefix = ''): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('undo', versionPart, idKey(bucket), textKey(prefix));
+}
+
+/** The kept versions of one object key, newest first. */
+export function keptOf(bucket: BucketId, key: string): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('undo', versionPart, idKey(bucket), textKey(key), terminator);
+}
+
+export const allKept = rangeOf('undo', versionPart);
+
+export function isKeptKey(key: Uint8Array): boolean {
+  return key[0] === allKept.from[0] && key[1] === allKept.from[1];
+}
+
+const lossFields = {
+  /** When the first of these deletes arrived. */
+  atMs: required(1, uintField),
+  /** An undo with this start covers all of them. Delete markers are older than their arrival. */
+  sinceMs: required(2, uintField),
+  objects: required(3, uintField),
+  bytes: required(4, uintField),
+  /** The directory that contains all of them. */
+  prefix: required(5, textField),
+};
+
+/** Objects that disappeared at about the same time, minus the new objects that have arrived since. */
+export type Loss = RecordOf<typeof lossFields>;
+
+const alarmFields = {
+  atMs: required(1, uintField),
+  /** The number of objects that the bucket had before. */
+  objectsBefore: required(2, uintField),
+};
+
+const tallyFields = {
+  bucketId: required(1, idField<BucketId>()),
+  /** The number and the size of the kept versions. */
+  versions: required(2, uintField),
+  bytes: required(3, uintField),
+  /** No kept version was removed before this time. */
+  oldestMs: optional(4, uintField),
+  /** When a version was last given up early, or not kept at all, for lack of space. */
+  givenUpAtMs: optional(5, uintField),
+  /** The oldest comes first. features/sites/undo/losses.ts explains them. */
+  losses: required(6, listField(recordField(defineRecord('loss of objects', 1, lossFields)))),
+  /** This is set while the losses count as a mass deletion. */
+  alarm: optional(7, recordField(defineRecord('mass deletion', 1, alarmFields))),
+};
+
+/** What a bucket has lost to received deletes. Every commit that adds or deletes kept versions updates this record. */
+export type Tally = RecordOf<typeof tallyFields>;
+export const tallyCodec = defineRecord('tally of deletes', 1, tallyFields);
+
+export function tallyKey(bucket: BucketId): Uint8Array {
+  return keyOf('undo', tallyPart, idKey(bucket));
+}
+
+export const allTallies = rangeOf('undo', tallyPart);

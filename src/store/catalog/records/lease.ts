@@ -1,0 +1,111 @@
+/**
+ * The records with which processes share a catalog: leases, their heartbeats, and two keys that all nodes watch. They
+ * have one prefix, so that a node reads all of them in one call, and so that a migration can leave them behind.
+ */
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import type { ProcessId, VolumeId } from '../../../base/ids.ts';
+import { flagField, idField, listField, textField, uintField } from '../codec/fields.ts';
+import { keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const leaseFields = {
+  /**
+   * The fencing token, which increases with every new holder. Invariant: a holder never changes `token`, `process` or
+   * `number` when it rewrites its record.
+   */
+  token: required(1, uintField),
+  process: required(2, idField<ProcessId>()),
+  /** The address at which the holder serves the S3 API, or the command that it runs. Only operators read it. */
+  endpoint: required(3, textField),
+  /** True if the holder has stopped or was expelled, so that the next holder need not wait. */
+  isReleased: optional(4, flagField),
+  /** Only in the catalog's lock: the catalog to which this one was moved. This one must no longer be used. */
+  movedTo: optional(5, textField),
+  /** Only for nodes: a number from 0 to 255. Invariant: no other node of the site has the same number. */
+  number: optional(6, uintField),
+  /** Only for nodes: the revision of the latest barrier that the node has passed. */
+  passed: optional(7, uintField),
+};
+
+export type LeaseRecord = RecordOf<typeof leaseFields>;
+
+/**
+ * Programs that know only version 1 believe that the catalog's lock makes them the only writer, so they must refuse.
+ */
+export const leaseCodec = defineRecord('lease', 2, leaseFields);
+
+const heartbeatFields = {
+  /** Increases with every heartbeat of a lease. The other fields are only for nodes. */
+  count: required(1, uintField),
+  /** The revision of the latest change of settings that the node has applied. */
+  seen: optional(2, uintField),
+  /** The host and port at which other nodes reach the node. */
+  address: optional(3, textField),
+  /** The node's data directory. */
+  directory: optional(4, textField),
+  /** The volumes that the node has open, or had open when its lease ended. */
+  volumes: optional(5, listField(idField<VolumeId>())),
+  /** The nodes with a lease that this node cannot reach. */
+  unreachable: optional(6, listField(textField)),
+  /** The release of Copyset that the node runs. */
+  version: optional(7, textField),
+  /** Identifies the root key that the node was started with, without revealing it. */
+  rootKeyId: optional(8, textField),
+  /** The URL of the node's S3 API, once it listens. */
+  endpoint: optional(9, textField),
+  /** Whether the node restores the missing copies on its own volumes. */
+  sharesRepair: optional(10, flagField),
+  /** The zone and the rack in the node's configuration. */
+  zone: optional(11, textField),
+  rack: optional(12, textField),
+  /** The highest format level that the node supports. The default is 1. */
+  formatLevel: optional(13, uintField),
+  /** The URLs at which a load balancer reaches the node's S3 API and its health checks, and the node's weight. */
+  backendEndpoint: optional(14, textField),
+  backendMetrics: optional(15, textField),
+  backendWeight: optional(16, uintField),
+  /** The name under which schedulers know the node's machine. */
+  machine: optional(17, textField),
+  /** The time on the sender's system clock. */
+  wallMs: optional(30, uintField),
+  /** Whether the node has found its clock far from those of the others. */
+  hasWrongClock: optional(31, flagField),
+};
+
+export type Heartbeat = RecordOf<typeof heartbeatFields>;
+export const heartbeatCodec = defineRecord('heartbeat', 1, heartbeatFields);
+
+export type LeaseKeys = { readonly lease: Uint8Array; readonly heartbeat: Uint8Array };
+
+const tags = { lockHeartbeat: 0, nodeLease: 1, nodeHeartbeat: 2, settings: 3, barrier: 4, maintenance: 5 } as const;
+
+/** The lock is held briefly by a node that starts, and for the whole of a migration. */
+export const lockKeys: LeaseKeys = {
+  lease: keyOf('lease'),
+  heartbeat: keyOf('lease', Uint8Array.of(tags.lockHeartbeat)),
+};
+
+export function nodeKeys(name: string): LeaseKeys {
+  return {
+    lease: keyOf('lease', Uint8Array.of(tags.nodeLease), utf8(name)),
+    heartbeat: keyOf('lease', Uint8Array.of(tags.nodeHeartbeat), utf8(name)),
+  };
+}
+
+/** This key exists while an operator keeps the site from giving up the node. */
+export function maintenanceKey(name: string): Uint8Array {
+  return keyOf('lease', Uint8Array.of(tags.maintenance), utf8(name));
+}
+
+/** The name of the node whose lease has this key; undefined for all other keys. */
+export function nodeOfLeaseKey(key: Uint8Array): string | undefined {
+  return key[1] === tags.nodeLease ? fromUtf8(key.subarray(2)) : undefined;
+}
+
+/** Every commit that changes a record which nodes keep in memory also writes this key. */
+export const settingsKey = keyOf('lease', Uint8Array.of(tags.settings));
+
+/** The garbage collector writes this key to learn when all writes that are running now have ended. */
+export const barrierKey = keyOf('lease', Uint8Array.of(tags.barrier));
+
+export const allLeaseRecords = rangeOf('lease');

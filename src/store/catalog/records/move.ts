@@ -1,0 +1,30 @@
+/**
+ * Marks a bucket that still has objects outside its current placement class. Every commit that adds such an object
+ * rewrites the record. A scan that moves the objects can therefore delete the record only if no such commit happened
+ * during the scan.
+ */
+import type { BucketId } from '../../../base/ids.ts';
+import type { Put } from '../../kv/kv.ts';
+import { idField, textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, type RecordOf, required } from '../codec/record.ts';
+import type { BucketRecord } from './bucket.ts';
+
+const fields = {
+  bucketId: required(1, idField<BucketId>()),
+  /** Name of the bucket. */
+  bucket: required(2, textField),
+  /**
+   * A value that differs with every write: the stamp of the object, or the time at which the placement class changed.
+   */
+  mark: required(3, uintField),
+};
+
+export type MoveRecord = RecordOf<typeof fields>;
+export const moveCodec = defineRecord('move', 1, fields);
+
+export function movePut({ id, name }: BucketRecord, mark: number): Put {
+  return { key: keyOf('move', idKey(id)), value: moveCodec.encode({ bucketId: id, bucket: name, mark }) };
+}
+
+export const allMoves = rangeOf('move');

@@ -1,0 +1,32 @@
+/**
+ * Marks a version that may be a safetensors file, and that is still to be cut at the boundaries of its tensors. The
+ * commit of the version adds the record. Older programs ignore it, so it needs no format level.
+ */
+import type { BucketId } from '../../../base/ids.ts';
+import type { Put } from '../../kv/kv.ts';
+import { idField, textField, uintField } from '../codec/fields.ts';
+import { keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+import type { BucketRecord } from './bucket.ts';
+import { type VersionRecord, versionKeyParts, versionNameFields } from './version.ts';
+
+const fields = {
+  ...versionNameFields,
+  bucketId: required(4, idField<BucketId>()),
+  /** Name of the bucket. */
+  bucket: required(5, textField),
+  bytes: required(6, uintField),
+  /** How many attempts have failed, and when the last one did. */
+  failures: optional(7, uintField),
+  failedAtMs: optional(8, uintField),
+};
+
+export type QueuedCut = RecordOf<typeof fields>;
+export const queuedCutCodec = defineRecord('queued cut', 1, fields);
+
+export function queuedCutPut({ id, name }: BucketRecord, { key, stamp, site, bytes }: VersionRecord): Put {
+  const record = { key, stamp, site, bucketId: id, bucket: name, bytes };
+  return { key: keyOf('queuedCut', ...versionKeyParts(id, record)), value: queuedCutCodec.encode(record) };
+}
+
+export const allQueuedCuts = rangeOf('queuedCut');

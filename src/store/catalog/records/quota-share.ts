@@ -1,0 +1,37 @@
+/**
+ * A share of a bucket's quota. The free space is divided among several shares and each write usually takes its bytes
+ * from only one, so concurrent writes rarely change the same record. Buckets without a quota have no shares.
+ */
+import type { BucketId } from '../../../base/ids.ts';
+import { flagField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  /** The free space in this share. The free space of all shares adds up to the quota minus the usage. */
+  freeBytes: required(1, uintField),
+  /**
+   * The amount by which the bucket exceeds its quota. Only the first share has this field. While it is positive, no
+   * share has free space.
+   */
+  excessBytes: optional(2, uintField),
+  /** The number of objects in the bucket is the sum of `added` minus the sum of `removed` over all shares. */
+  added: required(3, uintField),
+  removed: required(4, uintField),
+  /** True if the usage includes the parts of unfinished uploads. Shares that version 0.1.0 wrote lack this field. */
+  countsParts: optional(5, flagField),
+};
+
+export type QuotaShare = RecordOf<typeof fields>;
+export const quotaShareCodec = defineRecord('quota share', 1, fields);
+
+/** There are enough shares for many concurrent writers, and few enough that one commit can change all of them. */
+export const quotaShareCount = 16;
+
+export function quotaShareKeys(bucket: BucketId): readonly Uint8Array[] {
+  return Array.from({ length: quotaShareCount }, (_, at) => keyOf('quota', idKey(bucket), Uint8Array.of(at)));
+}
+
+export function quotaSharesOf(bucket: BucketId): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('quota', idKey(bucket));
+}

@@ -1,0 +1,33 @@
+/**
+ * The last verification of a replica against its home. Both sites have the record; see
+ * features/sites/verify/results.ts.
+ */
+import type { BucketId } from '../../../base/ids.ts';
+import { textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf, rangeOf, textKey } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  replica: required(1, textField),
+  /** The start of the current period: the end of the last verification, or when the replica was added. */
+  sinceMs: required(2, uintField),
+  /** The next four fields describe the last verification that ran to its end. */
+  endedAtMs: optional(3, uintField),
+  versions: required(4, uintField),
+  differences: required(5, uintField),
+  repaired: required(6, uintField),
+  /** The next two fields describe a later one that has failed. */
+  failedAtMs: optional(7, uintField),
+  error: optional(8, textField),
+};
+
+export type VerificationRecord = RecordOf<typeof fields>;
+export const verificationCodec = defineRecord('verification', 1, fields);
+
+export function verificationKey(bucket: BucketId, replica: string): Uint8Array {
+  return keyOf('verification', idKey(bucket), textKey(replica));
+}
+
+export function verificationsOf(bucket: BucketId): { from: Uint8Array; to: Uint8Array } {
+  return rangeOf('verification', idKey(bucket));
+}

@@ -1,0 +1,31 @@
+/**
+ * The write position of a volume at some revision of the catalog. Every copy that the commits up to `revision` rely on
+ * was written at or before `position`. If a volume has a lower position when it is opened, it was restored from an old
+ * backup.
+ */
+import type { VolumeId } from '../../../base/ids.ts';
+import { flagField, idField, textField, uintField } from '../codec/fields.ts';
+import { idKey, keyOf } from '../codec/keys.ts';
+import { defineRecord, optional, type RecordOf, required } from '../codec/record.ts';
+
+const fields = {
+  volume: required(1, idField<VolumeId>()),
+  position: required(2, uintField),
+  revision: required(3, uintField),
+  /** The incarnation of the catalog. Revisions of different incarnations cannot be compared. */
+  incarnation: required(4, textField),
+  blocks: required(5, uintField),
+  /**
+   * True if the volume was found to be behind this position, and has not been compared with the other volumes since.
+   */
+  isBehind: optional(6, flagField),
+  /** The last revision that was synced to the journal on this volume, if the volume has a journal. */
+  journalRevision: optional(7, uintField),
+};
+
+export type VolumePosition = RecordOf<typeof fields>;
+export const volumePositionCodec = defineRecord('volume position', 1, fields);
+
+export function volumePositionKey(volume: VolumeId): Uint8Array {
+  return keyOf('volumePosition', idKey(volume));
+}

@@ -1,0 +1,90 @@
+/** The repair queue: blocks with missing copies. An entry stays in the catalog until the block is repaired. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockName } from '../../base/block-name.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Kv, Put } from '../kv/kv.ts';
+import { allRepairs, type RepairRecord, repairCodec, repairKey } from './records/repair-entry.ts';
+import { asRead, readRecord, type Scanned, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+
+export type RepairEntry = { readonly name: BlockName; readonly classId: number; readonly volumes: readonly VolumeId[] };
+
+/**
+ * Adds entries in batches. They are valid even if no object ever refers to their blocks. If a block is in the queue
+ * already, its entry keeps the volumes that it has and gets the new ones, too.
+ */
+export async function enqueueRepairs(
+  kv: Kv,
+  entries: readonly RepairEntry[],
+  nowMs: number,
+  options: CallOptions = {},
+): Promise<void> {
+  const byBlock = [...Map.groupBy(entries, ({ classId, name }) => `${classId} ${name}`).values()];
+  const records = byBlock.map((same): RepairRecord => {
+    const { name, classId } = same[0] as RepairEntry;
+    return { name, classId, volumes: [...new Set(same.flatMap(({ volumes }) => volumes))], sinceMs: nowMs };
+  });
+  const perCommit = Math.floor(kv.limits.maxOpsPerCommit / 2);
+  for (let at = 0; at < records.length; at += perCommit)
+    await enqueueBatch(kv, records.slice(at, at + perCommit), options);
+}
+
+async function enqueueBatch(kv: Kv, records: readonly RepairRecord[], options: CallOptions): Promise<void> {
+  let isFirst = true;
+  const attempt = async () => {
+    // Most blocks are not in the queue yet, so the first attempt saves the reads.
+    const read = (record: RepairRecord) => readRecord(kv, repairCodec, repairKey(record), options);
+    const stored = isFirst ? [] : await Promise.all(records.map(read));
+    isFirst = false;
+    const expect = records.map((record, at) => asRead(repairKey(record), stored[at]));
+    const put = records.map((record, at) => putOf(merge(stored[at]?.record, record)));
+    return { commit: { expect, put }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+}
+
+function merge(earlier: RepairRecord | undefined, later: RepairRecord): RepairRecord {
+  if (earlier === undefined) return later;
+  const volumes = [...new Set([...earlier.volumes, ...later.volumes])];
+  return { ...later, volumes, repeats: (earlier.repeats ?? 0) + 1 };
+}
+
+function putOf(record: RepairRecord): Put {
+  return { key: repairKey(record), value: repairCodec.encode(record) };
+}
+
+export function scanRepairQueue(kv: Kv, options: CallOptions = {}): AsyncGenerator<Scanned<RepairRecord>> {
+  return scanRecords(kv, repairCodec, allRepairs, options);
+}
+
+export async function findRepair(
+  kv: Kv,
+  block: Pick<RepairEntry, 'name' | 'classId'>,
+  options: CallOptions = {},
+): Promise<RepairRecord | undefined> {
+  return (await readRecord(kv, repairCodec, repairKey(block), options))?.record;
+}
+
+/**
+ * Removes the entry of a repaired block. Returns false if the entry has changed; the caller must then check the block
+ * again.
+ */
+export async function dequeueRepair(kv: Kv, entry: Stored<RepairRecord>, options: CallOptions = {}): Promise<boolean> {
+  return (await kv.commit({ expect: [unchanged(entry)], delete: [entry.key] }, options)).committed;
+}
+
+/** Records which volumes still lack a good copy after a repair. Does nothing if the entry has changed. */
+export async function updateRepair(
+  kv: Kv,
+  entry: Stored<RepairRecord>,
+  volumes: readonly VolumeId[],
+  options: CallOptions = {},
+): Promise<void> {
+  if (volumes.toSorted().join() === entry.record.volumes.toSorted().join()) return;
+  await kv.commit({ expect: [unchanged(entry)], put: [putOf({ ...entry.record, volumes })] }, options);
+}
+
+export async function countQueuedRepairs(kv: Kv, options: CallOptions = {}): Promise<number> {
+  let count = 0;
+  for await (const _ of scanRepairQueue(kv, options)) count += 1;
+  return count;
+}

@@ -1,0 +1,142 @@
+/** Tells whether a bucket is replicated and which site is its home, and reads the records of its links. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { BucketId } from '../../base/ids.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { BucketRecord } from './records/bucket.ts';
+import type { BucketSites, Roles } from './records/bucket-sites.ts';
+import { type LinkReport, linkCodec, linkKey, linkReportCodec, linkReportsFrom } from './records/link.ts';
+import { readRecord, type Stored, scanRecords } from './stored.ts';
+
+export type ReplicatedBucket = BucketRecord & { readonly sites: BucketSites };
+
+/** Whether the bucket is in several sites now. This site may be its home or a replica. */
+export function isReplicated(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return bucket.sites !== undefined && bucket.sites.replicas.length > 0;
+}
+
+/** Whether the bucket is replicated and this site is its home. The home may have a hold. */
+export function isHome(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return isReplicated(bucket) && bucket.sites.home === bucket.sites.self;
+}
+
+/** Whether another site is the bucket's home. This site may be a writer all the same. */
+export function isReplica(bucket: BucketRecord): bucket is ReplicatedBucket {
+  return bucket.sites !== undefined && bucket.sites.home !== bucket.sites.self;
+}
+
+/** Whether this site is one of the writers of a multi-primary bucket. It may be the home or a replica. */
+export function isWriter({ writers, self, ticket }: BucketSites): boolean {
+  return writers?.some((writer) => writer.site === self && writer.ticket === ticket) === true;
+}
+
+/** Whether the bucket is multi-primary, but this site is not yet, or no longer, one of its writers. */
+export function waitsToWrite(sites: BucketSites): boolean {
+  return sites.writers !== undefined && !isWriter(sites);
+}
+
+/**
+ * Whether this site is a writer that commits ordinary writes itself. While the roles are draining, it forwards them.
+ */
+export function acceptsWrites(sites: BucketSites): boolean {
+  return isWriter(sites) && sites.isDraining !== true;
+}
+
+/** Returns all sites of a bucket, the home first. */
+export function sitesOf({ home, replicas }: Roles): string[] {
+  return [home, ...replicas];
+}
+
+/** Returns the sites whose logs this site reads. Writers read each other's logs, and other replicas read the home's. */
+export function sourcesOf(sites: BucketSites): string[] {
+  if (isWriter(sites)) return otherWriters(sites);
+  return sites.home === sites.self ? [] : [sites.home];
+}
+
+/** Returns the sites that read this site's log. A restored home serves its log to no site. */
+export function readersOf(sites: BucketSites): readonly string[] {
+  if (sites.home === sites.self) return sites.hold === 'restored' ? [] : sites.replicas;
+  return isWriter(sites) ? otherWriters(sites) : [];
+}
+
+function otherWriters({ writers = [], self }: BucketSites): string[] {
+  return writers.map(({ site }) => site).filter((site) => site !== self);
+}
+
+/**
+ * Throws `site.not_home` unless this site may make a change that needs a decision: a conditional write, or a change of
+ * tags, an ACL or settings. A transaction must call this with the record that its commit expects, so it must call it
+ * again in every retry.
+ */
+export function requireHome(bucket: BucketRecord): void {
+  const { name, sites } = bucket;
+  if (sites === undefined) return;
+  const { home, self, hold, dropped } = sites;
+  if (dropped !== undefined) {
+    const problem = `Bucket ${name} is read-only in site ${self}, because its other sites go on without this copy`;
+    throw new CopysetError('site.not_home', `${problem}. Use site ${dropped.home}, or see \`copyset status\``);
+  }
+  if (home === self && hold === undefined) return;
+  const problem = hold === undefined ? `is a replica here; change it in its home site ${home}` : holds[hold];
+  throw new CopysetError('site.not_home', `Bucket ${name} ${problem}`, { details: { home } });
+}
+
+const holds = {
+  moving: 'is moving to another site; try again',
+  'taking-over': 'is failing over to this site; try again',
+  restored: 'was restored from an old copy in this site, and serves no requests; `copyset status` says what to do',
+};
+
+/** Works like `requireHome`, but for an ordinary write, which every writer of a multi-primary bucket may make. */
+export function requireWriter(bucket: BucketRecord): void {
+  if (!isReplica(bucket) || !acceptsWrites(bucket.sites)) requireHome(bucket);
+}
+
+/** The settings that are the same in all sites. The others, such as copies and quota, are each site's own. */
+export function sharedSettings(bucket: BucketRecord) {
+  const { versioning, tags, policy, cors, publicAccessBlock, acl, ownership, isOwnershipDeleted, md5Etags } = bucket;
+  const { settingsCount, lockTerm, unknownFields = [] } = bucket;
+  return {
+    versioning,
+    tags,
+    policy,
+    cors,
+    publicAccessBlock,
+    lifecycle: bucket.lifecycle,
+    acl,
+    ownership,
+    isOwnershipDeleted,
+    md5Etags,
+    objectLock: bucket.objectLock,
+    lockPreparedAt: bucket.lockPreparedAt,
+    encryption: bucket.encryption,
+    notifications: bucket.notifications,
+    hubOwners: bucket.hubOwners,
+    settingsCount,
+    lockTerm,
+    unknownFields,
+  };
+}
+
+/** Returns how far this site has read the log of `source`, or undefined if that link has never committed. */
+export async function readLink(kv: Kv, bucket: BucketId, source: string, options: CallOptions) {
+  return (await readRecord(kv, linkCodec, linkKey(bucket, source), options))?.record;
+}
+
+/** Returns the reports of the links that start in this site, by the name of the reading site. */
+export async function readLinkReports(
+  kv: Kv,
+  { id, sites }: ReplicatedBucket,
+  options: CallOptions = {},
+): Promise<Map<string, Stored<LinkReport>>> {
+  const reports = new Map<string, Stored<LinkReport>>();
+  for await (const report of scanRecords(kv, linkReportCodec, linkReportsFrom(id, sites.self), options))
+    reports.set(report.record.site, report);
+  return reports;
+}
+
+/** Whether this site's copy of the bucket may lack versions, because it is being scanned or must rejoin. */
+export function mayLackVersions({ sites }: BucketRecord): boolean {
+  return sites?.isIncomplete === true || sites?.hold === 'restored';
+}

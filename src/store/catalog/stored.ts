@@ -1,0 +1,163 @@
+/** Reads, scans and guarded commits for all kinds of records. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { equalBytes, successor } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { Commit, Expectation, Kv, Revision } from '../kv/kv.ts';
+import type { RecordCodec, RecordDecoder } from './codec/record.ts';
+
+/** A record with its exact bytes, which a commit can expect to be unchanged. */
+export type Stored<R> = { readonly key: Uint8Array; readonly value: Uint8Array; readonly record: R };
+
+/** `revision` is that of the commit that last wrote the record. */
+export type Scanned<R> = Stored<R> & { readonly revision: Revision };
+
+export type KeyRange = { readonly from: Uint8Array; readonly to: Uint8Array };
+
+/** `suffixBytes` has the meaning defined in `RangeQuery`. */
+type FirstRecordQuery = KeyRange & { readonly suffixBytes?: number };
+
+const scanPageSize = 500;
+
+export async function readRecord<R>(
+  kv: Pick<Kv, 'get'>,
+  codec: RecordDecoder<R>,
+  key: Uint8Array,
+  options: CallOptions = {},
+): Promise<Scanned<R> | undefined> {
+  const entry = await kv.get(key, options);
+  return entry && { key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
+}
+
+/** The first record of the range. */
+export async function firstRecord<R>(
+  kv: Kv,
+  codec: RecordCodec<R>,
+  { from, to, suffixBytes }: FirstRecordQuery,
+  options: CallOptions = {},
+): Promise<Scanned<R> | undefined> {
+  const { entries } = await kv.range({ from, to, suffixBytes, limit: 1 }, options);
+  const entry = entries[0];
+  return entry && { key: entry.key, value: entry.value, revision: entry.revision, record: codec.decode(entry.value) };
+}
+
+/**
+ * All records of a range, read in pages. Records that change during the scan may or may not appear. A caller that stops
+ * after a few records passes their number as `pageSize`.
+ */
+export async function* scanRecords<R>(
+  kv: Kv,
+  codec: RecordDecoder<R>,
+  range: KeyRange & { readonly pageSize?: number },
+  options: CallOptions = {},
+): AsyncGenerator<Scanned<R>> {
+  const limit = Math.min(range.pageSize ?? scanPageSize, scanPageSize);
+  for (let from = range.from; ; ) {
+    const { entries, more } = await kv.range({ from, to: range.to, limit }, options);
+    for (const { key, value, revision } of entries) yield { key, value, revision, record: codec.decode(value) };
+    const last = entries.at(-1);
+    if (!more || last === undefined) return;
+    from = successor(last.key);
+  }
+}
+
+export async function collectRecords<R>(
+  kv: Kv,
+  codec: RecordCodec<R>,
+  range: KeyRange,
+  options: CallOptions = {},
+): Promise<R[]> {
+  const records: R[] = [];
+  for await (const { record } of scanRecords(kv, codec, range, options)) records.push(record);
+  return records;
+}
+
+export function unchanged(stored: Stored<unknown>): Expectation {
+  return { kind: 'value', key: stored.key, value: stored.value };
+}
+
+export function absent(key: Uint8Array): Expectation {
+  return { kind: 'absent', key };
+}
+
+/** Expects that the record with this key is as it was read: unchanged, or still absent. */
+export function asRead(key: Uint8Array, stored: Stored<unknown> | undefined): Expectation {
+  return stored === undefined ? absent(key) : unchanged(stored);
+}
+
+/** Keeps the first of equal expectations of a value. Large records would exceed the size of a commit if repeated. */
+export function withoutRepeats(expectations: readonly Expectation[]): Expectation[] {
+  const repeats = (one: Expectation, other: Expectation) =>
+    one.kind === 'value' &&
+    other.kind === 'value' &&
+    equalBytes(one.key, other.key) &&
+    equalBytes(one.value, other.value);
+  return expectations.filter((each, at) => !expectations.slice(0, at).some((earlier) => repeats(each, earlier)));
+}
+
+export function emptyRange(range: KeyRange): Expectation {
+  return { kind: 'empty-range', from: range.from, to: range.to };
+}
+
+/**
+ * The maximum number of attempts of a commit that conflicts with others. One writer wins each round, so this many
+ * clients can write the same key concurrently.
+ */
+export const maxAttempts = 256;
+
+/**
+ * Reads, decides and commits until the commit succeeds. `attempt` reads the current state and returns a commit and the
+ * result, or throws. Throws `conflict` after `maxAttempts`.
+ */
+export async function transact<T>(
+  kv: Kv,
+  attempt: () => Promise<{ readonly commit: Commit; readonly value: T }>,
+  options: CallOptions = {},
+): Promise<T> {
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const { commit, value } = await attempt();
+    const result = await kv.commit(commit, options);
+    if (result.committed) return value;
+  }
+  throw new CopysetError('conflict', `${maxAttempts} attempts conflicted with other changes of the same record`);
+}
+
+/**
+ * Commits changes that do not depend on each other, as many at a time as fit into one commit. A change whose
+ * expectations fail is skipped. Resolves with the changes that were committed.
+ */
+export async function commitEach<C extends Commit>(
+  kv: Kv,
+  changes: readonly C[],
+  options: CallOptions = {},
+): Promise<C[]> {
+  const committed: C[] = [];
+  for (let left = [...changes]; left.length > 0; ) {
+    const batch = firstThatFit(left, kv.limits.maxOpsPerCommit);
+    const result = await kv.commit(
+      {
+        expect: batch.flatMap(({ expect = [] }) => expect),
+        put: batch.flatMap(({ put = [] }) => put),
+        delete: batch.flatMap((change) => change.delete ?? []),
+        isEssential: batch.some(({ isEssential }) => isEssential === true),
+      },
+      options,
+    );
+    if (result.committed) {
+      committed.push(...batch);
+      left = left.slice(batch.length);
+    } else {
+      const owners = batch.flatMap((change) => (change.expect ?? []).map(() => change));
+      left = left.filter((change) => change !== owners[result.failed]);
+    }
+  }
+  return committed;
+}
+
+function firstThatFit<C extends Commit>(changes: readonly C[], maxOperations: number): C[] {
+  let operations = 0;
+  const beyond = changes.findIndex((change) => {
+    operations += (change.expect?.length ?? 0) + (change.put?.length ?? 0) + (change.delete?.length ?? 0);
+    return operations > maxOperations;
+  });
+  return beyond < 0 ? [...changes] : changes.slice(0, Math.max(1, beyond));
+}

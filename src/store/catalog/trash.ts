@@ -1,0 +1,80 @@
+/**
+ * The trash lists blocks that garbage collection found unreferenced. A write that needs such a block claims it: it
+ * deletes the record, and the collector leaves the block alone. docs/decisions/garbage-collection.md explains why that
+ * is safe.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { hex, successor } from '../../base/bytes.ts';
+import type { Kv, Revision } from '../kv/kv.ts';
+import { repairKey } from './records/repair-entry.ts';
+import {
+  allTrash,
+  blockOfTrashKey,
+  type TrashedBlock,
+  type TrashRecord,
+  trashCodec,
+  trashKey,
+} from './records/trash.ts';
+import { absent, commitEach, readRecord, type Stored, scanRecords, unchanged } from './stored.ts';
+
+export type TrashEntry = Stored<TrashRecord> & {
+  readonly block: TrashedBlock;
+  /** The commit that put the block into the trash. */
+  readonly revision: Revision;
+};
+
+/** Takes the block out of the trash, if it is there. Call this before the first write of a block to any volume. */
+export async function claimBlock(kv: Kv, block: TrashedBlock, options: CallOptions = {}): Promise<void> {
+  const trash = await readRecord(kv, trashCodec, trashKey(block), options);
+  if (trash !== undefined) await kv.commit({ delete: [trash.key] }, options);
+}
+
+/**
+ * Adds blocks to the trash. They must be given in ascending order. Resolves with the number of blocks that were not in
+ * the trash before. With `isEssential`, the commits succeed even if the catalog is full.
+ */
+export async function trashBlocks(
+  kv: Kv,
+  blocks: readonly TrashedBlock[],
+  nowMs: number,
+  { isEssential = false, ...options }: CallOptions & { readonly isEssential?: boolean } = {},
+): Promise<number> {
+  const keys = blocks.map(trashKey);
+  const [first, last] = [keys[0], keys.at(-1)];
+  if (first === undefined || last === undefined) return 0;
+  const present = new Set<string>();
+  for await (const { key } of scanRecords(kv, trashCodec, { from: first, to: successor(last) }, options))
+    present.add(hex(key));
+  const value = trashCodec.encode({ state: 'trash', sinceMs: Math.floor(nowMs) });
+  const changes = keys
+    .filter((key) => !present.has(hex(key)))
+    .map((key) => ({ expect: [absent(key)], put: [{ key, value }], isEssential }));
+  return (await commitEach(kv, changes, options)).length;
+}
+
+/** Reads at most `limit` entries of the trash from one snapshot, starting at the key `from`. */
+export async function readTrash(
+  kv: Kv,
+  { from, limit }: { readonly from: Uint8Array; readonly limit: number },
+  options: CallOptions = {},
+): Promise<readonly TrashEntry[]> {
+  const { entries } = await kv.range({ from, to: allTrash.to, limit }, options);
+  return entries.map(({ key, value, revision }) => {
+    return { key, value, revision, record: trashCodec.decode(value), block: blockOfTrashKey(key) };
+  });
+}
+
+/** Takes blocks out of the trash that turned out to be referenced. Resolves with the number of removed entries. */
+export async function restoreBlocks(kv: Kv, trash: readonly TrashEntry[], options: CallOptions = {}): Promise<number> {
+  const changes = trash.map((entry) => ({ expect: [unchanged(entry)], delete: [entry.key] }));
+  return (await commitEach(kv, changes, options)).length;
+}
+
+/**
+ * Removes entries of blocks whose copies were deleted, and their entries in the repair queue. A block that was claimed
+ * meanwhile keeps its repair entry, since that entry belongs to the write that claimed the block.
+ */
+export async function forgetBlocks(kv: Kv, trash: readonly TrashEntry[], options: CallOptions = {}): Promise<number> {
+  const changes = trash.map((entry) => ({ expect: [unchanged(entry)], delete: [entry.key, repairKey(entry.block)] }));
+  return (await commitEach(kv, changes, options)).length;
+}

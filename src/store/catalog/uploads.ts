@@ -1,0 +1,135 @@
+/** The records of multipart uploads. A part references its blocks as soon as its record is committed. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { successor } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { BucketId, UploadId } from '../../base/ids.ts';
+import type { Kv, Put } from '../kv/kv.ts';
+import type { BucketRecord } from './records/bucket.ts';
+import {
+  allFinishedUploads,
+  type FinishedUploadRecord,
+  finishedUploadCodec,
+  finishedUploadKey,
+} from './records/finished-upload.ts';
+import { type PartRecord, partCodec, partKey, partsOf } from './records/part.ts';
+import { type UploadRecord, uploadCodec, uploadKey, uploadsIn } from './records/upload.ts';
+import { collectRecords, readRecord, type Stored, scanRecords, transact, unchanged } from './stored.ts';
+
+/** Returns false if the bucket was changed or deleted since it was read. */
+export async function addUpload(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  upload: UploadRecord,
+  options: CallOptions = {},
+): Promise<boolean> {
+  const put = [{ key: uploadKey(bucket.record.id, upload.key, upload.id), value: uploadCodec.encode(upload) }];
+  return (await kv.commit({ expect: [unchanged(bucket)], put }, options)).committed;
+}
+
+export async function findUpload(
+  kv: Kv,
+  bucket: BucketRecord,
+  key: string,
+  options: CallOptions & { readonly id: UploadId },
+): Promise<Stored<UploadRecord>> {
+  const stored = await readRecord(kv, uploadCodec, uploadKey(bucket.id, key, options.id), options);
+  if (stored === undefined) throw noUpload(options.id);
+  return stored;
+}
+
+export function noUpload(id: UploadId): CopysetError {
+  return new CopysetError('not_found', `upload ${id} does not exist; it may have been completed or aborted`, {
+    details: { what: 'upload' },
+  });
+}
+
+export async function reloadUpload(
+  kv: Kv,
+  upload: Stored<UploadRecord>,
+  options: CallOptions,
+): Promise<Stored<UploadRecord>> {
+  const stored = await readRecord(kv, uploadCodec, upload.key, options);
+  if (stored === undefined) throw noUpload(upload.record.id);
+  return stored;
+}
+
+type ReserveId = (upload: UploadRecord) => UploadRecord['reservedId'];
+
+/**
+ * Marks the upload as being completed or aborted. Call this before reading its parts. A part that is recorded
+ * afterwards reopens the upload.
+ */
+export function markCompleting(
+  kv: Kv,
+  upload: Stored<UploadRecord>,
+  { reserveId, ...options }: CallOptions & { readonly reserveId?: ReserveId | undefined } = {},
+): Promise<Stored<UploadRecord>> {
+  return transact(
+    kv,
+    async () => {
+      const now = await reloadUpload(kv, upload, options);
+      const record = { ...now.record, isCompleting: true, ...(reserveId && { reservedId: reserveId(now.record) }) };
+      const value = uploadCodec.encode(record);
+      return { commit: { expect: [unchanged(now)], put: [{ key: now.key, value }] }, value: { ...now, value, record } };
+    },
+    options,
+  );
+}
+
+/** Ends all uploads of a bucket that was deleted. */
+export async function removeUploadsOf(kv: Kv, bucket: BucketId, options: CallOptions = {}): Promise<void> {
+  for await (const { key, record } of scanRecords(kv, uploadCodec, uploadsIn(bucket), options)) {
+    await kv.commit({ delete: [key] }, options);
+    await removeParts(kv, record.id, options);
+  }
+}
+
+export function listParts(kv: Kv, upload: UploadId, options: CallOptions = {}): Promise<PartRecord[]> {
+  return collectRecords(kv, partCodec, partsOf(upload), options);
+}
+
+/** Returns the first `limit` parts whose numbers are above `after`. No other part is read. */
+export async function listPartsAfter(
+  kv: Kv,
+  upload: UploadId,
+  { after, limit }: { readonly after: number; readonly limit: number },
+  options: CallOptions = {},
+): Promise<PartRecord[]> {
+  const parts: PartRecord[] = [];
+  if (limit === 0) return parts;
+  const range = { ...partsOf(upload), from: successor(partKey(upload, after)), pageSize: limit };
+  for await (const { record } of scanRecords(kv, partCodec, range, options)) if (parts.push(record) === limit) break;
+  return parts;
+}
+
+export function totalPartBytes(parts: readonly PartRecord[]): number {
+  return parts.reduce((sum, part) => sum + part.bytes, 0);
+}
+
+/** Deletes the part records of a completed or aborted upload, in batches. The call is idempotent. */
+export async function removeParts(kv: Kv, upload: UploadId, options: CallOptions = {}): Promise<void> {
+  for (;;) {
+    const { entries } = await kv.range({ ...partsOf(upload), limit: kv.limits.maxOpsPerCommit }, options);
+    if (entries.length === 0) return;
+    await kv.commit({ delete: entries.map(({ key }) => key) }, options);
+  }
+}
+
+/** The result of an upload that was completed in the last day. */
+export async function findFinishedUpload(
+  kv: Kv,
+  id: UploadId,
+  options: CallOptions = {},
+): Promise<FinishedUploadRecord | undefined> {
+  return (await readRecord(kv, finishedUploadCodec, finishedUploadKey(id), options))?.record;
+}
+
+export function finishedUploadPut(finished: FinishedUploadRecord): Put {
+  return { key: finishedUploadKey(finished.uploadId), value: finishedUploadCodec.encode(finished) };
+}
+
+export async function expireFinishedUploads(kv: Kv, beforeMs: number, options: CallOptions = {}): Promise<void> {
+  for await (const { key, record } of scanRecords(kv, finishedUploadCodec, allFinishedUploads, options)) {
+    if (record.finishedAtMs < beforeMs) await kv.commit({ delete: [key] }, options);
+  }
+}

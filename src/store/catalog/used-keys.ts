@@ -1,0 +1,64 @@
+/**
+ * Records which master keys the store's objects need. A server with the wrong master key file can then say so, before a
+ * client finds out.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Kv } from '../kv/kv.ts';
+import { allowFeatures, type RaiseOptions } from './format-level.ts';
+import { type EncryptionRecord, usedKeysCodec, usedKeysKey } from './records/encryption.ts';
+import { asRead, readRecord, transact } from './stored.ts';
+
+export async function readUsedKeys(kv: Kv, options: CallOptions = {}): Promise<readonly string[]> {
+  return idsIn((await readRecord(kv, usedKeysCodec, usedKeysKey, options))?.record);
+}
+
+type UsedKeys = ReturnType<typeof usedKeysCodec.decode>;
+
+function idsIn(record: UsedKeys | undefined): string[] {
+  return [...new Set([...(record?.masterKeyIds ?? []), ...(record?.retiringIds ?? [])])];
+}
+
+/** Changes the record if there is one, and resolves with the new record. */
+export function changeUsedKeys(
+  kv: Kv,
+  change: (record: UsedKeys) => UsedKeys,
+  options: CallOptions,
+): Promise<UsedKeys | undefined> {
+  const attempt = async () => {
+    const stored = await readRecord(kv, usedKeysCodec, usedKeysKey, options);
+    const value = stored && change(stored.record);
+    const put = value === undefined ? [] : [{ key: usedKeysKey, value: usedKeysCodec.encode(value) }];
+    return { commit: { expect: [asRead(usedKeysKey, stored)], put }, value };
+  };
+  return transact(kv, attempt, options);
+}
+
+type Use = RaiseOptions & {
+  /** Called with the recorded ids before one is added. It may throw to refuse that. */
+  readonly check?: (recorded: readonly string[]) => Promise<void>;
+};
+
+/**
+ * Call this before encrypted versions or uploads are committed. The first call raises the format level, and can fail
+ * like `raiseFormatLevel`. Without encrypted records, the call does nothing.
+ */
+export async function recordKeyUse(
+  kv: Kv,
+  records: readonly { readonly encryption?: EncryptionRecord | undefined }[],
+  { check, ...options }: Use = {},
+): Promise<void> {
+  if (records.every(({ encryption }) => encryption === undefined)) return;
+  const needed = records.flatMap(({ encryption }) => encryption?.masterKeyId ?? []);
+  const read = () => readRecord(kv, usedKeysCodec, usedKeysKey, options);
+  const known = (await read())?.record.masterKeyIds;
+  if (known !== undefined && needed.every((id) => known.includes(id))) return;
+  await allowFeatures(kv, options);
+  const attempt = async () => {
+    const stored = await read();
+    const recorded = stored?.record.masterKeyIds ?? [];
+    await check?.(idsIn(stored?.record));
+    const value = usedKeysCodec.encode({ ...stored?.record, masterKeyIds: [...new Set([...recorded, ...needed])] });
+    return { commit: { expect: [asRead(usedKeysKey, stored)], put: [{ key: usedKeysKey, value }] }, value: undefined };
+  };
+  await transact(kv, attempt, options);
+}

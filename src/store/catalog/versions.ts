@@ -1,0 +1,392 @@
+/**
+ * Object versions. A version becomes visible in one commit. That commit fails if the bucket or the layout of its blocks
+ * has changed since they were read, or if the version that was current then is no longer current. The bucket decides
+ * which older versions are kept: none if it never had versioning, all if versioning is enabled, all but the `null`
+ * version if it is suspended. In a replicated bucket, the commit that removes a version also writes its tombstone.
+ * No commit removes a version that object lock protects.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { WriteOrigin } from '../../base/notifications.ts';
+import type { VersionLock } from '../../base/object-lock.ts';
+import type { Expectation, Kv, Put } from '../kv/kv.ts';
+import { findBucket } from './buckets.ts';
+import { type EventCause, eventPuts, removalEvent } from './events.ts';
+import { type Fence, planFences } from './fences.ts';
+import { type Found, findCurrent, findNullVersions, findVersion, keepsVersions, stillCurrent } from './find-version.ts';
+import { changedLock, type LockCheck, lockOfNew, refuseLocked, removesOnlyAtHome } from './object-lock.ts';
+import { endPause, planUsage } from './quotas.ts';
+import { type BucketRecord, classOf } from './records/bucket.ts';
+import { epochKey } from './records/layout-entry.ts';
+import { movePut } from './records/move.ts';
+import { tombstoneKey, tombstonePut } from './records/tombstone.ts';
+import { type Content, type VersionRecord, versionCodec, versionKey } from './records/version.ts';
+import { isReplicated, requireHome, requireWriter } from './replicated.ts';
+import { ifUsable, type ReservedId } from './reserved-id.ts';
+import { reserveRemoved, type Stamp, type Stamps } from './stamps.ts';
+import { absent, maxAttempts, type Stored, unchanged, withoutRepeats } from './stored.ts';
+
+/** The layout epoch that the placement of the blocks is based on. */
+export type PlacementGuard = { readonly classId: number; readonly epoch: Uint8Array };
+
+export type NewVersion = Omit<VersionRecord, 'stamp' | 'site' | 'modifiedAtMs' | 'isNull'>;
+
+/** Throws if the current version does not meet the conditions of the request. A delete marker counts as no version. */
+export type Condition = ((current: VersionRecord | undefined) => void) & {
+  /** The write also needs these locks. */
+  readonly fences?: readonly Fence[];
+};
+
+/** Throws unless this site may make the write. Only the home decides conditions, so that they exclude each other. */
+export function requireSiteFor(bucket: BucketRecord, condition: Condition | undefined): void {
+  if (condition === undefined) requireWriter(bucket);
+  else requireHome(bucket);
+}
+
+export type PutVersion = {
+  readonly bucket: Stored<BucketRecord>;
+  readonly version: NewVersion;
+  readonly stamps: Stamps;
+  readonly guard: PlacementGuard;
+  readonly condition?: Condition | undefined;
+  /**
+   * The current version, as read at the beginning of the request. Passing it saves a read unless the version has
+   * changed.
+   */
+  readonly found?: Found | undefined;
+  /** The size of all parts of the upload that this commit ends. They no longer count against the quota. */
+  readonly endedPartBytes?: number;
+  /** Without this, the version causes no event. */
+  readonly event?: EventCause | undefined;
+  /** The stamp and the time of the version, if they are not to be the next ones. */
+  readonly place?: Partial<Stamp> | undefined;
+  /** The version gets this id, unless that has become unusable. */
+  readonly reservedId?: ReservedId | undefined;
+  /** Called before each attempt to commit the version. It may reject to prevent that. */
+  readonly approve?: ((bucket: BucketRecord, version: VersionRecord) => Promise<void>) | undefined;
+  /** Other records that change in the same commit (such as the upload). */
+  readonly expect?: readonly Expectation[];
+  readonly put?: readonly Put[];
+  readonly putWith?: (version: VersionRecord) => readonly Put[];
+  readonly delete?: readonly Uint8Array[];
+};
+
+export type PutOutcome =
+  | { readonly kind: 'committed'; readonly version: VersionRecord; readonly bucket: BucketRecord }
+  | { readonly kind: 'layout-moved' }
+  | { readonly kind: 'lost-race' };
+
+/**
+ * Commits a new version. After the outcome `layout-moved`, the caller must store the blocks according to the new layout
+ * and try again. `lost-race` means that one of the expectations in the request failed.
+ */
+export async function putVersion(kv: Kv, request: PutVersion, options: CallOptions = {}): Promise<PutOutcome> {
+  const { guard, expect = [] } = request;
+  const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
+  let { bucket, found } = request;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    if (bucket.record.pausedUntilMs !== undefined) bucket = await resumeWrites(kv, bucket, request.stamps, options);
+    const change = await planVersion(kv, { ...request, bucket, found }, options);
+    found = undefined;
+    const { version } = change;
+    if (request.approve !== undefined) await request.approve(bucket.record, version);
+    const all = [epoch, unchanged(bucket), ...expect, ...change.expect];
+    const expected = expect.length === 0 ? all : withoutRepeats(all);
+    const result = await kv.commit(
+      {
+        expect: expected,
+        put: [
+          ...change.put,
+          ...(request.put ?? []),
+          ...(request.putWith?.(version) ?? []),
+          ...movePutIfMisplaced(bucket, version),
+        ],
+        delete: [...change.delete, ...(request.delete ?? [])],
+      },
+      options,
+    );
+    if (result.committed) return { kind: 'committed', version, bucket: bucket.record };
+    if (result.failed === 0) return { kind: 'layout-moved' };
+    if (result.failed === 1) bucket = await reloadBucket(kv, bucket, options);
+    else if (expect.some((each) => each === expected[result.failed])) return { kind: 'lost-race' };
+  }
+  throw tooManyConflicts(request.version.key);
+}
+
+/** Marks the bucket for a move if its placement class changed while the object was being written. */
+function movePutIfMisplaced({ record }: Stored<BucketRecord>, version: VersionRecord): readonly Put[] {
+  return version.classId === classOf(record) ? [] : [movePut(record, version.stamp)];
+}
+
+/** Ends an expired pause of writes and returns the updated bucket. Throws if writes are still paused. */
+export async function resumeWrites(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  stamps: Stamps,
+  options: CallOptions,
+): Promise<Stored<BucketRecord>> {
+  await endPause(kv, bucket.record, stamps.next().modifiedAtMs, options);
+  return reloadBucket(kv, bucket, options);
+}
+
+/** Reads the bucket again. Throws if it was deleted, even if a new bucket has the same name. */
+export async function reloadBucket(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  options: CallOptions,
+): Promise<Stored<BucketRecord>> {
+  const now = await findBucket(kv, bucket.record.name, options);
+  if (now.record.id === bucket.record.id) return now;
+  throw new CopysetError('not_found', `bucket ${bucket.record.name} was deleted in the meantime`, {
+    details: { what: 'bucket' },
+  });
+}
+
+type PlannedCommit<V = VersionRecord> = {
+  readonly version: V;
+  readonly expect: readonly Expectation[];
+  readonly put: readonly Put[];
+  readonly delete: readonly Uint8Array[];
+};
+
+type PlanRequest = Pick<
+  PutVersion,
+  'bucket' | 'version' | 'stamps' | 'condition' | 'found' | 'endedPartBytes' | 'event' | 'place' | 'reservedId'
+>;
+
+/** Returns the expectations, puts and deletes of a commit that adds this version. */
+async function planVersion(kv: Kv, request: PlanRequest, options: CallOptions): Promise<PlannedCommit> {
+  const { stamps } = request;
+  const bucket = request.bucket.record;
+  requireSiteFor(bucket, request.condition);
+  if (bucket.restore?.isNew === true)
+    throw new CopysetError('read_only', `bucket ${bucket.name} is being restored from a backup`, {
+      details: { hint: 'wait for the restore; if it was interrupted, run `copyset backup restore` again' },
+    });
+  const held = request.condition?.fences && (await planFences(kv, bucket, request.condition.fences, options));
+  const found = request.found ?? (await findCurrent(kv, bucket, request.version.key, options));
+  const { current } = found;
+  request.condition?.(visibleObject(current));
+  const stamp = stamps.next(current?.record.stamp);
+  const version: VersionRecord = {
+    ...request.version,
+    ...stamp,
+    ...request.place,
+    lock: lockOfNew(bucket, request.version, stamp.modifiedAtMs),
+    site: stamps.origin,
+    isNull: bucket.versioning !== 'enabled',
+    ...(isReplicated(bucket) && {
+      site: stamps.origin | bucket.sites.selfNumber,
+      homeEpoch: bucket.sites.epoch,
+      parentStamp: current?.record.stamp,
+      parentSite: current?.record.site,
+    }),
+    ...ifUsable(request.reservedId, { bucket, current: current?.record }),
+  };
+  // A new `null` version replaces the old one. Versions with an id replace nothing.
+  const replaced = version.isNull ? await findNullVersions(kv, bucket, found, options) : [];
+  const removed = replaced.map(({ record }) => record);
+  refuseProtected(bucket, removed, { stamps });
+  const change = { added: [version], removed, partBytes: -(request.endedPartBytes ?? 0) };
+  const usage = await planUsage(kv, bucket, change, options);
+  const tombstones = isReplicated(bucket) ? await planTombstones(kv, bucket, { removed, stamps }, options) : nothing;
+  return {
+    version,
+    expect: [
+      ...stillCurrent(bucket, found),
+      ...(held ?? []),
+      ...replaced.filter((each) => each !== current).map(unchanged),
+      ...usage.expect,
+      ...tombstones.expect,
+      // Another site may have removed an earlier version with this id. The next attempt then takes a later stamp.
+      ...(bucket.sites?.writers === undefined ? [] : [absent(tombstoneKey(bucket.id, version))]),
+    ],
+    put: [
+      { key: versionKey(bucket.id, version), value: versionCodec.encode(version) },
+      ...usage.put,
+      ...tombstones.put,
+      ...eventPuts(bucket, version, request),
+    ],
+    delete: [...replaced.map(({ key }) => key), ...usage.delete],
+  };
+}
+
+/** Throws unless object lock allows this site to remove the versions. The commit must expect them to be unchanged. */
+function refuseProtected(
+  bucket: BucketRecord,
+  removed: readonly VersionRecord[],
+  { stamps, bypassesGovernance }: Pick<RemoveVersion, 'stamps' | 'bypassesGovernance'>,
+): void {
+  for (const version of removed) {
+    if (version.lock === undefined) continue;
+    requireHome(bucket);
+    refuseLocked(version, { nowMs: stamps.passedMs(), bypassesGovernance });
+  }
+}
+
+const nothing: Pick<PlannedCommit, 'expect' | 'put'> = { expect: [], put: [] };
+
+/**
+ * Plans the tombstones of removed versions. Their stamps are reserved as well, because a new version with the same
+ * stamp would be removed by the old tombstone in the other sites.
+ */
+async function planTombstones(
+  kv: Kv,
+  bucket: BucketRecord,
+  { removed, stamps }: { readonly removed: readonly VersionRecord[]; readonly stamps: Stamps },
+  options: CallOptions,
+): Promise<typeof nothing> {
+  if (removed.length === 0) return nothing;
+  const { expect, put } = await reserveRemoved(kv, Math.max(...removed.map(({ stamp }) => stamp)), options);
+  const { modifiedAtMs } = stamps.next();
+  return { expect, put: [...put, ...removed.map((version) => tombstonePut(bucket.id, version, modifiedAtMs))] };
+}
+
+function visibleObject(version: Stored<VersionRecord> | undefined): VersionRecord | undefined {
+  return version?.record.isDeleteMarker === true ? undefined : version?.record;
+}
+
+export type RemoveVersion = CallOptions & {
+  readonly stamps: Stamps;
+  readonly condition?: Condition | undefined;
+  /** Default: the current version. */
+  readonly versionId?: string | undefined;
+  readonly bypassesGovernance?: boolean | undefined;
+  /** The stamp of the delete marker, if one is added. It must be greater than that of the current version. */
+  readonly stamp?: number | undefined;
+  readonly origin?: WriteOrigin | undefined;
+};
+
+export type Removal = {
+  readonly bucket: BucketRecord;
+  /** The deleted version or the new delete marker; undefined if there was nothing to delete. */
+  readonly version: VersionRecord | undefined;
+};
+
+/**
+ * Deletes a version permanently, or adds a delete marker if the bucket keeps versions. Even if there is nothing to
+ * delete, a commit is still sent. It settles any earlier put with an unknown outcome, so that the put cannot appear
+ * after the delete. Rejects with `object.locked` if object lock protects the version.
+ */
+export async function removeVersion(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  key: string,
+  options: RemoveVersion,
+): Promise<Removal> {
+  let now = bucket;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    if (now.record.pausedUntilMs !== undefined) now = await resumeWrites(kv, now, options.stamps, options);
+    const plan = await planRemoval(kv, now, key, options);
+    const commit = { ...plan, expect: [unchanged(now), ...plan.expect] };
+    const result = await kv.commit(commit, options);
+    if (result.committed) return { bucket: now.record, version: plan.version };
+    if (result.failed === 0) now = await reloadBucket(kv, now, options);
+  }
+  throw tooManyConflicts(key);
+}
+
+async function planRemoval(
+  kv: Kv,
+  bucket: Stored<BucketRecord>,
+  key: string,
+  options: RemoveVersion,
+): Promise<PlannedCommit<VersionRecord | undefined>> {
+  const { versionId, stamps, condition } = options;
+  if (keepsVersions(bucket.record) && versionId === undefined) {
+    const event = removalEvent('DeleteMarkerCreated', options.origin);
+    const place = options.stamp === undefined ? undefined : { stamp: options.stamp };
+    return planVersion(kv, { ...options, bucket, version: deleteMarker(key), event, place }, options);
+  }
+  requireSiteFor(bucket.record, condition);
+  const held = condition?.fences && (await planFences(kv, bucket.record, condition.fences, options));
+  if (removesOnlyAtHome(bucket.record)) requireHome(bucket.record);
+  const found = await findCurrent(kv, bucket.record, key, options);
+  condition?.(visibleObject(found.current));
+  // Without versioning, the id `null` means the object. Otherwise it means one version, like every other id.
+  const versions =
+    versionId === undefined || (versionId === 'null' && !keepsVersions(bucket.record))
+      ? await findNullVersions(kv, bucket.record, found, options)
+      : [await findVersion(kv, bucket.record, key, { ...options, versionId })].filter((each) => each !== undefined);
+  const isCurrent = [...stillCurrent(bucket.record, found), ...(held ?? [])];
+  const removed = versions.map(({ record }) => record);
+  const [version] = removed;
+  if (version === undefined) return { version, expect: isCurrent, put: [], delete: [] };
+  refuseProtected(bucket.record, removed, options);
+  let traces = nothing;
+  if (isReplicated(bucket.record)) traces = await planTombstones(kv, bucket.record, { removed, stamps }, options);
+  else if (!version.isNull) traces = await reserveRemoved(kv, version.stamp, options);
+  const usage = await planUsage(kv, bucket.record, { removed }, options);
+  const events = eventPuts(bucket.record, version, { stamps, event: removalEvent('Delete', options.origin) });
+  return {
+    version,
+    expect: [
+      ...versions.map(unchanged),
+      ...(condition === undefined ? [] : isCurrent),
+      ...traces.expect,
+      ...usage.expect,
+    ],
+    put: [...traces.put, ...usage.put, ...events],
+    delete: [...versions.map((each) => each.key), ...usage.delete],
+  };
+}
+
+export function deleteMarker(key: string): NewVersion {
+  return { key, homeEpoch: 0, isDeleteMarker: true, bytes: 0, etag: '', classId: 0, blocks: [], metadata: {} };
+}
+
+type VersionChange = CallOptions & {
+  readonly bucket: Stored<BucketRecord>;
+  readonly change: Partial<Pick<VersionRecord, 'tags' | 'acl'>> & {
+    readonly lock?: (VersionLock & LockCheck) | undefined;
+  };
+  /** Further conditions and records of the commit. */
+  readonly expect?: readonly Expectation[];
+  readonly events?: readonly Put[];
+};
+
+/**
+ * Replaces the tags or the ACL of a version, or those fields of its lock that the change has. Returns undefined if the
+ * version has changed or an expectation failed.
+ */
+export async function changeVersion(
+  kv: Kv,
+  version: Stored<VersionRecord>,
+  { bucket, change, expect = [], events = [], signal }: VersionChange,
+): Promise<VersionRecord | undefined> {
+  requireHome(bucket.record);
+  const { sites } = bucket.record;
+  const counted = sites && { homeEpoch: sites.epoch, changeCount: (version.record.changeCount ?? 0) + 1 };
+  const lock =
+    change.lock === undefined ? version.record.lock : changedLock(bucket.record, version.record, change.lock);
+  const record = { ...version.record, ...change, lock, ...counted };
+  const put = [{ key: version.key, value: versionCodec.encode(record) }, ...events];
+  const expected = withoutRepeats([unchanged(bucket), unchanged(version), ...expect]);
+  const result = await kv.commit({ expect: expected, put }, { signal });
+  return result.committed ? record : undefined;
+}
+
+export type ContentChange = {
+  readonly version: Stored<VersionRecord>;
+  readonly content: Content;
+  readonly guard: PlacementGuard;
+  readonly expect?: readonly Expectation[];
+};
+
+/** Makes a version reference other blocks with the same content. Returns false if an expected record has changed. */
+export async function changeContent(
+  kv: Kv,
+  { version, content, guard, expect = [] }: ContentChange,
+  options: CallOptions = {},
+): Promise<boolean | 'layout-moved'> {
+  const epoch: Expectation = { kind: 'value', key: epochKey(guard.classId), value: guard.epoch };
+  const value = versionCodec.encode({ ...version.record, manifest: undefined, manifestDepth: undefined, ...content });
+  const commit = { expect: [epoch, unchanged(version), ...expect], put: [{ key: version.key, value }] };
+  const result = await kv.commit(commit, options);
+  return result.committed || (result.failed === 0 ? 'layout-moved' : false);
+}
+
+function tooManyConflicts(key: string): CopysetError {
+  return new CopysetError('conflict', `${maxAttempts} attempts to change ${key} conflicted with other changes`);
+}

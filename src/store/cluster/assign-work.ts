@@ -1,0 +1,74 @@
+/**
+ * Divides up the work that belongs to no particular node. Every node computes the same answers from the heartbeats, so
+ * there are no elections. Two nodes can disagree for a moment, so nothing here may be needed for safety.
+ */
+import type { VolumeId } from '../../base/ids.ts';
+import type { NodeState } from '../catalog/nodes.ts';
+
+/** Whether either of the two nodes cannot reach the other. */
+export function areCutOff(left: NodeState, right: NodeState): boolean {
+  const misses = (from: NodeState, to: NodeState) => from.heartbeat.unreachable?.includes(to.name) === true;
+  return misses(left, right) || misses(right, left);
+}
+
+/**
+ * The live node that is cut off from the fewest others, and among those the one with the lowest number. If that node
+ * has a wrong clock, the next one that compares clocks takes its place. A node of an earlier release cannot, because it
+ * still takes the first choice for the coordinator.
+ */
+export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefined {
+  const live = nodes.filter(({ isLive }) => isLive).toSorted(byNumber);
+  const bestOf = (candidates: readonly NodeState[]) => {
+    const brokenLinks = candidates.map((node) => live.filter((other) => areCutOff(node, other)).length);
+    return candidates[brokenLinks.indexOf(Math.min(...brokenLinks))];
+  };
+  const first = bestOf(live);
+  if (first?.heartbeat.hasWrongClock !== true) return first;
+  const isRight = ({ heartbeat }: NodeState) => heartbeat.wallMs !== undefined && heartbeat.hasWrongClock !== true;
+  return bestOf(live.filter(isRight)) ?? first;
+}
+
+/**
+ * Whether another live node reaches more nodes than this one does. `missesMost` says whether this one misses more than
+ * half of the others.
+ */
+export function comparedReach(nodes: readonly NodeState[], name: string) {
+  const live = nodes.filter(({ isLive }) => isLive);
+  const missed = ({ heartbeat }: NodeState) =>
+    live.filter((other) => heartbeat.unreachable?.includes(other.name)).length;
+  const own = live.filter((node) => node.name === name).map(missed)[0] ?? 0;
+  return { isWorse: own > 0 && live.some((node) => missed(node) < own), missesMost: 2 * own > live.length - 1 };
+}
+
+/**
+ * The nodes that may own volumes in storage engines: the coordinator and those that are connected to it. If the network
+ * is split, one side therefore gets all these volumes and keeps working.
+ */
+export function engineOwners(nodes: readonly NodeState[]): NodeState[] {
+  const coordinator = coordinatorOf(nodes);
+  if (coordinator === undefined) return [];
+  return nodes.filter((node) => node.isLive && !areCutOff(node, coordinator)).toSorted(byNumber);
+}
+
+function byNumber(left: NodeState, right: NodeState): number {
+  return (left.lease.number ?? 0) - (right.lease.number ?? 0);
+}
+
+/**
+ * Decides in which order the nodes may try to open volumes that have no owner. `loads` has the number of volumes that
+ * each candidate owns. The result has, for each volume, the candidates with the least loaded one first.
+ */
+export function openingOrder(
+  loads: ReadonlyMap<string, number>,
+  unowned: readonly VolumeId[],
+): ReadonlyMap<VolumeId, readonly string[]> {
+  const planned = new Map(loads);
+  const loadOf = (name: string) => planned.get(name) ?? 0;
+  return new Map(
+    unowned.toSorted().map((id) => {
+      const order = [...planned.keys()].toSorted((left, right) => loadOf(left) - loadOf(right));
+      if (order[0] !== undefined) planned.set(order[0], loadOf(order[0]) + 1);
+      return [id, order];
+    }),
+  );
+}

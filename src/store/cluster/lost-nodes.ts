@@ -1,0 +1,169 @@
+/**
+ * Gives up a node that stays down, so that its copies are restored on the other nodes.
+ *
+ * 1. Every node counts for how long each other node has been down, so that the count survives a change of coordinator.
+ * 2. When the time is up, the coordinator checks that the site is better off without the node. Many nodes that are down
+ *    at once usually come back, and repairing around them would only fill and slow down the rest.
+ * 3. It marks all disks of the node as lost, in one layout change. The repair jobs of all nodes do the rest.
+ *
+ * If the node returns, it takes its disks back (maintenance/take-back.ts).
+ */
+
+import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { counted } from '../../base/counted.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Absence } from '../../clients/admin/site-status.ts';
+import { classesInUse, haveLastCopies, planRemoval, volumeFacts } from '../maintenance/removal-plan.ts';
+import { asLost, stateOnReturn } from '../maintenance/volume-monitor.ts';
+import { changeManyVolumes, type VolumeChange } from '../replica/change-volumes.ts';
+import type { RegisteredVolume, VolumeRegistry } from '../replica/volume-registry.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { NodeParts } from './node-parts.ts';
+
+export const defaultNodeLostAfterMs = 10 * 60_000;
+export const lostNodesPauseMs = 1_000;
+/** The checks that read volumes are repeated this often while one of them fails. */
+const recheckMs = 15_000;
+const lastCopiesError = new CopysetError('precondition_failed', 'it may have the last copy of some data');
+
+/** The disks of each node, in any state. Volumes in storage engines do not fail with a node. */
+export function disksByNode(registry: VolumeRegistry): Map<string, RegisteredVolume[]> {
+  const disks = registry.all().filter(({ entry, node }) => node !== undefined && !isUrl(entry.path));
+  return Map.groupBy(disks, ({ node = '' }) => node);
+}
+
+export type NodeCounts = {
+  /** The most copies that a bucket has. */
+  readonly copies: number;
+  /** The nodes and storage engines that are up and can store copies. */
+  readonly remaining: number;
+  /** How many of those are storage engines. */
+  readonly engines?: number;
+  /** The nodes with disks that are down. Those that were given up count until an operator forgets them. */
+  readonly down: number;
+};
+
+/** Returns the end of a sentence that says why no node may be given up, if there is a reason. */
+export function obstacleInCounts({ copies, remaining, engines = 0, down }: NodeCounts): string | undefined {
+  if (remaining < copies) return `${counted(remaining, 'node is', 'nodes are')} too few for ${copies} copies`;
+  return 4 * down > remaining - engines + down ? 'more than a quarter of the nodes are down' : undefined;
+}
+
+type Parts = Pick<NodeParts, 'membership' | 'log' | 'clock'> & { readonly storage: Storage };
+type Watched = { downMs: number; obstacle?: string | undefined; failedCheck?: { atMs: number; obstacle: string } };
+
+export class LostNodes {
+  readonly #parts: Parts;
+  readonly #lostAfterMs: number;
+  /** The nodes that are down and whose disks still have partitions, each with the time for which it has been down. */
+  #watched = new Map<string, Watched>();
+  #lastRoundMs: number;
+
+  constructor(parts: Parts, lostAfterMs: number) {
+    [this.#parts, this.#lostAfterMs, this.#lastRoundMs] = [parts, lostAfterMs, parts.clock.monotonicMs()];
+  }
+
+  /** The nodes that are down and have not been given up. Only the coordinator knows the obstacles. */
+  get absences(): Absence[] {
+    return [...this.#watched].map(([node, { downMs, obstacle }]) =>
+      obstacle === undefined ? { node, lostInMs: Math.max(0, this.#lostAfterMs - downMs) } : { node, obstacle },
+    );
+  }
+
+  async round(call: CallOptions): Promise<void> {
+    const { storage, membership, clock } = this.#parts;
+    // Time in which this node was paused or cut off from the catalog does not count.
+    const passedMs = Math.min(2 * lostNodesPauseMs, clock.monotonicMs() - this.#lastRoundMs);
+    this.#lastRoundMs = clock.monotonicMs();
+    if (membership.lease.problem !== undefined) return;
+    const down = [...disksByNode(storage.registry)].filter(([name]) => !this.#isUp(name));
+    const awaited = down.filter(([, disks]) => disks.some((disk) => this.#hasPartitions(disk)));
+    this.#watched = new Map(awaited.map(([name]) => [name, this.#watched.get(name) ?? { downMs: -passedMs }]));
+    for (const watched of this.#watched.values()) watched.downMs += passedMs;
+    if (awaited.length === 0 || membership.coordinator !== membership.name) return;
+    const classes = await classesInUse(storage, call);
+    const layouts = await Promise.all([...classes].map((classId) => storage.layouts.current(classId, call)));
+    const usable = storage.registry.all().filter(({ entry, isOffline }) => entry.state === 'active' && !isOffline);
+    const countNodes = (volumes: readonly RegisteredVolume[]) =>
+      new Set(volumes.map(({ entry }) => storage.registry.nodeOf?.(entry.id))).size;
+    const counts = {
+      copies: Math.max(...layouts.map(({ copies }) => copies)),
+      remaining: countNodes(usable),
+      engines: countNodes(usable) - countNodes(usable.filter(({ entry }) => !isUrl(entry.path))),
+      down: down.filter(([, disks]) => disks.some((disk) => this.#isMissed(disk))).length,
+    };
+    for (const [name, disks] of awaited) await this.#judge(name, disks, { counts, classes }, call);
+  }
+
+  async #judge(
+    name: string,
+    disks: readonly RegisteredVolume[],
+    { counts, classes }: { readonly counts: NodeCounts; readonly classes: ReadonlySet<number> },
+    call: CallOptions,
+  ): Promise<void> {
+    const { membership, clock } = this.#parts;
+    const watched = this.#watched.get(name) as Watched;
+    const isInMaintenance = membership.nodes.some((node) => node.name === name && node.isInMaintenance);
+    watched.obstacle = isInMaintenance ? 'it is in maintenance' : obstacleInCounts(counts);
+    if (watched.obstacle !== undefined || watched.downMs < this.#lostAfterMs) return;
+    watched.obstacle = watched.failedCheck?.obstacle;
+    if (watched.failedCheck !== undefined && clock.monotonicMs() - watched.failedCheck.atMs < recheckMs) return;
+    const ids = disks.map(({ entry }) => entry.id);
+    const obstacle = await this.#giveUp(name, { ids, classes }, call);
+    watched.obstacle = obstacle;
+    if (obstacle !== undefined) watched.failedCheck = { atMs: clock.monotonicMs(), obstacle };
+  }
+
+  /**
+   * Marks the node's disks as lost, unless it has returned. Returns the reason if the site cannot do without the node.
+   */
+  async #giveUp(
+    node: string,
+    { ids, classes }: { readonly ids: readonly VolumeId[]; readonly classes: ReadonlySet<number> },
+    call: CallOptions,
+  ): Promise<string | undefined> {
+    const { storage, membership, log } = this.#parts;
+    assert(node !== membership.name, 'a node never gives up itself');
+    if ((await planRemoval(storage, ids, call)).overfull.length > 0)
+      return 'the other nodes lack the space for its data';
+    const { nodes } = await membership.refresh(call);
+    if (nodes.some(({ name, isLive, isInMaintenance }) => name === node && (isLive || isInMaintenance)))
+      return undefined;
+    const change: VolumeChange = (volumes, layouts) => {
+      const inUse = layouts.filter(({ classId }) => classes.has(classId));
+      const holding = volumes.filter(
+        ({ id, state }) => ids.includes(id) && (state === 'active' || state === 'draining'),
+      );
+      const leaving = holding.map(({ id }) => id);
+      if (haveLastCopies(leaving, inUse, volumeFacts(storage, volumes, ids))) throw lastCopiesError;
+      return this.#isUp(node) ? [] : holding.map(asLost);
+    };
+    try {
+      await changeManyVolumes(storage.repair.kv, change, call);
+    } catch (error) {
+      if (error === lastCopiesError) return lastCopiesError.message;
+      throw error;
+    }
+    const isGivenUp = ids.every((id) => storage.registry.get(id)?.entry.state !== 'active');
+    if (isGivenUp) log.error('Node lost. Re-replicating its blocks to the other nodes.', { node });
+    return undefined;
+  }
+
+  #isUp(name: string): boolean {
+    return this.#parts.membership.nodes.some((node) => node.name === name && node.isLive);
+  }
+
+  /** Whether the site would use the disk if its node were up. A disk that an operator took out does not count. */
+  #isMissed(disk: RegisteredVolume): boolean {
+    return this.#hasPartitions(disk) || stateOnReturn(disk.entry) === 'active';
+  }
+
+  #hasPartitions({ entry: { id, state } }: RegisteredVolume): boolean {
+    if (state !== 'draining') return state === 'active';
+    const layouts = this.#parts.storage.layouts.allCached();
+    return layouts.some(({ moving }) => moving.values().some((previous) => previous.includes(id)));
+  }
+}

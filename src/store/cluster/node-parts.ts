@@ -1,0 +1,20 @@
+/** The parts of a running node that the other files of this module work with. */
+import type { Clock } from '../../base/clock.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { StoreDirectory } from '../storage/directory/store-directory.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Membership } from './membership.ts';
+import type { Peers } from './peers.ts';
+
+export type NodeParts = {
+  /** The catalog without the lease's checks. */
+  readonly database: Kv;
+  readonly membership: Membership;
+  readonly peers: Peers;
+  readonly storage: Pick<Storage, 'registry' | 'layouts'>;
+  readonly directory: StoreDirectory;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly leaseMs: number;
+};

@@ -1,0 +1,251 @@
+/**
+ * Makes this process a node of the site whose catalog is at a given URL: opens the database and the node port, and
+ * joins.
+ */
+import { hostname } from 'node:os';
+import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, systemClock } from '../../base/clock.ts';
+import { type Address, address as addressType } from '../../base/config/value.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { newId, type ProcessId } from '../../base/ids.ts';
+import type { Counter } from '../../base/observe/metrics/metrics.ts';
+import type { AccessKey } from '../access/credentials.ts';
+import { rootKeyIdOf } from '../access/data-key.ts';
+import { supportedFormatLevel } from '../catalog/format-level.ts';
+import { defaultLeaseMs as leaseMs } from '../catalog/lease.ts';
+import type { NodeState } from '../catalog/nodes.ts';
+import type { Kv } from '../kv/kv.ts';
+import { connectRpc } from '../rpc/connect.ts';
+import { listenRpc, type RpcListener } from '../rpc/listen.ts';
+import type { RpcHandler, RpcHandlers } from '../rpc/rpc.ts';
+import { withoutSecrets } from '../storage/catalog/catalog-url.ts';
+import { type Database, openDatabase, withoutJournals } from '../storage/catalog/shared-catalog.ts';
+import { type DirectoryOptions, readOwnFile } from '../storage/directory/open-directory.ts';
+import { loadRootKey } from '../storage/directory/root-key.ts';
+import type { NodeLabels } from '../storage/failure-domain.ts';
+import { addFirstVolumes, openOrCreateStore, prepareDirectory, updateCatalog } from '../storage/prepare-node.ts';
+import type { OpenStore, StoreSettings } from '../storage/prepare-store.ts';
+import { openDirectReader } from '../storage/volumes/volume-drivers.ts';
+import { type JoinedNode, joinSite } from './join.ts';
+import { defaultNodeLostAfterMs } from './lost-nodes.ts';
+import { addressesInUrl, isWildcard, ownHost } from './node-address.ts';
+import { Site } from './site.ts';
+import { openSiteKeys, type SiteKeys } from './site-secret.ts';
+
+/** The options of a server that matter only if its catalog is shared. */
+export type NodeSettings = NodeLabels & {
+  /** By default, the name that the data directory has recorded, or else the host name. */
+  readonly nodeName?: string | undefined;
+  /** The name under which schedulers know the machine, if it differs from the node's name. */
+  readonly machine?: string | undefined;
+  /** The address that other nodes call. By default, a free port on the network that leads to the catalog. */
+  readonly nodeListen?: Address | undefined;
+  /** The address that other nodes are told, if it differs from `nodeListen`. */
+  readonly nodeAddress?: Address | undefined;
+  /** The time after which a node that is down is given up. By default, ten minutes, or `lostAfterMs` if longer. */
+  readonly nodeLostAfterMs?: number | undefined;
+  /** Whether large blocks are encrypted between nodes; `auto` means if the S3 API uses TLS. */
+  readonly encryptBlocks: 'auto' | 'on';
+};
+
+export type NodeOptions = NodeSettings &
+  StoreSettings & {
+    /** The catalog's URL, or the word `postgres`. */
+    readonly url: string;
+    readonly own: DirectoryOptions;
+    readonly rootKey?: AccessKey | undefined;
+    /** The address of the S3 API, and its certificate if it uses TLS. */
+    readonly listen: Address;
+    readonly tls?: object | undefined;
+    readonly version: string;
+    readonly lostAfterMs?: number;
+    /** The memory for the calls of other nodes. */
+    readonly incomingBytes: number;
+    /** Counts the calls of other nodes. */
+    readonly calls?: Counter;
+    /** Called with the reason while the start is delayed, and with undefined afterwards. */
+    readonly onWaiting: (reason: string | undefined) => void;
+  };
+
+/** What a node uses of the world around it, apart from its disks. A simulation replaces all of it. */
+export type NodeEnvironment = {
+  /** Its wall clock follows the system time, which is how a lease notices that the machine was suspended. */
+  readonly systemClock: Clock;
+  readonly openDatabase: typeof openDatabase;
+  readonly listenRpc: typeof listenRpc;
+  readonly connectRpc: typeof connectRpc;
+};
+
+type Starting = NodeOptions & NodeEnvironment;
+
+const realEnvironment: NodeEnvironment = { systemClock, openDatabase, listenRpc, connectRpc };
+
+const retryMs = 1_000;
+
+/** Waits until the catalog answers. No volume is opened yet. Everything that was opened is closed by `stack`. */
+export async function openNode(
+  stack: AsyncDisposableStack,
+  given: NodeOptions,
+  call: CallOptions,
+  environment = realEnvironment,
+): Promise<OpenStore & { readonly site: Site }> {
+  const options = { ...given, ...environment };
+  const own = { ...options.own, isShared: true };
+  const { clock, random, log, memory } = own;
+  const key = await rootKeyOf(options);
+  const { kv: database, close } = await waitForDatabase(options, call);
+  stack.defer(close);
+  const process = newId<ProcessId>(random);
+  const encryptsBlocks = options.encryptBlocks === 'on' || options.tls !== undefined;
+  const transport = { encryptsBlocks, memory, silenceMs: leaseMs };
+  const { listener, address } = await listen(options, { ...transport, callee: process });
+  stack.defer(() => listener.close());
+  const member = await join({ ...options, own }, { database, process, address, key }, call);
+  const { joined, directory, store, dataKey, secret } = member;
+  options.onWaiting(undefined);
+  const connect = ({ name, lease, heartbeat }: NodeState) => {
+    const address = addressType.read(heartbeat.address ?? '') ?? { host: '', port: -1 };
+    const ends = { caller: process, callee: lease.process, name: `node ${name}` };
+    return options.connectRpc({ ...transport, ...ends, address, secret });
+  };
+  const site = new Site({
+    joined,
+    database,
+    surveyDatabase: database.members?.bind(database, {}),
+    catalogAddresses: addressesInUrl(options.url),
+    directory,
+    connect,
+    readDirectly: (path) => openDirectReader(path, memory, own.drivers),
+    clock,
+    log,
+    leaseMs,
+    memory,
+    lostAfterMs: options.nodeLostAfterMs ?? Math.max(defaultNodeLostAfterMs, options.lostAfterMs ?? 0),
+    addFirstVolumes: (storage) =>
+      addFirstVolumes(storage, directory, { own, node: joined.membership.name, labels: options }),
+  });
+  stack.defer(() => site.leave());
+  stack.defer(() => directory.close());
+  stack.defer(() => site.stopServing());
+  stack.defer(() => listener.close());
+  const handlers = options.calls === undefined ? site.handlers : counted(site.handlers, options.calls);
+  listener.serve({ secret, handlers, mayConnect: (caller, each) => site.isMember(caller, each) });
+  const failed = joined.membership.lease.lost;
+  // An expelled node closes its volumes at once, so that other nodes can take over those on shared storage.
+  void failed.then(() => directory.close());
+  await updateCatalog(joined.kv, directory, clock);
+  return { site, directory, store, key, dataKey, catalog: withoutJournals({ kv: joined.kv, failed, database, log }) };
+}
+
+function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {
+  const entries = Object.entries(handlers).map(([op, handler]): [string, RpcHandler] => {
+    const series = calls.with({ op });
+    return [
+      op,
+      (request, context) => {
+        series.add();
+        return handler(request, context);
+      },
+    ];
+  });
+  return Object.fromEntries(entries);
+}
+
+/** A PostgreSQL server in the data directory has only this node, so the key can be in the data directory too. */
+async function rootKeyOf({ rootKey, url, own }: NodeOptions): Promise<AccessKey> {
+  if (rootKey !== undefined) return rootKey;
+  if (url !== 'postgres') {
+    const advice = 'set root-access-key-id and root-secret-key-file';
+    throw new CopysetError('request.invalid', `the nodes of a site need the same root key: ${advice}`);
+  }
+  const volumes = (await readOwnFile(own.home, own.log))?.volumes.filter(({ path }) => !isUrl(path)) ?? [];
+  return loadRootKey({ ...own, volumes });
+}
+
+async function waitForDatabase(options: Starting, call: CallOptions): Promise<Database> {
+  const { url, own, onWaiting } = options;
+  for (;;) {
+    try {
+      return await options.openDatabase(url, own.path);
+    } catch (error) {
+      if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
+      onWaiting(`The catalog does not answer: ${error.message}`);
+      await options.systemClock.sleep(retryMs, call);
+    }
+  }
+}
+
+type Transport = Pick<Parameters<typeof listenRpc>[0], 'callee' | 'encryptsBlocks' | 'memory' | 'silenceMs'>;
+
+/** Opens the node port, and returns the address that the other nodes should call. */
+async function listen(options: Starting, transport: Transport): Promise<{ listener: RpcListener; address: Address }> {
+  const { url, nodeListen, nodeAddress, own, incomingBytes: budgetBytes } = options;
+  const isGiven = nodeListen !== undefined && !isWildcard(nodeListen.host);
+  const host = isGiven ? nodeListen.host : await ownHost(url, { s3: options.listen.host, wildcard: nodeListen?.host });
+  const wanted =
+    nodeListen ?? (nodeAddress === undefined ? { host, port: 0 } : { host: '0.0.0.0', port: nodeAddress.port });
+  const listener = await options.listenRpc({ ...transport, listen: wanted, budgetBytes, log: own.log });
+  return { listener, address: { host: nodeAddress?.host ?? host, port: nodeAddress?.port || listener.port } };
+}
+
+type Joining = {
+  readonly database: Kv;
+  readonly process: ProcessId;
+  readonly address: Address;
+  readonly key: AccessKey;
+};
+
+type Prepared = SiteKeys & Pick<OpenStore, 'store' | 'directory'>;
+
+async function join(
+  options: Starting,
+  { database, process, address, key }: Joining,
+  call: CallOptions,
+): Promise<Prepared & { readonly joined: JoinedNode }> {
+  const { own, url, version, onWaiting, listen, tls, zone, rack, machine } = options;
+  const { clock, random, log } = own;
+  const rootSecret = key.secretAccessKey;
+  const name = options.nodeName ?? (await readOwnFile(own.home, log))?.node;
+  let prepared: Prepared | undefined;
+  const whileLocked = async (kv: Kv, node: string) => {
+    const preparation = { ...options, node, catalog: withoutSecrets(url), expectsNodes: url !== 'postgres' };
+    const store = await openOrCreateStore(kv, preparation, call);
+    const keys = await openSiteKeys({ kv, clock, random, process, durationMs: leaseMs, rootSecret }, call);
+    prepared = { ...keys, store, directory: await prepareDirectory(kv, store, preparation, call) };
+  };
+  const joined = await joinSite(
+    {
+      database,
+      process,
+      clock: options.systemClock,
+      random,
+      log,
+      leaseMs,
+      name: name ?? defaultName(),
+      mayRename: name === undefined,
+      endpoint: `${tls === undefined ? 'http' : 'https'}://${addressType.print(listen)}`,
+      report: {
+        address: addressType.print(address),
+        directory: own.path,
+        version,
+        rootKeyId: rootKeyIdOf(rootSecret),
+        zone,
+        rack,
+        machine,
+        formatLevel: supportedFormatLevel,
+      },
+      onWaiting,
+      whileLocked,
+    },
+    call,
+  );
+  assert(prepared !== undefined, 'a node is prepared before it joins');
+  return { ...prepared, joined };
+}
+
+/** The first label of the host name. It leaves room for a suffix that tells the nodes of one machine apart. */
+function defaultName(): string {
+  return /[A-Za-z0-9][\w-]{0,57}/.exec(hostname())?.[0] ?? 'node1';
+}

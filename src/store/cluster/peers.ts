@@ -1,0 +1,171 @@
+/**
+ * A node's connections to the other nodes that hold a lease. It pings each of them, and lists those that do not answer
+ * in its heartbeat. When a node's lease ends, the calls that still wait for it fail.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, deadline } from '../../base/clock.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { NodeState } from '../catalog/nodes.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import type { JsonOperation, RpcConnection } from '../rpc/rpc.ts';
+import type { DirectReader } from '../volume/direct-reader.ts';
+import { nodeVolume } from '../volume/node/node-volume.ts';
+import type { Volume } from '../volume/volume.ts';
+import type { Membership } from './membership.ts';
+import { notifyCall, pingCall } from './node-calls.ts';
+
+export type PeersOptions = {
+  readonly membership: Membership;
+  readonly connect: (node: NodeState) => RpcConnection;
+  /** Returns a reader for the volume at this path, if it is in a storage engine. */
+  readonly readDirectly?: (path: string) => DirectReader | undefined;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly leaseMs: number;
+};
+
+type Peer = {
+  readonly node: NodeState;
+  readonly connection: RpcConnection;
+  readonly volumes: Map<VolumeId, Volume>;
+  failedPings: number;
+};
+
+const pingsPerLease = 4;
+/** One ping may fail because the other node is just starting or stopping. */
+const maxFailedPings = 1;
+
+export class Peers {
+  readonly #options: PeersOptions;
+  /**
+   * The connections by process id, because a node that has restarted needs a new connection. Invariant: after each
+   * round of the membership, the map has exactly the other nodes that hold a lease.
+   */
+  readonly #peers = new Map<string, Peer>();
+  readonly #pinging: BackgroundJob;
+  #reported = '';
+
+  constructor(options: PeersOptions) {
+    const { membership, clock, log, leaseMs } = options;
+    this.#options = options;
+    membership.onRound(() => this.#update());
+    membership.notifyPeers = () => void this.notify();
+    const round = (signal: AbortSignal) => this.#pingAll({ signal });
+    this.#pinging = new BackgroundJob({ name: 'pings', clock, log, pauseMs: leaseMs / pingsPerLease, round });
+  }
+
+  /** Whether there are other nodes and none of them answers. */
+  get areAllUnreachable(): boolean {
+    return this.#peers.size > 0 && this.#unreachable().length === this.#peers.size;
+  }
+
+  /** Returns undefined if the node has left. */
+  volumeOn(node: NodeState, { id, path }: Pick<VolumeEntry, 'id' | 'path'>): Volume | undefined {
+    const peer = this.#peers.get(node.lease.process);
+    if (peer === undefined) return undefined;
+    const { clock, log, readDirectly } = this.#options;
+    const open = () =>
+      nodeVolume(id, peer.connection, { isInEngine: isUrl(path), direct: readDirectly?.(path), clock, log });
+    return getOrCreate(peer.volumes, id, open);
+  }
+
+  /** Returns undefined if the call fails or takes longer than half a lease. */
+  async ask<Request, Response>(
+    node: NodeState,
+    operation: JsonOperation<Request, Response>,
+    request: Request,
+    call: CallOptions = {},
+  ): Promise<Response | undefined> {
+    const peer = this.#peers.get(node.lease.process);
+    using limit = this.#limit(node, call);
+    return peer && (await operation.call(peer.connection, request, limit).catch(undefinedUnlessBug));
+  }
+
+  /** The connection to a node, for calls that may take long. Throws `node.unreachable` if the node is down. */
+  connectionTo(name: string): RpcConnection {
+    const peer = this.#peers.values().find(({ node }) => node.name === name);
+    if (peer === undefined) throw new CopysetError('node.unreachable', `node ${name} is down`);
+    return peer.connection;
+  }
+
+  /** Asks all nodes to read the catalog now. It never rejects. */
+  async notify(call: CallOptions = {}): Promise<void> {
+    const reachable = [...this.#peers.values()].filter(({ failedPings }) => failedPings <= maxFailedPings);
+    await Promise.all(reachable.map(({ node }) => this.ask(node, notifyCall, undefined, call)));
+  }
+
+  /** Call this after the membership was closed. */
+  async close(): Promise<void> {
+    await this.#pinging.stop();
+    await Promise.all([...this.#peers.values()].map((peer) => disconnect(peer)));
+    this.#peers.clear();
+  }
+
+  #update(): void {
+    const { membership, connect } = this.#options;
+    const live = new Map<string, NodeState>(membership.peers.map((node) => [node.lease.process, node]));
+    for (const [process, peer] of this.#peers) {
+      if (live.has(process)) continue;
+      this.#peers.delete(process);
+      void disconnect(peer, new CopysetError('node.unreachable', `node ${peer.node.name} has left the site`));
+    }
+    for (const [process, node] of live)
+      getOrCreate(this.#peers, process, () => ({
+        node,
+        connection: connect(node),
+        volumes: new Map(),
+        failedPings: 0,
+      }));
+    this.#report();
+  }
+
+  async #pingAll(call: CallOptions): Promise<void> {
+    await Promise.all([...this.#peers.values()].map((peer) => this.#ping(peer, call)));
+    this.#report();
+  }
+
+  async #ping(peer: Peer, call: CallOptions): Promise<void> {
+    const { node, connection } = peer;
+    using limit = this.#limit(node, call);
+    try {
+      await pingCall.call(connection, undefined, limit);
+      if (peer.failedPings > maxFailedPings) this.#options.log.info('A node answers again.', { node: node.name });
+      peer.failedPings = 0;
+    } catch (error) {
+      throwIfBug(error);
+      if (call.signal?.aborted === true || peer.failedPings++ !== maxFailedPings) return;
+      this.#options.log.warn('A node does not answer.', { node: node.name, error });
+    }
+  }
+
+  #limit({ name }: NodeState, call: CallOptions) {
+    return deadline(this.#options.clock, this.#options.leaseMs / 2, `a call to node ${name}`, call);
+  }
+
+  #unreachable(): string[] {
+    return [...this.#peers.values()].flatMap(({ node, failedPings }) =>
+      failedPings > maxFailedPings ? node.name : [],
+    );
+  }
+
+  #report(): void {
+    const unreachable = this.#unreachable();
+    if (unreachable.join() === this.#reported) return;
+    this.#reported = unreachable.join();
+    void this.#options.membership.lease.report({ unreachable });
+  }
+}
+
+async function disconnect({ connection, volumes }: Peer, reason?: CopysetError): Promise<void> {
+  connection.close(reason);
+  await Promise.all([...volumes.values()].map((volume) => volume.close().catch(throwIfBug)));
+}
+
+function undefinedUnlessBug(error: unknown): undefined {
+  throwIfBug(error);
+}

@@ -1,0 +1,72 @@
+/**
+ * The catalog as a node of a site uses it. Nodes keep the site's settings in memory: buckets, access keys, volumes and
+ * layouts. So that a revoked key or a new policy is in force everywhere when its call returns, a commit that changes a
+ * setting also writes the settings key, and then waits until every node has seen that (membership.ts).
+ */
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { idBytes } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
+import { keyPrefixes } from '../catalog/codec/keys.ts';
+import { LeasedKv, withRoomForOneOperation } from '../catalog/leased-kv.ts';
+import { RecordCache } from '../catalog/record-cache.ts';
+import { settingsKey } from '../catalog/records/lease.ts';
+import { maxAttempts } from '../catalog/stored.ts';
+import { type Commit, type CommitResult, type Expectation, type Kv, withCommit } from '../kv/kv.ts';
+import type { Membership } from './membership.ts';
+
+const { bucket, accessKey, volume, epoch } = keyPrefixes;
+const settingPrefixes = [bucket, accessKey, volume, epoch].map((prefix) => prefix.charCodeAt(0));
+
+/** `database` is the catalog without a lease. Closing the result closes it. */
+export function siteKv(database: Kv, membership: Membership, random: Random): Kv {
+  const kv = new LeasedKv(database, membership.lease);
+  const cache = new RecordCache();
+  membership.onSettings(() => cache.clear());
+
+  const changeSettings = async (commit: Commit, options: CallOptions): Promise<CommitResult> => {
+    const put = [...(commit.put ?? []), { key: settingsKey, value: random.bytes(idBytes) }];
+    const result = await cache.commit(commit, () => kv.commit({ ...commit, put }, options));
+    if (result.committed) await membership.waitUntilSeen(result.revision, options);
+    return result;
+  };
+
+  /** A node that still had a deleted bucket of the same name in its cache would not find the new bucket's objects. */
+  const createBucket = async (commit: Commit, options: CallOptions): Promise<CommitResult> => {
+    const { expect = [] } = commit;
+    for (let tries = 0; tries < maxAttempts; tries++) {
+      const latest = await kv.get(settingsKey, options);
+      await membership.waitUntilSeen(latest?.revision ?? 0, options);
+      const stillLatest: Expectation =
+        latest === undefined ? { kind: 'absent', key: settingsKey } : { kind: 'value', ...latest };
+      const result = await changeSettings({ ...commit, expect: [...expect, stillLatest] }, options);
+      if (result.committed || result.failed < expect.length) return result;
+    }
+    throw new CopysetError('busy', `the settings changed ${maxAttempts} times while a bucket was being created`);
+  };
+
+  const commit: Kv['commit'] = (change, options = {}) => {
+    if (!changesSettings(change)) return cache.commit(change, () => kv.commit(change, options));
+    return (createsBucket(change) ? createBucket : changeSettings)(change, options);
+  };
+
+  return {
+    ...withCommit(kv, commit),
+    limits: withRoomForOneOperation(kv.limits),
+    get: async (key, options) => {
+      throwIfAborted(options?.signal);
+      const entry = await cache.get(key, () => kv.get(key, options));
+      kv.check();
+      return entry;
+    },
+  };
+}
+
+function changesSettings({ put = [], delete: deletes = [] }: Commit): boolean {
+  const isSetting = (key: Uint8Array) => settingPrefixes.includes(key[0] ?? 0);
+  return put.some(({ key }) => isSetting(key)) || deletes.some(isSetting);
+}
+
+function createsBucket({ expect = [] }: Commit): boolean {
+  return expect.some((each) => each.kind === 'absent' && each.key[0] === bucket.charCodeAt(0));
+}

@@ -1,0 +1,221 @@
+/**
+ * Keeps a node's registry in step with its site. Every volume is open on at most one node, its *owner*, whose heartbeat
+ * lists it. The other nodes call it there.
+ *
+ * - A volume on a disk belongs to the node that has the disk. If several nodes see it on a shared file system, the
+ *   first one to open it is the owner.
+ * - A volume in a storage engine can belong to any node; engine-volumes.ts decides.
+ *
+ * The heartbeats only say where to find a volume. What excludes a second owner is the volume's own lock.
+ */
+
+import { assert } from '../../base/assert.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { NodeState } from '../catalog/nodes.ts';
+import { allVolumes, type VolumeEntry, volumeCodec } from '../catalog/records/volume-entry.ts';
+import { type Scanned, scanRecords } from '../catalog/stored.ts';
+import type { Duties } from '../maintenance/duties.ts';
+import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { byAge } from '../storage/prepare-store.ts';
+import type { Volume } from '../volume/volume.ts';
+import { EngineVolumes } from './engine-volumes.ts';
+import type { NodeParts } from './node-parts.ts';
+
+export class SiteVolumes implements Duties {
+  readonly node: string;
+  readonly engines: EngineVolumes;
+  readonly #parts: NodeParts;
+  /** The catalog's entries as they were last read. Invariant: only one load at a time reads and replaces them. */
+  #loaded = new Map<VolumeId, Scanned<VolumeEntry>>();
+  #loading: Promise<void> = Promise.resolve();
+  /** The ids of the volumes that this node has last put into its heartbeat, joined with commas. */
+  #reported = '';
+  #isStopped = false;
+  /** Called when a volume has a new owner or none, so that it should be checked. */
+  onChange: () => void = () => undefined;
+
+  constructor(parts: NodeParts) {
+    const { membership, directory } = parts;
+    this.#parts = parts;
+    this.node = membership.name;
+    this.engines = new EngineVolumes(parts, {
+      current: (id) => this.own(id) ?? this.#remote(id),
+      release: (id) => this.#release(id),
+      onChange: () => this.onChange(),
+    });
+    directory.reserve = (id) => this.#reserve(id);
+    membership.onSettings((call) => this.#reload(call));
+    membership.onRound(() => this.#update());
+  }
+
+  /** Loads the registry and opens the volumes that belong to this node. */
+  async start(call: CallOptions = {}): Promise<void> {
+    const { storage, directory, membership } = this.#parts;
+    await this.#reload(call);
+    await membership.refresh(call);
+    const own = storage.registry.all().filter(({ entry }) => entry.state !== 'lost' && this.mayOpen(entry));
+    const opened = await Promise.all(own.map(({ entry }) => directory.open(entry, call)));
+    for (const [at, { entry }] of own.entries()) storage.registry.set(entry, opened[at]);
+  }
+
+  /** From now on the heartbeat keeps its list of volumes, so that others can tell what a stopped node had. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** The volume, if this node has it open and has checked it. Other nodes may call only these. */
+  own(id: VolumeId): Volume | undefined {
+    const registered = this.#parts.storage.registry.get(id);
+    return registered?.isOnOtherNode === false ? registered.volume : undefined;
+  }
+
+  isCoordinator(): boolean {
+    return this.#parts.membership.coordinator === this.node;
+  }
+
+  judges(id: VolumeId): boolean {
+    const { storage, directory, membership } = this.#parts;
+    if (membership.ownerOf(id) !== undefined) return false;
+    if (directory.held.includes(id)) return true;
+    if (isUrl(storage.registry.get(id)?.entry.path ?? '')) return this.isCoordinator();
+    // On a shared file system, a node that hangs keeps the volume locked. That does not make the volume lost.
+    const wasElsewhere = membership.nodes.some((node) => node.name !== this.node && lists(node, id));
+    // A machine that was installed again under its old name has no record of its former disks.
+    const wasHere = storage.registry.get(id)?.entry.domain.at(-2) === this.node;
+    return directory.hasOpened(id) || (!wasElsewhere && (wasHere || directory.local.some((known) => known.id === id)));
+  }
+
+  /**
+   * Whether this node restores the missing copies on a volume. That is its owner's job, but owners of the first release
+   * with sites leave all repairs to the coordinator.
+   */
+  fills(id: VolumeId): boolean {
+    const owner = this.#parts.membership.ownerOf(id);
+    return owner === undefined || (owner.heartbeat.sharesRepair !== true && this.isCoordinator());
+  }
+
+  mayOpen(entry: VolumeEntry): boolean {
+    const { directory, membership } = this.#parts;
+    if (directory.volume(entry.id) !== undefined) return true;
+    if (membership.ownerOf(entry.id) !== undefined || membership.lease.problem !== undefined) return false;
+    return isUrl(entry.path) ? this.engines.isMyTurn(entry) : this.#isWithOwnDisks(entry);
+  }
+
+  async waitForOtherWriters(call: CallOptions): Promise<void> {
+    const barrier = await this.#parts.membership.raiseBarrier(call);
+    await barrier.passed(call);
+  }
+
+  /** Whether the volume is in the same node-level failure domain as a disk that this node has been given. */
+  #isWithOwnDisks({ id }: VolumeEntry): boolean {
+    const { nodeOf = String } = this.#parts.storage.registry;
+    return this.#parts.directory.local.some((known) => nodeOf(known.id) === nodeOf(id));
+  }
+
+  /**
+   * Lists the volume in this node's heartbeat, and then reads the other heartbeats. Resolves with true if no other node
+   * lists it. If two nodes do this at the same time, at least one of them sees the other and does not open the volume.
+   */
+  async #reserve(id: VolumeId): Promise<boolean> {
+    const { membership, directory } = this.#parts;
+    assert(directory.held.includes(id), 'a node announces a volume before it opens it');
+    this.#reported = directory.held.join();
+    if (!(await membership.lease.report({ volumes: directory.held }))) return false;
+    const state = await membership.refresh().catch(throwIfBug);
+    return state !== undefined && membership.ownerOf(id) === undefined;
+  }
+
+  /** Reloads run one after the other, so that an older snapshot never replaces a newer one. */
+  #reload(call: CallOptions): Promise<void> {
+    const loading = this.#loading.then(() => this.#load(call));
+    this.#loading = loading.catch(throwIfBug);
+    return loading;
+  }
+
+  /** Applies only what has changed in the catalog, because this node may be about to commit other changes. */
+  async #load(call: CallOptions): Promise<void> {
+    const { database, storage, directory } = this.#parts;
+    const { registry, layouts } = storage;
+    const before = this.#loaded;
+    const entries = await Array.fromAsync(scanRecords(database, volumeCodec, allVolumes, call));
+    assert(this.#loaded === before, 'loads of the volume registry never overlap');
+    this.#loaded = new Map(entries.map((stored) => [stored.record.id, stored]));
+    for (const { record, revision } of entries.toSorted((left, right) => byAge(left.record, right.record))) {
+      const old = before.get(record.id);
+      if (old?.revision === revision) continue;
+      registry.set(record, undefined);
+      if (record.state === 'lost' && old?.record.state !== 'lost') void this.#release(record.id);
+    }
+    for (const id of before.keys()) {
+      if (this.#loaded.has(id)) continue;
+      registry.delete(id);
+      const isKnown = directory.known.some((known) => known.id === id);
+      void (isKnown ? directory.forget(id).catch(throwIfBug) : this.#release(id));
+    }
+    this.#update();
+    for (const { classId } of layouts.allCached()) await layouts.refresh(classId, call);
+  }
+
+  /** Closes a volume and gives up its ownership. */
+  async #release(id: VolumeId): Promise<void> {
+    const { directory, log } = this.#parts;
+    const closing = directory.release(id);
+    assert(directory.volume(id) === undefined, 'a node lets go of a volume before it tells the other nodes');
+    this.#update();
+    await closing.catch((error: unknown) => log.warn('Volume could not be closed.', { volume: id, error }));
+  }
+
+  #update(): void {
+    if (this.#isStopped) return;
+    const { storage, directory, membership, peers } = this.#parts;
+    this.engines.update();
+    for (const registered of storage.registry.all()) {
+      const isOpenHere = !registered.isOnOtherNode && directory.volume(registered.entry.id) !== undefined;
+      if (!isOpenHere) this.#connect(registered);
+      registered.node = isOpenHere ? this.node : this.#nodeOf(registered.entry);
+    }
+    if (directory.held.join() !== this.#reported) {
+      this.#reported = directory.held.join();
+      void membership.lease.report({ volumes: directory.held });
+    }
+    // The others have probably expelled this node, and need its locks to take over volumes on shared storage.
+    if (membership.lease.problem !== undefined && peers.areAllUnreachable)
+      for (const id of directory.held) if (directory.volume(id) !== undefined) void this.#release(id);
+  }
+
+  /** Makes calls to a volume that is not open here go to its owner. */
+  #connect(registered: RegisteredVolume): void {
+    const { id, path, state } = registered.entry;
+    const isInUse = state === 'active' || state === 'draining';
+    const remote = state === 'lost' ? undefined : this.#remote(id);
+    const volume = isUrl(path) && isInUse ? this.engines.volume(registered) : remote;
+    registered.isOnOtherNode = volume !== undefined || (isInUse && !this.judges(id));
+    if (volume === undefined && registered.isOnOtherNode) registered.isOffline = true;
+    if (volume === registered.volume) return;
+    registered.volume = volume;
+    this.onChange();
+  }
+
+  /** The owner, or else the node whose disk it is, as far as that is known. */
+  #nodeOf({ id, path, domain }: VolumeEntry): string | undefined {
+    const { membership, directory } = this.#parts;
+    const owner = membership.ownerOf(id);
+    if (owner !== undefined || isUrl(path)) return owner?.name;
+    const lastOwner = membership.nodes.find((node) => lists(node, id));
+    const isOwnDisk = directory.local.some((known) => known.id === id);
+    return lastOwner?.name ?? (isOwnDisk ? this.node : domain.at(-2));
+  }
+
+  #remote(id: VolumeId): Volume | undefined {
+    const { membership, peers, storage } = this.#parts;
+    const [owner, entry] = [membership.ownerOf(id), storage.registry.get(id)?.entry];
+    return owner && entry && peers.volumeOn(owner, entry);
+  }
+}
+
+function lists({ heartbeat }: NodeState, id: VolumeId): boolean {
+  return heartbeat.volumes?.includes(id) === true;
+}

@@ -1,0 +1,286 @@
+/**
+ * A site as one of its nodes sees it. The class connects the parts of this module and answers the calls of other nodes.
+ * It opens no sockets itself, so that the simulation can run it.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { deadline } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { Finding } from '../../clients/admin/contract.ts';
+import type { Absence, Backend } from '../../clients/admin/site-status.ts';
+import type { NodeState } from '../catalog/nodes.ts';
+import type { DatabaseMembers } from '../kv/members.ts';
+import type { Duties } from '../maintenance/duties.ts';
+import type { RaiseBarrier } from '../object/running-writes.ts';
+import type { RpcHandlers } from '../rpc/rpc.ts';
+import type { Storage } from '../storage/storage.ts';
+import { volumeHandlers } from '../volume/node/volume-handlers.ts';
+import { comparedReach } from './assign-work.ts';
+import type { NodeClocks } from './clocks.ts';
+import { CopiedVolumes } from './copied-volumes.ts';
+import type { JoinedNode } from './join.ts';
+import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
+import type { Membership } from './membership.ts';
+import {
+  giveUpCall,
+  handOverCall,
+  type NewDisks,
+  type NodeReport,
+  newDisksCall,
+  notifyCall,
+  pingCall,
+  reportCall,
+  startingReport,
+} from './node-calls.ts';
+import type { NodeParts } from './node-parts.ts';
+import { Peers, type PeersOptions } from './peers.ts';
+import { SiteVolumes } from './site-volumes.ts';
+import { applyLabels } from './topology.ts';
+
+export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
+  Pick<PeersOptions, 'connect' | 'readDirectly'> & {
+    readonly joined: JoinedNode;
+    /** Asks the servers of the catalog's database for their state. */
+    readonly surveyDatabase?: (() => Promise<DatabaseMembers>) | undefined;
+    /** The servers in this node's option `catalog`. */
+    readonly catalogAddresses?: readonly string[];
+    /** The time after which a node that is down is given up. */
+    readonly lostAfterMs?: number | undefined;
+    /** The buffers that volumes read into. */
+    readonly memory?: ReadBufferPool | undefined;
+    /** Adds the volumes that this node has created to the site. */
+    readonly addFirstVolumes: (storage: Storage) => Promise<void>;
+  };
+
+/** The work on disks that only their own node can do. See `newDisksCall` and `giveUpCall`. */
+type DiskWork = {
+  useNew(request: NewDisks, call: CallOptions): Promise<readonly Finding[]>;
+  giveUpGone(ids: readonly VolumeId[], call: CallOptions): Promise<readonly VolumeId[]>;
+};
+
+const balancingsPerLease = 4;
+/** A node that stops waits this long for the others to take note. They notice without that, only later. */
+const farewellMs = 200;
+
+export class Site {
+  /** The name of this node. */
+  readonly name: string;
+  /** A number from 0 to 255 that no other node has. */
+  readonly number: number;
+  readonly raiseBarrier: RaiseBarrier;
+  readonly handlers: RpcHandlers;
+  readonly #options: SiteOptions;
+  readonly #membership: Membership;
+  readonly #peers: Peers;
+  #started: { readonly storage: Storage; readonly volumes: SiteVolumes } | undefined;
+  /** Runs while other nodes may use this node's volumes. */
+  #balancing: BackgroundJob | undefined;
+  #watching: BackgroundJob | undefined;
+  #lostNodes: LostNodes | undefined;
+  #report = async () => startingReport;
+  #diskWork: DiskWork | undefined;
+  readonly #copiedVolumes = new CopiedVolumes();
+  #survey: Promise<DatabaseMembers> | undefined;
+  /** Since when another node has reached more nodes than this one, on the monotonic clock. */
+  #worseSinceMs: number | undefined;
+
+  constructor(options: SiteOptions) {
+    const { membership, number } = options.joined;
+    [this.#options, this.#membership, this.name, this.number] = [options, membership, membership.name, number];
+    this.#peers = new Peers({ ...options, membership });
+    this.raiseBarrier = (call) => membership.raiseBarrier(call);
+    membership.onRound(() => {
+      const { isWorse } = comparedReach(this.nodes, this.name);
+      this.#worseSinceMs = isWorse ? (this.#worseSinceMs ?? options.clock.monotonicMs()) : undefined;
+    });
+    const served = () => this.#balancing && this.#started?.volumes;
+    this.handlers = {
+      ...volumeHandlers((id) => served()?.own(id), options),
+      ...handOverCall.handle(async (request) => (await served()?.engines.handOver(request)) ?? false),
+      ...reportCall.handle(() => this.#report()),
+      ...newDisksCall.handle(async (request, call) => this.disksOf(this.name).useNew(request, call)),
+      ...giveUpCall.handle(async (ids, call) => this.disksOf(this.name).giveUpGone(ids, call)),
+      ...notifyCall.handle(async (_, call) => void (await membership.refresh(call))),
+      ...pingCall.handle(async (_, call) => {
+        if (await this.isMember(call.caller, call)) return;
+        throw new CopysetError('access.denied', `node ${this.name} does not count this process as a member`);
+      }),
+    };
+  }
+
+  /** All nodes, including this one and those that are down. */
+  get nodes(): readonly NodeState[] {
+    return this.#membership.nodes;
+  }
+
+  get coordinator(): string | undefined {
+    return this.#membership.coordinator;
+  }
+
+  get clocks(): NodeClocks {
+    return this.#membership.clocks;
+  }
+
+  /** Why this node is not ready and must change no objects, although it serves its volumes; undefined if it may. */
+  get clockProblem(): CopysetError | undefined {
+    if (!this.clocks.vote.isWrong) return undefined;
+    return new CopysetError('not_serving', `the clock of node ${this.name} is far from those of the other nodes`);
+  }
+
+  get absences(): readonly Absence[] {
+    return this.#lostNodes?.absences ?? [];
+  }
+
+  /** Why this node must not serve clients; undefined if it may. */
+  get problem(): CopysetError | undefined {
+    return this.#membership.lease.problem;
+  }
+
+  /**
+   * Why clients are better served by the other nodes; undefined if they are not. That must last for longer than a
+   * lease, because a node that has just crashed still seems to reach all others.
+   */
+  isolation(canWrite: () => boolean): string | undefined {
+    const { clock, leaseMs } = this.#options;
+    if (this.#worseSinceMs === undefined || clock.monotonicMs() - this.#worseSinceMs < leaseMs) return undefined;
+    if (canWrite() && !comparedReach(this.nodes, this.name).missesMost) return undefined;
+    return 'this node reaches fewer nodes than the others do; `copyset status` shows which';
+  }
+
+  /** The volumes that other nodes have open, and of which this node has a copy. */
+  get copiedVolumes(): readonly VolumeId[] {
+    return this.#copiedVolumes.ids;
+  }
+
+  get catalogAddresses(): readonly string[] | undefined {
+    return this.#options.catalogAddresses;
+  }
+
+  /** Returns undefined if the catalog is not in PostgreSQL or etcd. Concurrent calls share one survey. */
+  surveyDatabase(): Promise<DatabaseMembers> | undefined {
+    this.#survey ??= this.#options.surveyDatabase?.().finally(() => {
+      this.#survey = undefined;
+    });
+    return this.#survey;
+  }
+
+  /**
+   * Whether the process holds a lease in this node's catalog. Knowing the site's secret is not enough: a node that runs
+   * on a restored copy of the catalog knows it too, and would collect all newer blocks as garbage.
+   */
+  async isMember(process: string, call: CallOptions): Promise<boolean> {
+    const isListed = () => this.#membership.peers.some(({ lease }) => lease.process === process);
+    if (!isListed()) await this.refresh(call);
+    return isListed();
+  }
+
+  async refresh(call: CallOptions): Promise<void> {
+    await this.#membership.refresh(call);
+  }
+
+  /** Loads the registry and opens this node's volumes. Call this before anything is written through `storage`. */
+  async start(storage: Storage, call: CallOptions = {}): Promise<Duties> {
+    const membership = this.#membership;
+    const volumes = new SiteVolumes({ ...this.#options, membership, peers: this.#peers, storage });
+    this.#started = { storage, volumes };
+    membership.writes = storage.context.writes;
+    void membership.lease.report({ sharesRepair: true });
+    await volumes.start(call);
+    return volumes;
+  }
+
+  /** Lets other nodes use this node's volumes. `onChange` is called when a volume has a new owner or none. */
+  serveVolumes(onChange: () => void): void {
+    const { clock, log, leaseMs } = this.#options;
+    const { volumes } = this.#whenStarted();
+    volumes.onChange = onChange;
+    const round = (signal: AbortSignal) => volumes.engines.round({ signal });
+    const pauseMs = leaseMs / balancingsPerLease;
+    this.#balancing = new BackgroundJob({ name: 'volume balancer', clock, log, pauseMs, round });
+  }
+
+  /** The host and port at which the other nodes call this one. */
+  get address(): string | undefined {
+    return this.nodes.find(({ name }) => name === this.name)?.heartbeat.address;
+  }
+
+  /** Call this when the S3 API listens. A node that fails to start before that leaves no volumes in the layouts. */
+  async beginServing(endpoint: string, backend?: Backend): Promise<void> {
+    const { endpoint: backendEndpoint, metrics: backendMetrics, weight: backendWeight } = backend ?? {};
+    await this.#membership.lease.report({ endpoint, backendEndpoint, backendMetrics, backendWeight });
+    await this.#options.addFirstVolumes(this.#whenStarted().storage);
+    this.#membership.notifyPeers();
+    this.#watchNodes();
+  }
+
+  /** Starts the job that gives up lost nodes, applies new zones and racks, and finds copied volumes. */
+  #watchNodes(): void {
+    const { clock, log, lostAfterMs = defaultNodeLostAfterMs } = this.#options;
+    const { storage, volumes } = this.#whenStarted();
+    const lostNodes = new LostNodes({ storage, membership: this.#membership, clock, log }, lostAfterMs);
+    const round = async (signal: AbortSignal) => {
+      await lostNodes.round({ signal });
+      if (volumes.isCoordinator()) await applyLabels(storage, this.nodes, { signal });
+      await this.#copiedVolumes.round({ ...this.#options, membership: this.#membership, storage });
+    };
+    this.#lostNodes = lostNodes;
+    this.#watching = new BackgroundJob({ name: 'node monitor', clock, log, pauseMs: lostNodesPauseMs, round });
+  }
+
+  answerReports(report: () => Promise<NodeReport>): void {
+    this.#report = report;
+  }
+
+  answerDiskWork(work: DiskWork): void {
+    this.#diskWork = work;
+  }
+
+  /** Lets this node or another one work on its disks. */
+  disksOf(node: string): DiskWork {
+    if (node !== this.name)
+      return {
+        useNew: async (request, call) => newDisksCall.call(this.#peers.connectionTo(node), request, call),
+        giveUpGone: async (ids, call) => giveUpCall.call(this.#peers.connectionTo(node), ids, call),
+      };
+    if (this.#diskWork === undefined) throw new CopysetError('busy', `node ${node} is starting`);
+    return this.#diskWork;
+  }
+
+  /** `apply` runs after each change of a bucket, an access key or a volume. The change waits for it. */
+  onSettings(apply: (call: CallOptions) => Promise<void>): void {
+    this.#membership.onSettings(apply);
+  }
+
+  /** The reports of the other nodes that answer, by name. */
+  async reports(call: CallOptions = {}): Promise<ReadonlyMap<string, NodeReport>> {
+    const ask = async (node: NodeState) => {
+      const report = await this.#peers.ask(node, reportCall, undefined, call);
+      return report === undefined ? [] : [[node.name, report] as const];
+    };
+    return new Map((await Promise.all(this.#membership.peers.map(ask))).flat());
+  }
+
+  /** Stops serving volumes. Call this before they are closed. */
+  async stopServing(): Promise<void> {
+    const balancing = this.#balancing;
+    this.#balancing = undefined;
+    this.#started?.volumes.stop();
+    await Promise.all([balancing?.stop(), this.#watching?.stop()]);
+  }
+
+  /** Releases the lease. Call this when nothing writes any more. */
+  async leave(): Promise<void> {
+    await this.#options.joined.leave();
+    using limit = deadline(this.#options.clock, farewellMs, 'telling the other nodes');
+    await this.#peers.notify(limit);
+    await this.#peers.close();
+  }
+
+  #whenStarted() {
+    if (this.#started === undefined) throw new CopysetError('bug', 'the site has not been started');
+    return this.#started;
+  }
+}

@@ -1,0 +1,284 @@
+/**
+ * Calls one address of etcd over gRPC, with a login if there is a user. Each call has a timeout and is cancelled on the
+ * server when it is aborted.
+ */
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from '@bufbuild/protobuf';
+import {
+  type ClientDuplexStream,
+  connectivityState,
+  credentials,
+  Client as GrpcClient,
+  Metadata,
+  type ServiceError,
+  status,
+} from '@grpc/grpc-js';
+import { abortedError, type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { asBuffer } from '../../../base/bytes.ts';
+import { type Clock, deadline } from '../../../base/clock.ts';
+import { CopysetError, type ErrorCode, isCopysetError } from '../../../base/errors.ts';
+import {
+  Auth,
+  Watch,
+  type WatchCreateRequestSchema,
+  type WatchRequest,
+  WatchRequestSchema,
+  type WatchResponse,
+  WatchResponseSchema,
+} from './generated/rpc_pb.js';
+
+/** PEM files. Certificate and key are for client authentication, if etcd requires it. */
+export type EtcdTls = { readonly ca: Uint8Array; readonly certificate?: Uint8Array; readonly key?: Uint8Array };
+
+export type EtcdUser = { readonly name: string; readonly password: string };
+
+export type EndpointOptions = {
+  readonly tls?: EtcdTls | undefined;
+  readonly user?: EtcdUser | undefined;
+  readonly clock: Clock;
+  readonly callTimeoutMs: number;
+};
+
+/** With `needsLeader`, a member that has no leader refuses the call at once instead of waiting for one. */
+type Sending = CallOptions & { readonly needsLeader?: boolean };
+
+type Method<I extends DescMessage, O extends DescMessage> = {
+  readonly name: string;
+  readonly parent: { readonly typeName: string };
+  readonly input: I;
+  readonly output: O;
+};
+
+/** A method, and the function that decodes its answers. */
+export type Call<I extends DescMessage, Answer> = {
+  readonly method: Method<I, DescMessage>;
+  readonly decode: (bytes: Uint8Array) => Answer;
+};
+
+export function generated<I extends DescMessage, O extends DescMessage>(
+  method: Method<I, O>,
+): Call<I, MessageShape<O>> {
+  return { method, decode: (bytes) => fromBinary(method.output, bytes) };
+}
+
+/**
+ * Responses need no size limit, because every request limits its own result. A dead connection is detected within 15 s.
+ * Pings must be at least 5 s apart, or etcd rejects them.
+ */
+const channelOptions = {
+  'grpc.max_receive_message_length': -1,
+  'grpc.enable_channelz': 0,
+  'grpc.max_send_message_length': -1,
+  'grpc.keepalive_time_ms': 10_000,
+  'grpc.keepalive_timeout_ms': 5_000,
+  'grpc.initial_reconnect_backoff_ms': 100,
+  'grpc.max_reconnect_backoff_ms': 2_000,
+};
+
+export class Endpoint {
+  /** `host:port` */
+  readonly address: string;
+  readonly #options: EndpointOptions;
+  readonly #channel: GrpcClient;
+  #connections = 0;
+  #token: Promise<string> | undefined;
+
+  constructor(address: string, options: EndpointOptions) {
+    this.address = address;
+    this.#options = options;
+    this.#channel = new GrpcClient(address, credentialsOf(options.tls), channelOptions);
+    this.#countConnections();
+  }
+
+  /** How often a connection was established. Each new connection may lead to another process. */
+  get connections(): number {
+    return this.#connections;
+  }
+
+  get isConnected(): boolean {
+    return this.#channel.getChannel().getConnectivityState(false) === connectivityState.READY;
+  }
+
+  /** Sends a call. If the token has expired, logs in again and repeats the call once. */
+  async call<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
+    request: MessageInitShape<I>,
+    options: Sending = {},
+  ): Promise<Answer> {
+    const metadata = await this.#metadata(options);
+    try {
+      return await this.#send(call, { request, metadata }, options);
+    } catch (error) {
+      if (!isCopysetError(error) || !isServiceError(error.cause) || !hasExpired(error.cause)) throw error;
+      this.#token = undefined;
+      return this.#send(call, { request, metadata: await this.#metadata(options) }, options);
+    }
+  }
+
+  /** Yields past events from one watch. The call timeout limits the whole watch. */
+  async *history(
+    request: MessageInitShape<typeof WatchCreateRequestSchema>,
+    options: CallOptions,
+  ): AsyncGenerator<WatchResponse> {
+    using expiry = deadline(this.#options.clock, this.#options.callTimeoutMs, "etcd's history", options);
+    throwIfAborted(expiry.signal);
+    const stream = this.#openWatch(await this.#metadata({ signal: expiry.signal, needsLeader: true }));
+    const cancel = () => stream.cancel();
+    expiry.signal.addEventListener('abort', cancel, { once: true });
+    try {
+      stream.write(create(WatchRequestSchema, { requestUnion: { case: 'createRequest', value: request } }));
+      for await (const response of stream) yield response as WatchResponse;
+      throw new CopysetError('kv.unreachable', `etcd at ${this.address} ended a watch`);
+    } catch (error) {
+      // The token may have expired. etcd does not report whether that is why it ended the watch.
+      this.#token = undefined;
+      throw this.#failure(error, expiry.signal);
+    } finally {
+      expiry.signal.removeEventListener('abort', cancel);
+      cancel();
+    }
+  }
+
+  close(): void {
+    this.#channel.close();
+  }
+
+  #countConnections(): void {
+    const channel = this.#channel.getChannel();
+    const state = channel.getConnectivityState(false);
+    if (state === connectivityState.SHUTDOWN) return;
+    if (state === connectivityState.READY) this.#connections++;
+    channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#countConnections());
+  }
+
+  async #metadata({ signal, needsLeader = false }: Sending): Promise<Metadata> {
+    const metadata = new Metadata();
+    if (needsLeader) metadata.set('hasleader', 'true');
+    const { user } = this.#options;
+    if (user === undefined) return metadata;
+    this.#token ??= this.#logIn(user);
+    metadata.set('token', await raceAbort(this.#token, signal));
+    return metadata;
+  }
+
+  async #logIn(user: EtcdUser): Promise<string> {
+    try {
+      return (await this.#send(generated(Auth.method.authenticate), { request: user, metadata: new Metadata() }, {}))
+        .token;
+    } catch (error) {
+      this.#token = undefined;
+      throw error;
+    }
+  }
+
+  async #send<I extends DescMessage, Answer>(
+    call: Call<I, Answer>,
+    { request, metadata }: { readonly request: MessageInitShape<I>; readonly metadata: Metadata },
+    options: CallOptions,
+  ): Promise<Answer> {
+    throwIfAborted(options.signal);
+    if (this.#channel.getChannel().getConnectivityState(false) === connectivityState.SHUTDOWN)
+      throw new CopysetError('closed', 'the store was closed');
+    const { clock, callTimeoutMs } = this.#options;
+    using expiry = deadline(clock, callTimeoutMs, `etcd's ${call.method.name}`, options);
+    const { signal } = expiry;
+    try {
+      const { method, decode } = call;
+      const message = asBuffer(toBinary(method.input, create(method.input, request)));
+      return decode(plainBytes(await unary(this.#channel, pathOf(method), { message, metadata, signal })));
+    } catch (error) {
+      throw this.#failure(error, signal);
+    }
+  }
+
+  #openWatch(metadata: Metadata): ClientDuplexStream<WatchRequest, WatchResponse> {
+    return this.#channel.makeBidiStreamRequest(
+      pathOf(Watch.method.watch),
+      (message: WatchRequest) => Buffer.from(toBinary(WatchRequestSchema, message)),
+      (bytes: Buffer) => fromBinary(WatchResponseSchema, plainBytes(bytes)),
+      metadata,
+    );
+  }
+
+  #failure(error: unknown, signal: AbortSignal): unknown {
+    if (signal.aborted) return abortedError(signal);
+    return isServiceError(error) ? etcdError(error, this.address) : error;
+  }
+}
+
+type UnaryRequest = { readonly message: Buffer; readonly metadata: Metadata; readonly signal: AbortSignal };
+
+const unchanged = (bytes: Buffer) => bytes;
+
+/** gRPC gets only bytes, because a finished call keeps its messages alive until a full garbage collection. */
+function unary(channel: GrpcClient, path: string, { message, metadata, signal }: UnaryRequest): Promise<Buffer> {
+  const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
+  const call = channel.makeUnaryRequest(path, unchanged, unchanged, message, metadata, (error, answer) =>
+    error === null && answer !== undefined ? resolve(answer) : reject(error),
+  );
+  const cancel = () => call.cancel();
+  signal.addEventListener('abort', cancel, { once: true });
+  return promise.finally(() => signal.removeEventListener('abort', cancel));
+}
+
+function credentialsOf(tls: EtcdTls | undefined) {
+  if (tls === undefined) return credentials.createInsecure();
+  const [ca, certificate, key] = [tls.ca, tls.certificate, tls.key].map((pem) => (pem ? Buffer.from(pem) : null));
+  return credentials.createSsl(ca, key, certificate);
+}
+
+function pathOf({ parent, name }: { readonly parent: { readonly typeName: string }; readonly name: string }): string {
+  return `/${parent.typeName}/${name}`;
+}
+
+function isServiceError(error: unknown): error is ServiceError {
+  return error instanceof Error && 'code' in error && 'details' in error && typeof error.details === 'string';
+}
+
+/** Returns a plain Uint8Array view of the buffer, so that decoded fields are not Buffers. */
+function plainBytes({ buffer, byteOffset, byteLength }: Buffer): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
+}
+
+type Rule = { readonly code: status; readonly text?: string; readonly meaning: ErrorCode };
+
+/**
+ * Maps gRPC errors to error codes; the first matching rule applies. The texts come from etcd's
+ * api/v3rpc/rpctypes/error.go.
+ */
+const rules: readonly Rule[] = [
+  { code: status.OUT_OF_RANGE, text: 'compacted', meaning: 'kv.compacted' },
+  { code: status.OUT_OF_RANGE, text: 'future revision', meaning: 'request.invalid' },
+  { code: status.RESOURCE_EXHAUSTED, text: 'space exceeded', meaning: 'disk.full' },
+  { code: status.RESOURCE_EXHAUSTED, text: 'too many requests', meaning: 'busy' },
+  { code: status.RESOURCE_EXHAUSTED, meaning: 'request.too_large' },
+  { code: status.INVALID_ARGUMENT, text: 'too large', meaning: 'request.too_large' },
+  { code: status.INVALID_ARGUMENT, text: 'too many operations', meaning: 'request.too_large' },
+  { code: status.INVALID_ARGUMENT, text: 'authentication failed', meaning: 'access.denied' },
+  { code: status.INVALID_ARGUMENT, text: 'user name is empty', meaning: 'access.denied' },
+  { code: status.FAILED_PRECONDITION, text: 'authentication is not enabled', meaning: 'access.denied' },
+  { code: status.PERMISSION_DENIED, meaning: 'access.denied' },
+  { code: status.UNAUTHENTICATED, meaning: 'access.denied' },
+  { code: status.CANCELLED, meaning: 'kv.unreachable' },
+  { code: status.UNKNOWN, meaning: 'kv.unreachable' },
+  { code: status.DEADLINE_EXCEEDED, meaning: 'kv.unreachable' },
+  { code: status.INTERNAL, meaning: 'kv.unreachable' },
+  { code: status.UNAVAILABLE, meaning: 'kv.unreachable' },
+];
+
+function etcdError(error: ServiceError, endpoint: string): CopysetError {
+  const rule = rules.find(({ code, text = '' }) => error.code === code && error.details.includes(text));
+  const message = `etcd at ${endpoint}: ${error.details.replace(/\.? Resolution note: $/, '')}`;
+  return new CopysetError(rule?.meaning ?? 'bug', message, { cause: error });
+}
+
+/** Whether the call was refused, without any effect, because a new login is necessary. */
+function hasExpired({ code, details }: ServiceError): boolean {
+  return code === status.UNAUTHENTICATED || details.includes('revision of auth store is old');
+}

@@ -1,0 +1,64 @@
+/**
+ * Reads the space usage of etcd members from their metrics, which are available in all versions and without a login.
+ * The gRPC call `Status` is not used, because it needs an administrator and reports the quota only since etcd 3.6.
+ */
+import { get as getHttp } from 'node:http';
+import { get as getHttps } from 'node:https';
+import { text } from 'node:stream/consumers';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { deadline, systemClock } from '../../../base/clock.ts';
+import type { EtcdTls } from './endpoint.ts';
+
+/** How full an etcd member is. */
+export type SpaceUsage = {
+  readonly usedBytes: number;
+  /**
+   * The size of the database file, including free pages that defragmentation would release. The quota applies to this
+   * size.
+   */
+  readonly fileBytes: number;
+  readonly quotaBytes: number;
+  /** The URL of the member. */
+  readonly member?: string;
+};
+
+const timeoutMs = 5_000;
+
+/** Returns the usage of the fullest member that answers, or undefined if no member answers. */
+export async function readSpace(
+  { endpoints, tls }: { readonly endpoints: readonly string[]; readonly tls?: EtcdTls | undefined },
+  options: CallOptions,
+): Promise<SpaceUsage | undefined> {
+  using limit = deadline(systemClock, timeoutMs, 'the metrics of etcd', options);
+  const answers = await Promise.allSettled(endpoints.map((endpoint) => readMetrics(endpoint, tls, limit.signal)));
+  const usages = answers.flatMap((answer, at) => {
+    const usage = answer.status === 'fulfilled' ? spaceIn(answer.value) : undefined;
+    return usage === undefined
+      ? []
+      : { ...usage, member: `${tls === undefined ? 'http' : 'https'}://${endpoints[at]}` };
+  });
+  return usages.toSorted((left, right) => right.fileBytes - left.fileBytes)[0];
+}
+
+async function readMetrics(endpoint: string, tls: EtcdTls | undefined, signal: AbortSignal): Promise<string> {
+  const { promise, resolve, reject } = Promise.withResolvers<string>();
+  const pem = (bytes: Uint8Array | undefined) => (bytes === undefined ? undefined : Buffer.from(bytes));
+  const options = { signal, ca: pem(tls?.ca), cert: pem(tls?.certificate), key: pem(tls?.key) };
+  const request =
+    tls === undefined
+      ? getHttp(`http://${endpoint}/metrics`, options)
+      : getHttps(`https://${endpoint}/metrics`, options);
+  request.on('response', (response) => resolve(text(response)));
+  request.on('error', reject);
+  return promise;
+}
+
+export function spaceIn(metrics: string): SpaceUsage | undefined {
+  const read = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1] ?? Number.NaN);
+  const usage = {
+    usedBytes: read('etcd_mvcc_db_total_size_in_use_in_bytes'),
+    fileBytes: read('etcd_mvcc_db_total_size_in_bytes'),
+    quotaBytes: read('etcd_server_quota_backend_bytes'),
+  };
+  return Object.values(usage).every(Number.isFinite) && usage.quotaBytes > 0 ? usage : undefined;
+}

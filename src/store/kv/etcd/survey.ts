@@ -1,0 +1,192 @@
+/**
+ * Asks the endpoints of etcd which cluster they belong to; own-cluster.ts judges the answers. The addresses of the
+ * members are recorded in the cluster. A snapshot therefore says where its original is, even if the URL does not.
+ */
+import { fromUtf8, utf8 } from '../../../base/bytes.ts';
+import { settlesWithin } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../../base/errors.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import type { DatabaseMembers } from '../members.ts';
+import { Endpoint, type EndpointOptions, generated } from './endpoint.ts';
+import { Cluster, KV } from './generated/rpc_pb.js';
+import { addressesIn, describeMembers, haveSameMembers, isSameCluster, ownViews, type View } from './own-cluster.ts';
+
+export type SurveyOptions = EndpointOptions & {
+  /** The `host:port` of each etcd member that calls may go to. */
+  readonly endpoints: readonly string[];
+  /** The key that records the addresses of all members. */
+  readonly addressesKey: Uint8Array;
+};
+
+/** `connection` is the number of the endpoint's connection that the answer came from. */
+type Answer = View & { readonly connection: number };
+/** `recorded` is empty unless the member works. */
+type TestedAnswer = Answer & { readonly works: boolean; readonly recorded: readonly string[] };
+
+/** A member is clearly faster if the other one needs twice its time for a read, plus this much. */
+const fasterByMs = 100;
+
+const advice =
+  'A member that was restored from a snapshot must not be used while the original cluster exists. Stop it, and add ' +
+  'it to that cluster again. If the original is gone for good, stop its remaining members, and name only the ' +
+  'members of the new cluster in the URL';
+
+export class Survey {
+  readonly #options: SurveyOptions;
+  readonly #endpoints = new Map<string, Endpoint>();
+  /** The store's cluster as it was last seen. */
+  #own: View | undefined;
+  #isClosed = false;
+
+  constructor(options: SurveyOptions) {
+    this.#options = options;
+  }
+
+  endpoint(address: string): Endpoint {
+    // A survey can outlast the call that started it, and must open no connection then.
+    if (this.#isClosed) throw new CopysetError('closed', 'the store was closed');
+    return getOrCreate(this.#endpoints, address, () => new Endpoint(address, this.#options));
+  }
+
+  /**
+   * Returns an endpoint of the store's cluster, if possible the one that is `wanted`. Rejects with `kv.unreachable` or
+   * `timeout` if there is none now.
+   */
+  async ownMember(wanted: string): Promise<Answer> {
+    if (this.#own !== undefined) {
+      const answer = await this.#list(wanted);
+      if (haveSameMembers(answer, this.#own)) return answer;
+    }
+    const own = this.#choose(await this.#askEndpoints({ untilMajority: true }));
+    const working = own.filter(({ works }) => works);
+    const chosen = working.find(({ address }) => address === wanted) ?? working[0] ?? (own[0] as TestedAnswer);
+    await this.#remember(chosen);
+    return chosen;
+  }
+
+  /**
+   * Returns the first endpoint of the store's cluster that answers a linearizable read clearly faster than `current`,
+   * or undefined if there is none. It never rejects.
+   */
+  fasterMember(current: string): Promise<Answer | undefined> {
+    const { clock, endpoints } = this.#options;
+    const compare = async (address: string) => {
+      // This call also connects and logs in, which must not count as the member's time.
+      const answer = await this.#list(address);
+      if (this.#own === undefined || !haveSameMembers(answer, this.#own)) return undefined;
+      const startMs = clock.monotonicMs();
+      const rival = Promise.allSettled([this.#readAddresses(current)]);
+      await this.#readAddresses(address);
+      const leadMs = clock.monotonicMs() - startMs + fasterByMs;
+      return (await settlesWithin(rival, leadMs, { clock })) ? undefined : answer;
+    };
+    const { promise, resolve } = Promise.withResolvers<Answer | undefined>();
+    const others = endpoints.filter((address) => address !== current);
+    const comparisons = others.map((address) => compare(address).then((answer) => answer && resolve(answer)));
+    void Promise.allSettled(comparisons).then(() => resolve(undefined));
+    return promise;
+  }
+
+  async members(): Promise<DatabaseMembers> {
+    const { endpoints } = this.#options;
+    const answers = await this.#askEndpoints({ untilMajority: false });
+    const own = this.#choose(answers);
+    const chosen = own.find(({ works }) => works) ?? (own[0] as TestedAnswer);
+    await this.#remember(chosen);
+    const unheard = chosen.members.filter(({ id }) => !own.some(({ self }) => self === id));
+    const others = await this.#askOthers(unheard.flatMap(({ addresses }) => addresses));
+    return describeMembers(chosen, endpoints, [...answers, ...others]);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const endpoint of this.#endpoints.values()) endpoint.close();
+  }
+
+  #choose(answers: readonly TestedAnswer[]): readonly TestedAnswer[] {
+    const own = ownViews(this.#options.endpoints, answers);
+    if (typeof own !== 'string') return own;
+    const known = answers.filter((answer) => this.#own !== undefined && haveSameMembers(answer, this.#own));
+    const named = known.filter(({ address }) => this.#options.endpoints.includes(address));
+    if (named.length > 0) return named;
+    throw new CopysetError('kv.unreachable', `etcd cannot be used, because ${own}. ${advice}`);
+  }
+
+  /** Asks the endpoints, and the former members that their clusters no longer list. Rejects if no endpoint answers. */
+  async #askEndpoints({ untilMajority }: { readonly untilMajority: boolean }): Promise<TestedAnswer[]> {
+    const { endpoints } = this.#options;
+    const answers: TestedAnswer[] = [];
+    const majority = Promise.withResolvers<void>();
+    const asking = Promise.allSettled(
+      endpoints.map(async (address) => {
+        const answer = await this.#test(address);
+        answers.push(answer);
+        const agreeing = answers.filter((other) => other.works && isSameCluster(answer, other));
+        if (untilMajority && 2 * agreeing.length > endpoints.length) majority.resolve();
+      }),
+    );
+    await Promise.race([asking, majority.promise]);
+    if (answers.length === 0) throw mostTelling((await asking) as PromiseRejectedResult[]);
+    const before = this.#own === undefined ? [] : addressesIn(this.#own);
+    const former = answers.flatMap((answer) =>
+      [...before, ...answer.recorded].filter((address) => !addressesIn(answer).includes(address)),
+    );
+    if (former.length === 0) return [...answers];
+    const [others] = await Promise.all([this.#askOthers(former), asking]);
+    return [...answers, ...others];
+  }
+
+  /** Asks those of the addresses that are not endpoints. */
+  async #askOthers(addresses: readonly string[]): Promise<TestedAnswer[]> {
+    const others = [...new Set(addresses).difference(new Set(this.#options.endpoints))];
+    const results = await Promise.allSettled(others.map((address) => this.#test(address)));
+    return results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+  }
+
+  async #list(address: string): Promise<Answer> {
+    const endpoint = this.endpoint(address);
+    const { header, members } = await endpoint.call(generated(Cluster.method.memberList), {});
+    const addressesOf = (urls: readonly string[]) => urls.map((url) => url.replace(/^\w+:\/\/|\/$/g, ''));
+    return {
+      address,
+      connection: endpoint.connections,
+      cluster: header?.clusterId ?? 0n,
+      self: header?.memberId ?? 0n,
+      members: members.map(({ ID: id, name, clientURLs, peerURLs, isLearner }) => {
+        return { id, name, addresses: addressesOf(clientURLs), peerAddresses: addressesOf(peerURLs), isLearner };
+      }),
+    };
+  }
+
+  async #test(address: string): Promise<TestedAnswer> {
+    const answer = await this.#list(address);
+    try {
+      return { ...answer, works: true, recorded: await this.#readAddresses(address) };
+    } catch (error) {
+      if (!isCopysetError(error, 'kv.unreachable', 'timeout', 'busy')) throw error;
+      return { ...answer, works: false, recorded: [] };
+    }
+  }
+
+  /** The read is linearizable, so only a member that has a leader and is up to date answers it. */
+  async #readAddresses(address: string): Promise<string[]> {
+    const request = { key: this.#options.addressesKey };
+    const { kvs } = await this.endpoint(address).call(generated(KV.method.range), request, { needsLeader: true });
+    return fromUtf8(kvs[0]?.value ?? utf8(''))?.match(/[^,]+/g) ?? [];
+  }
+
+  /** A write that fails, for example at the quota, is repeated by the next survey. */
+  async #remember(own: TestedAnswer): Promise<void> {
+    this.#own = own;
+    const addresses = addressesIn(own).join();
+    if (!own.works || addresses === own.recorded.join()) return;
+    const request = { key: this.#options.addressesKey, value: utf8(addresses) };
+    await this.endpoint(own.address).call(generated(KV.method.put), request).catch(throwIfBug);
+  }
+}
+
+/** A wrong password says more than another member that is down. */
+function mostTelling(failures: readonly PromiseRejectedResult[]): unknown {
+  const errors = failures.map(({ reason }) => reason as unknown);
+  return errors.find((error) => !isCopysetError(error, 'kv.unreachable', 'timeout')) ?? errors[0];
+}

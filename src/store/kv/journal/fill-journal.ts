@@ -1,0 +1,146 @@
+/**
+ * A journal can be brought up to date in two ways: by appending the records that it lacks, or by rebuilding it from a
+ * snapshot and all later records. Both ways write new files first and delete the replaced files last.
+ */
+import { assert } from '../../../base/assert.ts';
+import { throwIfAborted } from '../../../base/async/abort.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { StoreId } from '../../../base/ids.ts';
+import type { Entry } from '../kv.ts';
+import type { KvSnapshot, StagingKv } from '../staging.ts';
+import type { JournalSet, Point } from './core/history.ts';
+import {
+  hasRoomFor,
+  type JournalPlace,
+  logName,
+  logNumbers,
+  makeReserve,
+  removeOthers,
+  removeUnfinished,
+  reserveName,
+  snapshotName,
+} from './files.ts';
+import type { JournalView } from './journal-view.ts';
+import { startLog } from './log-file.ts';
+import type { EncodedRecord } from './log-format.ts';
+import type { OpenedJournal } from './member.ts';
+import { writeSnapshot } from './snapshot-file.ts';
+
+type Target = {
+  readonly place: JournalPlace;
+  readonly storeId: StoreId;
+  readonly reserveBytes: number;
+  /** The set of journals that is in effect after the record `previous`. */
+  readonly set: JournalSet;
+  /** The end of the history before `records`. */
+  readonly previous: Point;
+  readonly records: Iterable<EncodedRecord> | AsyncIterable<EncodedRecord>;
+};
+
+/**
+ * Stands in for the start of a log file whose header is unreadable. This value keeps the preceding file from being
+ * deleted as obsolete.
+ */
+const unknown = Number.POSITIVE_INFINITY;
+
+/** Appends records to an intact journal that contains everything up to `previous`. */
+export async function extendJournal(target: Target, view: JournalView): Promise<OpenedJournal> {
+  const { place, previous } = target;
+  const names = await place.disk.list('');
+  const fileNumber = numberAfter(names);
+  await removeUnfinished(place.disk, names);
+  const log = await startLog({ ...target, fileNumber });
+  const files = view.files.map(({ fileNumber, header }) => ({
+    fileNumber,
+    after: header?.previous.sequence ?? unknown,
+  }));
+  return {
+    log,
+    files: [...files, { fileNumber, after: previous.sequence }],
+    base: view.base?.point.sequence ?? 0,
+    prunedTo: -1,
+    snapshotBytes: view.bytes - view.logBytes,
+    wantsSnapshot: view.problems.length > 0,
+    logBytes: view.logBytes + log.bytes,
+    hasReserve: await ensureReserve(place, target.reserveBytes),
+  };
+}
+
+/**
+ * Rebuilds the journal from `snapshot`, which is the state of the store at `previous`. If `isForeign` is set, all old
+ * files are deleted first.
+ */
+export async function copyJournal(
+  target: Target & { readonly snapshot: KvSnapshot; readonly isForeign: boolean },
+): Promise<OpenedJournal> {
+  const { place, storeId, set, previous, snapshot } = target;
+  const { disk } = place;
+  if (target.isForeign) await removeOthers(disk, []);
+  const fileNumber = numberAfter(await disk.list(''));
+  const header = { storeId, journalId: place.id, point: previous, set, status: snapshot.status };
+  const snapshotBytes = await writeSnapshot(disk, header, snapshot.batches);
+  const log = await startLog({ ...target, fileNumber });
+  await removeOthers(disk, [snapshotName(previous.sequence), logName(fileNumber)]);
+  return {
+    log,
+    files: [{ fileNumber, after: previous.sequence }],
+    base: previous.sequence,
+    prunedTo: previous.sequence,
+    snapshotBytes,
+    wantsSnapshot: false,
+    logBytes: log.bytes,
+    hasReserve: await ensureReserve(place, target.reserveBytes),
+  };
+}
+
+/** Creates the reserve file if it is missing. Returns false if there is not enough disk space for it now. */
+export async function ensureReserve({ disk }: JournalPlace, bytes: number): Promise<boolean> {
+  if ((await disk.stat(reserveName)) !== undefined) return true;
+  if (bytes === 0 || !(await hasRoomFor(disk, bytes))) return false;
+  await makeReserve(disk, bytes);
+  return true;
+}
+
+function numberAfter(names: readonly string[]): number {
+  return (logNumbers(names).at(-1) ?? 0) + 1;
+}
+
+export type HeldSnapshot = { readonly snapshot: KvSnapshot; readonly release: () => Promise<void> };
+
+/**
+ * Captures the state that `inner` has when this function resolves. If `stopping` aborts, reading the snapshot fails
+ * with the abort reason. The snapshot can be read only once, because a store frees its resources when reading ends, and
+ * a second pass would see an empty store.
+ */
+export async function holdSnapshot(inner: StagingKv, stopping?: AbortSignal): Promise<HeldSnapshot> {
+  const { status, batches } = await readFromCatalog(inner.snapshot());
+  const iterator = batches[Symbol.asyncIterator]();
+  const first = await readFromCatalog(iterator.next());
+  let isRead = false;
+  const readOnce = async function* (): AsyncGenerator<readonly Entry[]> {
+    assert(!isRead, 'a snapshot is read once, before it is released');
+    isRead = true;
+    for (let step = first; step.done !== true; step = await readFromCatalog(iterator.next())) {
+      throwIfAborted(stopping);
+      yield step.value;
+    }
+  };
+  const release = async () => {
+    isRead = true;
+    await iterator.return?.();
+  };
+  return { snapshot: { status, batches: { [Symbol.asyncIterator]: readOnce } }, release };
+}
+
+/**
+ * Reports disk errors of the catalog as `catalog.damaged`, so that they are not blamed on the journal that receives the
+ * snapshot.
+ */
+async function readFromCatalog<T>(read: Promise<T>): Promise<T> {
+  try {
+    return await read;
+  } catch (cause) {
+    if (!isCopysetError(cause, 'disk.io', 'disk.full')) throw cause;
+    throw new CopysetError('catalog.damaged', `the catalog cannot be read: ${cause.message}`, { cause });
+  }
+}

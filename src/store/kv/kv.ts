@@ -1,0 +1,158 @@
+/**
+ * The contract of the metadata store: an ordered, transactional key-value space with a single order of commits. One
+ * commit maps to one transaction of SQLite, PostgreSQL or etcd.
+ *
+ * Guarantees
+ * - Order: keys are ordered by unsigned bytes. Every commit that changes something gets one revision, greater than
+ *   those of all commits that resolved before it was called. Concurrent commits may get the same revision; `changes`
+ *   returns them as one change. Revisions are positive safe integers and may have gaps. Keys never contain the
+ *   revision.
+ * - Atomicity: a commit takes effect completely or not at all. Its expectations are checked against the state that it
+ *   changes.
+ * - Linearizability: `get` and `range` see every commit that resolved before they were called, and never a commit that
+ *   failed. Each `range` call reads one snapshot, but successive calls may read different snapshots.
+ * - Durability: a commit that resolved survives a crash of the process or the machine, except in the memory driver.
+ * - Outcomes: a commit resolves, or rejects without any effect, or has an unknown outcome. The outcome is unknown after
+ *   `kv.unknown_outcome` or an abort: the commit may have taken effect or may still do so. Read before retrying it.
+ * - Ownership: bytes passed in must not change until the call settles. Callers may retain returned bytes, but must not
+ *   change them.
+ * - Limits: a call that exceeds `limits` rejects with `request.too_large` before anything happens. Keys have at least
+ *   one byte. The bounds of a range may also be empty, or longer than a key (the successor of a key of maximum length).
+ * - Changes: `changes(after)` returns commits in revision order, each with its puts and deletes. If `trim` has deleted
+ *   some of them, it rejects with `kv.compacted`. A store that may have lost revisions in a rebuild has a new
+ *   `incarnation`.
+ * - Cancellation: every call takes `{signal}`; see base/async/abort.ts.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+
+export type Revision = number;
+
+export type KvLimits = {
+  readonly maxKeyBytes: number;
+  readonly maxValueBytes: number;
+  readonly maxOpsPerCommit: number;
+  /** Total of all keys and values in one commit, including those of its expectations. */
+  readonly maxCommitBytes: number;
+};
+
+/**
+ * The minimum that every driver supports. The memory and SQLite drivers enforce exactly these limits, so that code
+ * tested with them also works on etcd.
+ */
+export const commonLimits: KvLimits = {
+  maxKeyBytes: 2048,
+  maxValueBytes: 512 * 1024,
+  maxOpsPerCommit: 100,
+  // This allows replacing one value of maximum size, and stays within etcd's default request limit of 1.5 MiB.
+  maxCommitBytes: 1280 * 1024,
+};
+
+export type Entry = {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** The commit that last wrote the key. */
+  readonly revision: Revision;
+};
+
+/**
+ * A condition that must hold before the commit: a key has exactly the given value, a key is absent, or the range [from,
+ * to) contains no keys.
+ */
+export type Expectation =
+  | { readonly kind: 'value'; readonly key: Uint8Array; readonly value: Uint8Array }
+  | { readonly kind: 'absent'; readonly key: Uint8Array }
+  | { readonly kind: 'empty-range'; readonly from: Uint8Array; readonly to: Uint8Array };
+
+export type Put = { readonly key: Uint8Array; readonly value: Uint8Array };
+
+/**
+ * Expectations, puts and deletes count against maxOpsPerCommit together. A commit may put or delete each key only once.
+ * A commit that changes nothing gets no revision. A put always counts as a change, even if the value stays the same.
+ */
+export type Commit = {
+  readonly expect?: readonly Expectation[];
+  readonly put?: readonly Put[];
+  /** Deleting an absent key is not an error. */
+  readonly delete?: readonly Uint8Array[];
+  /**
+   * Marks a small commit that the process needs in order to keep working. Like a commit that frees space, it is
+   * accepted even if the database is full. It may overtake other commits, and does not wait after a failover.
+   */
+  readonly isEssential?: boolean;
+};
+
+/**
+ * The result of a commit. If it was not committed, `failed` is the index of the first expectation that did not hold.
+ */
+export type CommitResult =
+  | { readonly committed: true; readonly revision: Revision }
+  | { readonly committed: false; readonly failed: number };
+
+/**
+ * Selects at most `limit` entries with keys in [from, to), in ascending order. Without `to`, there is no upper bound.
+ */
+export type RangeQuery = {
+  readonly from: Uint8Array;
+  readonly to?: Uint8Array | undefined;
+  readonly limit: number;
+  /**
+   * The caller guarantees that every key in this range, now and later, is `from` followed by exactly this many bytes.
+   * Results are the same without this hint, but it lets a driver cache the first entry of such a range.
+   */
+  readonly suffixBytes?: number | undefined;
+};
+
+export type RangeResult = {
+  readonly entries: readonly Entry[];
+  /** The snapshot contains every commit up to this revision and none after it. */
+  readonly revision: Revision;
+  /** True if the range contains more than `limit` entries. */
+  readonly more: boolean;
+};
+
+/** The effect of one revision. `deletes` contains only keys that existed. */
+export type Change = {
+  readonly revision: Revision;
+  readonly puts: readonly Put[];
+  readonly deletes: readonly Uint8Array[];
+};
+
+export type KvStatus = {
+  /** Revision of the newest commit; 0 before the first one. */
+  readonly revision: Revision;
+  /** `changes(after)` works for after >= trimmedTo. */
+  readonly trimmedTo: Revision;
+  /** An id that changes whenever acknowledged revisions may have been lost. Cursors store it to detect such a loss. */
+  readonly incarnation: string;
+};
+
+export type Kv = {
+  readonly limits: KvLimits;
+  get(key: Uint8Array, options?: CallOptions): Promise<Entry | undefined>;
+  range(query: RangeQuery, options?: CallOptions): Promise<RangeResult>;
+  commit(commit: Commit, options?: CallOptions): Promise<CommitResult>;
+  /**
+   * Returns at most `limit` changes after the revision `after`, oldest first. Returns an empty list if there are none
+   * yet.
+   */
+  changes(after: Revision, limit: number, options?: CallOptions): Promise<readonly Change[]>;
+  /** Deletes the change log up to and including `upTo`. Entries are not affected. */
+  trim(upTo: Revision, options?: CallOptions): Promise<void>;
+  status(options?: CallOptions): Promise<KvStatus>;
+  /** Finishes running calls, then releases all resources. Later calls reject with `closed`. */
+  close(): Promise<void>;
+};
+
+/** Returns a view of the store in which `commit` is replaced by the given function. */
+export function withCommit(kv: Kv, commit: Kv['commit']): Kv {
+  return {
+    limits: kv.limits,
+    get: kv.get.bind(kv),
+    range: kv.range.bind(kv),
+    commit,
+    changes: kv.changes.bind(kv),
+    trim: kv.trim.bind(kv),
+    status: kv.status.bind(kv),
+    close: kv.close.bind(kv),
+  };
+}

@@ -1,0 +1,371 @@
+/**
+ * The embedded store: one SQLite file in WAL mode, with one connection for writing, one for reading, and one per
+ * snapshot. After a failed sync or damage it rejects all calls until it is opened again.
+ */
+
+import type { DatabaseSync } from 'node:sqlite';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { type Permit, Semaphore } from '../../../base/async/semaphore.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import type { Random } from '../../../base/random.ts';
+import { MiB } from '../../../base/units.ts';
+import { CommitQueue, type CommitQueueLimits } from '../commit-queue.ts';
+import { type Evaluation, evaluate, replay } from '../evaluate.ts';
+import {
+  type Change,
+  type Commit,
+  type CommitResult,
+  commonLimits,
+  type Entry,
+  type KvLimits,
+  type KvStatus,
+  type RangeQuery,
+  type RangeResult,
+  type Revision,
+} from '../kv.ts';
+import { checkChanges, checkCommit, checkKey, checkRange, checkTrim } from '../limits.ts';
+import { checkNotTrimmed, checkReplay } from '../log-rules.ts';
+import { batchBytes, type KvSnapshot, type StagedBatch, type StagingKv, stagedBatch } from '../staging.ts';
+import {
+  createCatalogFile,
+  ensureSchema,
+  newestRevision,
+  openConnection,
+  readMeta,
+  sqliteError,
+  translated,
+} from './catalog-file.ts';
+import { type EntryCacheLimits, ReadCache } from './read-cache.ts';
+import { Snapshots, SqliteReader } from './reader.ts';
+import { checkpointBytes, pageBytes, Reserve, type SqliteWriter, Transactions } from './transactions.ts';
+
+export type SqliteKvOptions = {
+  readonly path: string;
+  /** The source of the incarnation id for a new file. */
+  readonly random: Random;
+  /**
+   * With `full`, a commit is durable when it resolves. With `normal`, a power cut can revert the newest commits, which
+   * is acceptable if journals protect the store.
+   */
+  readonly synchronous?: 'normal' | 'full';
+  /** Disk space reserved next to the database and freed when the disk is full. Default: none. */
+  readonly reserveBytes?: number;
+  readonly limits?: KvLimits;
+};
+
+const queueLimits: CommitQueueLimits = {
+  maxQueuedCommits: 4096,
+  maxQueuedBytes: 64 * MiB,
+  maxBatchCommits: 256,
+  maxBatchBytes: 4 * MiB,
+};
+const cacheLimits: EntryCacheLimits = { maxEntries: 8192, maxBytes: 8 * MiB };
+const maxWaitingWriters = 1024;
+const trimStep = 512;
+/** SQLite reads without waiting, so a long scan must pause after this many entries, or no request would be served. */
+const entriesPerTurn = 500;
+
+/**
+ * Opens or creates the file. Rejects damaged files, files of other programs or newer formats, and old SQLite versions.
+ */
+export async function openSqliteKv(options: SqliteKvOptions): Promise<SqliteKv> {
+  const { path, reserveBytes = 0 } = options;
+  createCatalogFile(path);
+  try {
+    return openFile(options);
+  } catch (error) {
+    if (!isCopysetError(error, 'disk.full') || !new Reserve(path, reserveBytes).give()) throw error;
+    return openFile(options);
+  }
+}
+
+function openFile(options: SqliteKvOptions): SqliteKv {
+  const { path, random, synchronous = 'normal' } = options;
+  const database = openConnection(path, { readOnly: false });
+  try {
+    return translated(path, () => {
+      ensureSchema(database, path, newId(random));
+      database.exec(`PRAGMA synchronous = ${synchronous}; PRAGMA wal_autocheckpoint = 0`);
+      database.exec(`PRAGMA journal_size_limit = ${8 * checkpointBytes}`);
+      return new SqliteKv(database, options);
+    });
+  } catch (error) {
+    database.close();
+    throw error;
+  }
+}
+
+export class SqliteKv implements StagingKv {
+  readonly limits: KvLimits;
+  readonly #path: string;
+  readonly #transactions: Transactions;
+  readonly #reader: SqliteReader;
+  readonly #cache = new ReadCache(cacheLimits);
+  readonly #snapshots: Snapshots;
+  readonly #failed = Promise.withResolvers<CopysetError>();
+  readonly #turn = new Semaphore('writes to the catalog', 1, maxWaitingWriters);
+  readonly #queue = new CommitQueue({
+    limits: queueLimits,
+    run: (commits) => this.#commitGroup(commits),
+    gather: () => nextTurn(),
+  });
+  #status: KvStatus;
+  #entriesSinceTurn = 0;
+  #restoring = false;
+  /** Why all calls are refused: the store has failed or was closed. */
+  #refusal: CopysetError | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(database: DatabaseSync, { path, limits = commonLimits, reserveBytes = 0 }: SqliteKvOptions) {
+    this.limits = limits;
+    this.#path = path;
+    this.#transactions = new Transactions(database, {
+      path,
+      reserveBytes,
+      onFailure: (error) => this.#onFailure(error),
+    });
+    this.#reader = new SqliteReader(openConnection(path, { readOnly: true }));
+    this.#snapshots = new Snapshots(path);
+    if (readMeta(database).restoring) this.#transactions.run((writer) => writer.dropPartialRestore());
+    const { incarnation, trimmedTo } = readMeta(database);
+    this.#status = { incarnation, trimmedTo, revision: newestRevision(database) };
+  }
+
+  get isFull(): boolean {
+    return this.#transactions.isFull;
+  }
+
+  get hasFailed(): boolean {
+    return this.#transactions.hasFailed;
+  }
+
+  /** Resolves when the store has failed and rejects all further calls. */
+  get failed(): Promise<CopysetError> {
+    return this.#failed.promise;
+  }
+
+  async get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
+    this.#admitRead(options);
+    checkKey(key, this.limits);
+    return this.#cache.get(key) ?? this.#transactions.read(() => this.#get(key));
+  }
+
+  async range(query: RangeQuery, options: CallOptions = {}): Promise<RangeResult> {
+    if (query.limit > 1 && this.#entriesSinceTurn >= entriesPerTurn) {
+      await nextTurn();
+      this.#entriesSinceTurn = 0;
+    }
+    this.#admitRead(options);
+    checkRange(query);
+    const { revision } = this.#status;
+    const first = this.#cache.first(query);
+    if (first !== undefined) return { entries: first.entries, revision, more: first.more };
+    const entries = this.#transactions.read(() => this.#reader.range(query));
+    const more = entries.length > query.limit;
+    if (more) entries.pop();
+    this.#entriesSinceTurn += entries.length;
+    this.#cache.keepFirst(query, { entries, more });
+    return { entries, revision, more };
+  }
+
+  async commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
+    this.#admit(options);
+    checkCommit(commit, this.limits);
+    return this.#queue.submit(commit, options);
+  }
+
+  async changes(after: Revision, limit: number, options: CallOptions = {}): Promise<readonly Change[]> {
+    this.#admitRead(options);
+    checkChanges(after, limit);
+    checkNotTrimmed(after, this.#status);
+    return this.#transactions.read(() => this.#reader.changes(after, limit));
+  }
+
+  async trim(upTo: Revision, options: CallOptions = {}): Promise<void> {
+    this.#admit(options);
+    checkTrim(upTo, this.#status.revision);
+    if (upTo <= this.#status.trimmedTo) return;
+    await this.#write(options, (writer) => writer.setTrimmedTo(upTo));
+    this.#status = { ...this.#status, trimmedTo: Math.max(upTo, this.#status.trimmedTo) };
+    while (await this.#write(options, (writer) => writer.forget(upTo, trimStep))) await nextTurn();
+  }
+
+  /** Checks whether a full disk has free space again. Call this periodically. */
+  async maintain(options: CallOptions = {}): Promise<void> {
+    if (!this.isFull) return;
+    this.#admit(options);
+    using _ = await this.#turn.acquire(1, options);
+    this.#transactions.refuseFailed();
+    this.#transactions.regainReserve();
+  }
+
+  async status(options: CallOptions = {}): Promise<KvStatus> {
+    this.#admit(options);
+    return this.#status;
+  }
+
+  close(): Promise<void> {
+    this.#refusal = new CopysetError('closed', 'the store was closed');
+    this.#closing ??= this.#finish();
+    return this.#closing;
+  }
+
+  async stage(commits: readonly Commit[], options: CallOptions = {}): Promise<StagedBatch> {
+    this.#admit(options);
+    return this.#stage(commits, options);
+  }
+
+  async apply(changes: readonly Change[], options: CallOptions = {}): Promise<void> {
+    this.#admit(options);
+    using _ = await this.#turn.acquire(1, options);
+    this.#transactions.refuseFailed();
+    const fresh = checkReplay(changes, this.#status.revision);
+    this.#cache.forget(fresh);
+    this.#transactions.run((writer) => redo(writer, fresh), bytesOf(fresh));
+    this.#advance(fresh);
+  }
+
+  async snapshot(options: CallOptions = {}): Promise<KvSnapshot> {
+    this.#admitRead(options);
+    return { status: this.#status, batches: this.#snapshots.take() };
+  }
+
+  async restore(snapshot: KvSnapshot, options: CallOptions = {}): Promise<void> {
+    this.#admit(options);
+    using _ = await this.#turn.acquire(1, options);
+    this.#admit(options);
+    this.#restoring = true;
+    this.#cache.clear();
+    try {
+      await this.#fill(snapshot, options);
+    } catch (error) {
+      this.#dropPartialRestore();
+      throw error;
+    } finally {
+      this.#restoring = false;
+    }
+  }
+
+  async #fill({ status, batches }: KvSnapshot, { signal }: CallOptions): Promise<void> {
+    this.#transactions.run((writer) => writer.beginRestore());
+    this.#status = { ...this.#status, revision: 0, trimmedTo: 0 };
+    for await (const batch of batches) {
+      throwIfAborted(signal);
+      this.#transactions.run((writer) => writer.insertEntries(batch), batchBytes);
+      await nextTurn();
+    }
+    this.#transactions.run((writer) => writer.endRestore(status));
+    this.#status = { ...status, trimmedTo: status.revision };
+  }
+
+  #dropPartialRestore(): void {
+    try {
+      this.#transactions.run((writer) => writer.dropPartialRestore());
+    } catch (error) {
+      this.#transactions.fail(sqliteError(error, this.#path)); // The next start removes the partial restore.
+    }
+  }
+
+  async #stage(commits: readonly Commit[], options: CallOptions): Promise<StagedBatch> {
+    const permit = await this.#turn.acquire(1, options);
+    try {
+      this.#transactions.refuseFailed();
+      return this.#staged(this.#evaluate(commits), permit);
+    } catch (error) {
+      permit.release();
+      throw error;
+    }
+  }
+
+  #evaluate(commits: readonly Commit[]): Evaluation {
+    return this.#transactions.begin((writer) => {
+      const evaluation = evaluate(writer, commits, this.#status.revision);
+      for (const change of evaluation.changes) writer.record(change);
+      return evaluation;
+    });
+  }
+
+  #staged(evaluation: Evaluation, permit: Permit): StagedBatch {
+    const { changes } = evaluation;
+    return stagedBatch(evaluation, {
+      accept: async () => {
+        using _ = permit;
+        this.#cache.forget(changes);
+        this.#transactions.commit(bytesOf(changes), (writer) => redo(writer, changes));
+        this.#advance(changes);
+      },
+      discard: async () => {
+        using _ = permit;
+        this.#transactions.rollback();
+      },
+    });
+  }
+
+  #get(key: Uint8Array): Entry | undefined {
+    const entry = this.#reader.get(key);
+    if (entry !== undefined) this.#cache.keep(entry);
+    return entry;
+  }
+
+  async #commitGroup(commits: readonly Commit[]): Promise<readonly CommitResult[]> {
+    const batch = await this.#stage(commits, {});
+    await batch.accept();
+    return batch.results;
+  }
+
+  /** Runs one transaction after the writes that are already waiting. */
+  async #write<T>(options: CallOptions, work: (writer: SqliteWriter) => T): Promise<T> {
+    using _ = await this.#turn.acquire(1, options);
+    this.#transactions.refuseFailed();
+    return this.#transactions.run(work);
+  }
+
+  #advance(changes: readonly Change[]): void {
+    const newest = changes.at(-1);
+    if (newest === undefined) return;
+    this.#status = { ...this.#status, revision: newest.revision };
+  }
+
+  #onFailure(failure: CopysetError): void {
+    this.#refusal ??= failure;
+    this.#failed.resolve(failure);
+  }
+
+  async #finish(): Promise<void> {
+    await this.#queue.idle();
+    using _ = await this.#turn.acquire();
+    this.#snapshots.close();
+    this.#reader.close();
+    this.#transactions.close();
+  }
+
+  #admit({ signal }: CallOptions): void {
+    throwIfAborted(signal);
+    if (this.#refusal !== undefined) throw this.#refusal;
+  }
+
+  #admitRead(options: CallOptions): void {
+    this.#admit(options);
+    if (this.#restoring) throw new CopysetError('busy', `${this.#path} is being restored`);
+  }
+}
+
+function redo(writer: SqliteWriter, changes: readonly Change[]): void {
+  replay(writer, changes);
+  for (const change of changes) writer.record(change);
+}
+
+/**
+ * Estimates the bytes that the changes write: each row modifies one page, and each put is stored in the entries and in
+ * the log.
+ */
+function bytesOf(changes: readonly Change[]): number {
+  let bytes = 0;
+  for (const { puts, deletes } of changes) {
+    bytes += (puts.length + deletes.length) * pageBytes;
+    for (const { key, value } of puts) bytes += 2 * (key.byteLength + value.byteLength);
+  }
+  return bytes;
+}

@@ -1,0 +1,357 @@
+/**
+ * Write transactions and their failures. A transaction that finds the disk full has no effect and is retried with the
+ * space of the reserve. After any other failure the state of the file is unknown, so all reads and writes are rejected
+ * until it is opened again or rebuilt.
+ */
+import { closeSync, openSync, rmSync, statfsSync, statSync, writeSync } from 'node:fs';
+import { dirname } from 'node:path';
+import type { DatabaseSync, StatementSync } from 'node:sqlite';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { MutableState } from '../evaluate.ts';
+import type { Change, Entry, KvStatus, Put, Revision } from '../kv.ts';
+import { checkCatalogFile, identifyCatalogFile, onDisk, sqliteError, translated } from './catalog-file.ts';
+
+export type TransactionOptions = {
+  readonly path: string;
+  readonly reserveBytes: number;
+  /** Called once, on the first failure. */
+  readonly onFailure: (failure: CopysetError) => void;
+};
+
+/** About the size at which SQLite checkpoints by default. */
+export const checkpointBytes = 4 * 1024 * 1024;
+export const pageBytes = 4096;
+/** Pages that a transaction changes besides those of its rows. */
+const overheadBytes = 4 * pageBytes;
+/** Free pages returned to the file system per call. */
+const vacuumPages = 256;
+
+export class Transactions {
+  readonly #path: string;
+  readonly #writer: SqliteWriter;
+  readonly #opened: readonly string[];
+  readonly #reserve: Reserve;
+  readonly #onFailure: TransactionOptions['onFailure'];
+  #uncheckpointedBytes = 0;
+  #failure: CopysetError | undefined;
+
+  constructor(database: DatabaseSync, { path, reserveBytes, onFailure }: TransactionOptions) {
+    this.#path = path;
+    this.#writer = new SqliteWriter(database);
+    this.#opened = identifyCatalogFile(path);
+    this.#reserve = new Reserve(path, reserveBytes);
+    this.#reserve.take();
+    this.#onFailure = onFailure;
+  }
+
+  get isFull(): boolean {
+    return this.#reserve.isMissing;
+  }
+
+  get hasFailed(): boolean {
+    return this.#failure !== undefined;
+  }
+
+  refuseFailed(): void {
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** Starts a transaction and runs `work` in it. End it with `commit` or `rollback`, unless this throws. */
+  begin<T>(work: (writer: SqliteWriter) => T): T {
+    return this.#onReserve(() => this.#begin(work));
+  }
+
+  /**
+   * Commits the open transaction. `bytes` estimates how much it wrote. If the disk is full, `again` is called to repeat
+   * the whole transaction.
+   */
+  commit(bytes: number, again: (writer: SqliteWriter) => void): void {
+    this.#onReserve(
+      () => this.#commit(bytes),
+      () => this.run(again, bytes),
+    );
+  }
+
+  rollback(): void {
+    translated(this.#path, () => this.#writer.rollback());
+  }
+
+  /** Runs `work` in a complete transaction. */
+  run<T>(work: (writer: SqliteWriter) => T, bytes = 0): T {
+    return this.#onReserve(() => {
+      const result = this.#begin(work);
+      this.#commit(bytes);
+      return result;
+    });
+  }
+
+  /** Runs a read. Damage and I/O errors are considered permanent, so they make the whole store fail. */
+  read<T>(work: () => T): T {
+    try {
+      return work();
+    } catch (error) {
+      throw this.#failOnDamage(error);
+    }
+  }
+
+  #failOnDamage(cause: unknown): CopysetError {
+    const error = sqliteError(cause, this.#path);
+    if (isCopysetError(error, 'catalog.damaged', 'disk.io')) this.fail(error);
+    return error;
+  }
+
+  /** Returns free pages to the file system and creates the reserve again if there is enough space. */
+  regainReserve(): void {
+    try {
+      this.run((writer) => writer.vacuum(vacuumPages));
+      this.#checkpoint();
+      this.#reserve.take();
+    } catch (error) {
+      if (!isCopysetError(error, 'disk.full')) throw error; // If the disk is still full, a later call tries again.
+    }
+  }
+
+  fail(failure: CopysetError): void {
+    if (this.#failure !== undefined) return;
+    this.#failure = failure;
+    this.#onFailure(failure);
+  }
+
+  /** Closes the connection. If the store has already failed, an error of the final sync is ignored. */
+  close(): void {
+    try {
+      translated(this.#path, () => this.#writer.close());
+    } catch (error) {
+      if (!this.hasFailed) throw error;
+    }
+  }
+
+  #begin<T>(work: (writer: SqliteWriter) => T): T {
+    return this.#orRollback(() => {
+      this.#writer.begin();
+      return work(this.#writer);
+    });
+  }
+
+  /** A COMMIT that finds the disk full has no effect. After any other error its outcome is unknown. */
+  #commit(bytes: number): void {
+    this.#orRollback(() => checkCatalogFile(this.#path, this.#opened));
+    try {
+      this.#orRollback(() => this.#writer.commit());
+    } catch (error) {
+      if (isCopysetError(error, 'disk.full', 'busy')) throw error;
+      this.fail(sqliteError(error, this.#path));
+      throw new CopysetError('kv.unknown_outcome', `${this.#path}: a commit failed`, { cause: error });
+    }
+    this.#uncheckpointedBytes += bytes + overheadBytes;
+    if (this.#uncheckpointedBytes >= checkpointBytes) this.#checkpoint();
+  }
+
+  #orRollback<T>(work: () => T): T {
+    try {
+      return work();
+    } catch (cause) {
+      const error = this.#failOnDamage(cause);
+      this.#writer.rollback();
+      throw error;
+    }
+  }
+
+  /** Runs `first`. If the disk is full, frees the reserve and runs `again`. The failed attempt had no effect. */
+  #onReserve<T>(first: () => T, again: () => T = first): T {
+    try {
+      return first();
+    } catch (error) {
+      if (!isCopysetError(error, 'disk.full') || !this.#reserve.give()) throw error;
+      this.#checkpoint();
+      return again();
+    }
+  }
+
+  /**
+   * Checkpoints the write-ahead log. Commits stay valid if that fails. If the disk is full or the file is busy, the
+   * checkpoint is retried later. Any other error makes the store fail.
+   */
+  #checkpoint(): void {
+    try {
+      this.#onReserve(() => translated(this.#path, () => this.#writer.checkpoint()));
+      this.#uncheckpointedBytes = 0;
+    } catch (error) {
+      if (!isCopysetError(error, 'disk.full', 'busy')) this.fail(sqliteError(error, this.#path));
+    }
+  }
+}
+
+/**
+ * The only connection that writes. A staged batch is an open transaction, invisible to readers until its COMMIT.
+ */
+export class SqliteWriter implements MutableState {
+  readonly #database: DatabaseSync;
+  readonly #begin: StatementSync;
+  readonly #commit: StatementSync;
+  readonly #value: StatementSync;
+  readonly #anyIn: StatementSync;
+  readonly #put: StatementSync;
+  readonly #delete: StatementSync;
+  readonly #log: StatementSync;
+  readonly #meta: StatementSync;
+
+  constructor(database: DatabaseSync) {
+    this.#database = database;
+    this.#begin = database.prepare('BEGIN IMMEDIATE');
+    this.#commit = database.prepare('COMMIT');
+    this.#value = database.prepare('SELECT value FROM entries WHERE key = ?');
+    this.#anyIn = database.prepare('SELECT 1 FROM entries WHERE key >= ? AND key < ? LIMIT 1');
+    this.#put = database.prepare('REPLACE INTO entries (key, value, revision) VALUES (?, ?, ?)');
+    this.#delete = database.prepare('DELETE FROM entries WHERE key = ?');
+    this.#log = database.prepare('INSERT INTO log (revision, place, key, value) VALUES (?, ?, ?, ?)');
+    this.#meta = database.prepare('UPDATE meta SET value = ? WHERE name = ?');
+  }
+
+  begin(): void {
+    this.#begin.run();
+  }
+
+  commit(): void {
+    this.#commit.run();
+  }
+
+  /** Does nothing if SQLite already rolled back, as it does after some errors. */
+  rollback(): void {
+    if (this.#database.isTransaction) this.#database.exec('ROLLBACK');
+  }
+
+  /** Copies what it can from the write-ahead log to the database and syncs it, without waiting for readers. */
+  checkpoint(): void {
+    this.#database.exec('PRAGMA wal_checkpoint(PASSIVE)');
+  }
+
+  /** Truncates the file by up to this many free pages. */
+  vacuum(pages: number): void {
+    this.#database.exec(`PRAGMA incremental_vacuum(${pages})`);
+  }
+
+  value(key: Uint8Array): Uint8Array | undefined {
+    return this.#value.get(key)?.value as Uint8Array | undefined;
+  }
+
+  hasAny(from: Uint8Array, to: Uint8Array): boolean {
+    return this.#anyIn.get(from, to) !== undefined;
+  }
+
+  put({ key, value }: Put, revision: Revision): void {
+    this.#put.run(key, value, revision);
+  }
+
+  delete(key: Uint8Array): boolean {
+    return this.#delete.run(key).changes === 1;
+  }
+
+  /** Writes a change to the log table: first its puts and then its deletes, each in the order of the commit. */
+  record({ revision, puts, deletes }: Change): void {
+    for (const [place, { key, value }] of puts.entries()) this.#log.run(revision, place, key, value);
+    for (const [place, key] of deletes.entries()) this.#log.run(revision, puts.length + place, key, null);
+  }
+
+  insertEntries(entries: readonly Entry[]): void {
+    for (const { key, value, revision } of entries) this.#put.run(key, value, revision);
+  }
+
+  setTrimmedTo(revision: Revision): void {
+    this.#meta.run(revision, 'trimmed_to');
+  }
+
+  /**
+   * Deletes at most `steps` of the oldest revisions from the log, but none after `upTo`. Returns false if there was
+   * nothing to delete.
+   */
+  forget(upTo: Revision, steps: number): boolean {
+    const oldest = this.#database.prepare('SELECT min(revision) AS revision FROM log').get()?.revision ?? null;
+    if (oldest === null || Number(oldest) > upTo) return false;
+    this.#database.prepare('DELETE FROM log WHERE revision <= ?').run(Math.min(upTo, Number(oldest) + steps - 1));
+    return true;
+  }
+
+  /** Deletes the whole content and marks the file as incomplete until `endRestore`. */
+  beginRestore(): void {
+    this.#database.exec('DELETE FROM entries; DELETE FROM log');
+    this.setTrimmedTo(0);
+    this.#meta.run(1, 'restoring');
+  }
+
+  endRestore({ revision, incarnation }: KvStatus): void {
+    this.setTrimmedTo(revision);
+    this.#meta.run(incarnation, 'incarnation');
+    this.#meta.run(0, 'restoring');
+  }
+
+  /** Deletes the result of an interrupted restore and returns to revision 0. */
+  dropPartialRestore(): void {
+    this.beginRestore();
+    this.#meta.run(0, 'restoring');
+  }
+
+  close(): void {
+    this.#database.close();
+  }
+}
+
+/**
+ * A file of zeros next to the database that reserves disk space. Even a delete needs space, because it is first written
+ * to SQLite's write-ahead log. The file is deleted when the disk is full, and created again when twice its size is
+ * free.
+ */
+export class Reserve {
+  readonly #path: string;
+  readonly #bytes: number;
+  #isHeld: boolean;
+
+  /** If `bytes` is 0, there is no reserve. */
+  constructor(databasePath: string, bytes: number) {
+    this.#path = `${databasePath}-reserve`;
+    this.#bytes = bytes;
+    this.#isHeld = (statSync(this.#path, { throwIfNoEntry: false })?.size ?? 0) >= bytes;
+  }
+
+  get isMissing(): boolean {
+    return !this.#isHeld;
+  }
+
+  /** Deletes the file to free its space; returns false if there was none. */
+  give(): boolean {
+    if (this.#bytes === 0 || !this.#isHeld) return false;
+    this.#isHeld = false;
+    onDisk(this.#path, () => rmSync(this.#path, { force: true }));
+    return true;
+  }
+
+  /** Creates the file if twice its size is free. */
+  take(): void {
+    if (this.#isHeld || !this.#hasRoom()) return;
+    onDisk(this.#path, () => fill(this.#path, this.#bytes));
+    this.#isHeld = true;
+  }
+
+  #hasRoom(): boolean {
+    const { bavail, bsize } = onDisk(this.#path, () => statfsSync(dirname(this.#path)));
+    return bavail * bsize >= 2 * this.#bytes;
+  }
+}
+
+/**
+ * Writes a file of zeros. If that fails, for example because another program has used up the space, the partial file is
+ * deleted.
+ */
+function fill(path: string, bytes: number): void {
+  const zeros = new Uint8Array(Math.min(bytes, 1024 * 1024));
+  const file = openSync(path, 'w', 0o600);
+  try {
+    for (let left = bytes; left > 0; left -= zeros.byteLength)
+      writeSync(file, zeros, 0, Math.min(left, zeros.byteLength));
+  } catch (error) {
+    rmSync(path, { force: true });
+    throw error;
+  } finally {
+    closeSync(file);
+  }
+}

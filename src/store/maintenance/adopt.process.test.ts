@@ -1,0 +1,75 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { type Clock, systemClock } from '../../base/clock.ts';
+import { FaultSchedule } from '../../base/fault-schedule.ts';
+import { newId } from '../../base/ids.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { VolumeRegistry } from '../replica/volume-registry.ts';
+import { openDirectory } from '../storage/directory/open-directory.ts';
+import type { KnownVolume } from '../storage/directory/store-file.ts';
+import { entryOf } from '../storage/prepare-store.ts';
+import { withVolumeFaults } from '../volume/faults/faulty-volume.ts';
+import type { Volume } from '../volume/volume.ts';
+import { reopenVolumes } from './adopt.ts';
+import { allDuties } from './duties.ts';
+
+let path: string;
+
+beforeEach(async () => {
+  path = await mkdtemp(join(tmpdir(), 'copyset-adopt-'));
+});
+
+afterEach(() => rm(path, { recursive: true, force: true }));
+
+/** A clock that runs ten times as fast. */
+const hurried: Clock = {
+  ...systemClock,
+  sleep: (ms, options) => systemClock.sleep(ms / 10, options),
+  timer: (ms, act) => systemClock.timer(ms / 10, act),
+};
+
+it('a volume that returns but hangs while it is closed is used again after a later round', async () => {
+  const hang = Promise.withResolvers<void>();
+  const slowToClose = (volume: Volume): Volume => ({
+    ...withVolumeFaults(volume, { schedule: new FaultSchedule({ seed: 1 }), clock: systemClock }),
+    close: () => hang.promise.then(() => volume.close()),
+  });
+  const shared = { clock: hurried, random: systemRandom, log: silentLog, meter: slowToClose };
+  const directory = await openDirectory({ home: openOsDisk(path), path, initialVolumes: 1, ...shared });
+  const [known] = directory.known as [KnownVolume];
+  const registry = new VolumeRegistry();
+  const registered = registry.set(entryOf(known, systemClock, {}), directory.volume(known.id));
+  const round = (isGone: boolean) =>
+    reopenVolumes(
+      { storage: { registry }, directory, duties: allDuties, positions: { opened: async () => {} } },
+      () => isGone,
+    );
+
+  await expect(round(true)).rejects.toMatchObject({ code: 'timeout' });
+  expect(registered.volume).toBeUndefined();
+  expect(directory.isOpening(known.id)).toBe(true);
+  hang.resolve();
+  await expect.poll(() => round(false).then(() => registered.volume)).toBeDefined();
+  await expect(registered.volume?.check()).resolves.toBeUndefined();
+  await directory.close();
+});
+
+it('waits for a storage engine that is not reachable', async () => {
+  const credentials = join(path, 'credentials');
+  await writeFile(credentials, 'aws_access_key_id = a\naws_secret_access_key = b\n');
+  const shared = { clock: systemClock, random: systemRandom, log: silentLog };
+  const directory = await openDirectory({ home: openOsDisk(path), path, initialVolumes: 1, ...shared });
+  const url = `s3://bucket/volume?endpoint=http://127.0.0.1:1&credentials=${credentials}`;
+  const registry = new VolumeRegistry();
+  const registered = registry.set(entryOf({ id: newId(systemRandom), path: url }, systemClock, {}), undefined);
+  await reopenVolumes(
+    { storage: { registry }, directory, duties: allDuties, positions: { opened: async () => {} } },
+    () => true,
+  );
+  expect(registered.volume).toBeUndefined();
+  await directory.close();
+});

@@ -1,0 +1,26 @@
+/** Which part of the maintenance this process does. A store on one machine does all of it; nodes divide it up. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+
+export type Duties = {
+  /** The name of this node. Undefined for a store on one machine. */
+  readonly node?: string | undefined;
+  /** Whether this process runs the jobs that a site needs only once. They are safe to run twice. */
+  isCoordinator(): boolean;
+  /** Whether this process decides when the volume counts as lost. */
+  judges(id: VolumeId): boolean;
+  /** Whether this process restores the copies that the volume lacks. */
+  fills(id: VolumeId): boolean;
+  /** Whether this process should try to open the volume now. */
+  mayOpen(entry: VolumeEntry): boolean;
+  /** Resolves when the writes that other nodes are running now can no longer commit. Undefined without other nodes. */
+  readonly waitForOtherWriters?: ((options: CallOptions) => Promise<void>) | undefined;
+};
+
+export const allDuties: Duties = {
+  isCoordinator: () => true,
+  judges: () => true,
+  fills: () => true,
+  mayOpen: () => true,
+};

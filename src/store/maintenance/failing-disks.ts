@@ -1,0 +1,122 @@
+/**
+ * Drains the disks of this node whose errors keep growing, while their copies can still be read. If that is not safe
+ * (replica/core/drain-safety.ts), the disk is only reported, and the decision is made again in every round.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { DiskErrorStatus } from '../../clients/admin/early-warnings.ts';
+import { diskOf } from '../../clients/admin/shared-disks.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import type { ClassLayout } from '../layout/layout.ts';
+import { changeVolumes } from '../replica/change-volumes.ts';
+import { drainObstacle, type VolumeSpace } from '../replica/core/drain-safety.ts';
+import { areGrowing, areRecurring } from '../replica/core/error-history.ts';
+import { type RegisteredVolume, withVolumeTimeout } from '../replica/volume-registry.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { DiskErrors } from './disk-errors.ts';
+import { classesInUse } from './removal-plan.ts';
+
+export type FailingDisksOptions = {
+  readonly storage: Storage;
+  readonly diskErrors: DiskErrors;
+  readonly log: Log;
+  readonly autoDrain: 'on' | 'off';
+};
+
+/** How the reason of an automatic drain begins. This text must never change, because it is stored in the catalog. */
+const drainReason = 'its errors kept growing';
+
+export function wasDrainedForErrors({ state, reason }: VolumeEntry): boolean {
+  return state === 'draining' && reason?.startsWith(drainReason) === true;
+}
+
+export class FailingDisks {
+  readonly #options: FailingDisksOptions;
+  #obstacles = new Map<VolumeId, string>();
+
+  constructor(options: FailingDisksOptions) {
+    this.#options = options;
+  }
+
+  /** The disks of this node that have errors. */
+  statuses(): DiskErrorStatus[] {
+    return this.#ownDisks().flatMap(({ entry }): DiskErrorStatus | [] => {
+      const counts = this.#options.diskErrors.countOf(entry.id);
+      if (counts.errors === 0) return [];
+      const state = entry.state === 'active' && areGrowing(counts) ? 'growing' : 'isolated';
+      return { volume: entry.id, ...counts, state, obstacle: this.#obstacles.get(entry.id) };
+    });
+  }
+
+  async round(signal: AbortSignal): Promise<void> {
+    const { diskErrors, log } = this.#options;
+    const obstacles = new Map<VolumeId, string>();
+    for (const disk of this.#ownDisks()) {
+      const { id: volume, path, state } = disk.entry;
+      if (state !== 'active' || !areGrowing(diskErrors.countOf(volume))) continue;
+      const obstacle = this.#localObstacle(volume) ?? (await this.#drain(disk, { signal }));
+      if (obstacle === undefined) continue;
+      obstacles.set(volume, obstacle);
+      if (this.#obstacles.get(volume) !== obstacle)
+        log.warn('The errors of a disk keep growing, but it is not drained.', { volume, path, reason: obstacle });
+    }
+    this.#obstacles = obstacles;
+  }
+
+  #ownDisks(): RegisteredVolume[] {
+    return this.#options.storage.registry.holding().filter(({ isOnOtherNode }) => !isOnOtherNode);
+  }
+
+  /** The reasons against a drain that do not depend on the catalog. */
+  #localObstacle(id: VolumeId): string | undefined {
+    const { autoDrain, diskErrors } = this.#options;
+    if (autoDrain === 'off') return 'the option auto-drain is off';
+    const other = this.#ownDisks().find(
+      ({ entry }) => entry.id !== id && entry.state === 'active' && areRecurring(diskErrors.countOf(entry.id)),
+    );
+    return other && `volume ${other.entry.id} has errors too, so the cause may be a controller, a cable or the memory`;
+  }
+
+  /**
+   * Starts the drain, or returns why it must not start. The commit succeeds only if the volumes and layouts that the
+   * decision was based on have not changed, so two nodes never start a drain at the same time.
+   */
+  async #drain(disk: RegisteredVolume, call: CallOptions): Promise<string | undefined> {
+    const { storage, diskErrors, log } = this.#options;
+    const { id, path, addedAtMs } = disk.entry;
+    const { errors, incidents } = diskErrors.countOf(id);
+    const to = { state: 'draining', reason: `${drainReason}: ${errors} errors in ${incidents} incidents` } as const;
+    const [space, classes] = await Promise.all([measureSpace(storage, call), classesInUse(storage, call)]);
+    let obstacle: string | undefined;
+    const change = (volumes: readonly VolumeEntry[], all: readonly ClassLayout[]) => {
+      const entry = volumes.find((volume) => volume.id === id);
+      if (entry?.state !== 'active' || entry.addedAtMs !== addedAtMs) obstacle = 'it has just been changed';
+      else obstacle = drainObstacle(id, { volumes, space, layouts: all.filter(({ classId }) => classes.has(classId)) });
+      if (entry === undefined || obstacle !== undefined) throw new CopysetError('precondition_failed', 'no drain');
+      return [{ ...entry, ...to }];
+    };
+    try {
+      await changeVolumes(storage.repair.kv, change, call);
+    } catch (error) {
+      if (obstacle === undefined) throw error;
+      return obstacle;
+    }
+    disk.entry = { ...disk.entry, ...to };
+    log.error('The errors of a disk keep growing. Moving its blocks to other volumes.', { volume: id, path, errors });
+    for (const { classId } of storage.layouts.allCached()) await storage.layouts.refresh(classId, call);
+    return undefined;
+  }
+}
+
+async function measureSpace({ registry, repair }: Storage, call: CallOptions): Promise<Map<VolumeId, VolumeSpace>> {
+  const measured = registry.answering().map(async (volume) => {
+    const { id } = volume;
+    const usage = await withVolumeTimeout(repair.clock, call, (each) => volume.usage(each)).catch(throwIfBug);
+    const disk = diskOf({ id, node: registry.get(id)?.node, device: usage?.device });
+    return usage === undefined ? [] : [[id, { ...usage, disk }] as const];
+  });
+  return new Map((await Promise.all(measured)).flat());
+}

@@ -1,0 +1,210 @@
+/**
+ * Applies the lifecycle rules of all buckets. A *pass* reads the versions and uploads of one bucket, and removes those
+ * that are due. It advances in slices of time and records its position in the catalog. So a large bucket does not delay
+ * the others, and another coordinator continues where this one stopped.
+ *
+ * Only the home of a replicated bucket expires versions, and the other sites receive its deletes. Uploads are not
+ * replicated, so each site aborts its own.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { equalBytes, utf8 } from '../../base/bytes.ts';
+import { toCopysetError } from '../../base/errors.ts';
+import { sha256 } from '../../base/hash.ts';
+import { BackgroundJob } from '../../base/jobs/background-job.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { Metrics } from '../../base/observe/metrics/metrics.ts';
+import { dayMs, MiB } from '../../base/units.ts';
+import { type Expiry, expireUpload, expireVersion, isPermanent } from '../catalog/lifecycle/expire.ts';
+import { type DueQuery, type DueVersion, findDueUploads, scanVersions } from '../catalog/lifecycle/find-due.ts';
+import { isActive } from '../catalog/lifecycle/rules.ts';
+import { type BucketRecord, bucketCodec, bucketKey, bucketRange } from '../catalog/records/bucket.ts';
+import {
+  allLifecyclePasses,
+  type Lifecycle,
+  type LifecyclePass,
+  lifecycleCodec,
+  lifecyclePassCodec,
+  lifecyclePassKey,
+} from '../catalog/records/lifecycle.ts';
+import { isReplica, isReplicated } from '../catalog/replicated.ts';
+import { collectRecords, readRecord, type Stored, scanRecords } from '../catalog/stored.ts';
+import type { ObjectContext } from '../object/context.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Duties } from './duties.ts';
+import type { StoreDate } from './store-date.ts';
+
+export type LifecycleOptions = {
+  readonly context: Pick<ObjectContext, 'kv' | 'clock' | 'stamps' | 'random'>;
+  readonly log: Log;
+  readonly metrics?: Metrics | undefined;
+  /** How long one bucket is worked on before the next one gets its turn. */
+  readonly sliceMs?: number;
+};
+
+const roundPauseMs = 3_000;
+const defaultSliceMs = 20_000;
+/** Objects become due at midnight UTC. The passes in between find changed tags and expired delete markers. */
+const minPassPauseMs = 3_600_000;
+const pausePerPassTime = 9;
+/** A site that has just started may still learn that it is no longer the home of a bucket. */
+const settleMs = 15_000;
+/** Concurrent removals share syncs. In a bucket with a quota, many of them would conflict on its counters. */
+const removalsAtOnce = { plain: 64, withQuota: 4 };
+
+type StartOptions = Pick<LifecycleOptions, 'log' | 'metrics'> & {
+  readonly storage: Storage;
+  readonly duties: Duties;
+  readonly date: StoreDate;
+};
+
+export function startLifecycle({ storage, duties, date, log, metrics }: StartOptions): BackgroundJob {
+  const context = { ...storage.context, clock: date.steady };
+  const passes = new LifecyclePasses({ context, log, metrics });
+  // An old copy of the catalog may have rules that were removed since.
+  const round = async (signal: AbortSignal) =>
+    duties.isCoordinator() && storage.history?.isOld !== true ? passes.round({ signal }) : undefined;
+  return new BackgroundJob({ name: 'lifecycle', clock: context.clock, log, pauseMs: roundPauseMs, round });
+}
+
+export function hasActiveRules(bucket: BucketRecord): bucket is BucketRecord & { readonly lifecycle: Lifecycle } {
+  return bucket.lifecycle?.rules.some(isActive) === true;
+}
+
+type Progress = { -readonly [Field in keyof LifecyclePass]: LifecyclePass[Field] };
+type Slice = Expiry & DueQuery & { readonly pass: Progress };
+
+export class LifecyclePasses {
+  readonly #options: LifecycleOptions;
+  readonly #startedMs: number;
+  readonly #count: (kind: DueVersion['kind'] | 'upload') => void;
+
+  constructor(options: LifecycleOptions) {
+    this.#options = options;
+    this.#startedMs = options.context.clock.monotonicMs();
+    const counter = options.metrics?.counter(
+      'copyset_lifecycle_expired_total',
+      'Versions, delete markers and uploads that lifecycle rules have removed.',
+    );
+    this.#count = (kind) => counter?.with({ kind }).add(1);
+    for (const kind of ['current', 'noncurrent', 'marker', 'upload']) counter?.with({ kind }).add(0);
+  }
+
+  /** Works on each bucket whose pass is due, for one slice. A failure is recorded in the bucket's pass. */
+  async round(options: CallOptions = {}): Promise<void> {
+    const { kv } = this.#options.context;
+    const saved = await collectRecords(kv, lifecyclePassCodec, allLifecyclePasses, options);
+    const passes = new Map(saved.map((pass) => [pass.bucketId, pass]));
+    for await (const { record } of scanRecords(kv, bucketCodec, bucketRange, options)) {
+      if (!hasActiveRules(record)) continue;
+      const last = passes.get(record.id);
+      passes.delete(record.id);
+      if (this.#isReady(record) && this.#nextPass(record, last) !== undefined) await this.#work(record, last, options);
+    }
+    for (const id of passes.keys()) await kv.commit({ delete: [lifecyclePassKey(id)] }, options);
+  }
+
+  /** A system clock that jumps ahead must not expire anything, so the steady clock has to agree. */
+  get #nowMs(): number {
+    const { clock, stamps } = this.#options.context;
+    return Math.min(Math.floor(clock.wallMs()), stamps.passedMs());
+  }
+
+  #isReady(bucket: BucketRecord): boolean {
+    if (bucket.restore !== undefined || (bucket.sites?.hold ?? bucket.sites?.dropped) !== undefined) return false;
+    return !isReplicated(bucket) || this.#options.context.clock.monotonicMs() - this.#startedMs >= settleMs;
+  }
+
+  /** Returns the pass to continue or to begin, or undefined if none is due. */
+  #nextPass(bucket: BucketRecord & { readonly lifecycle: Lifecycle }, last: LifecyclePass | undefined) {
+    const nowMs = this.#nowMs;
+    const settings = sha256(lifecycleCodec.encode(bucket.lifecycle), utf8(`${bucket.versioning} ${isReplica(bucket)}`));
+    if (last !== undefined && equalBytes(last.settings, settings)) {
+      const { startedAtMs, endedAtMs } = last;
+      if (endedAtMs === undefined) return last;
+      const pauseMs = Math.max(minPassPauseMs, pausePerPassTime * (endedAtMs - startedAtMs));
+      const isSameDay = Math.floor(startedAtMs / dayMs) === Math.floor(nowMs / dayMs);
+      if (isSameDay && nowMs < endedAtMs + pauseMs) return undefined;
+    }
+    const counts = { scannedVersions: 0, expiredVersions: 0, deletedBytes: 0, abortedUploads: 0, protectedVersions: 0 };
+    return { bucketId: bucket.id, settings, startedAtMs: nowMs, upToDateAtMs: last?.upToDateAtMs ?? nowMs, ...counts };
+  }
+
+  async #work({ id, name }: BucketRecord, last: LifecyclePass | undefined, { signal }: CallOptions): Promise<void> {
+    const { context, log } = this.#options;
+    const { kv, stamps, random } = context;
+    // The buckets before this one may have taken minutes.
+    const bucket = await readRecord(kv, bucketCodec, bucketKey(name), { signal });
+    if (bucket?.record.id !== id || !hasActiveRules(bucket.record) || !this.#isReady(bucket.record)) return;
+    const next = this.#nextPass(bucket.record, last);
+    if (next === undefined) return;
+    const pass: Progress = { ...next, problem: undefined };
+    const { lifecycle } = bucket.record;
+    try {
+      await this.#advance({ bucket, lifecycle, pass, after: pass.after, nowMs: this.#nowMs, stamps, random, signal });
+    } catch (error) {
+      if (signal?.aborted === true) throw error;
+      pass.problem = toCopysetError(error).message;
+      if (pass.problem === last?.problem) return;
+      log.warn('Lifecycle rules could not be applied. The pass will be tried again.', { bucket: name, error });
+    }
+    await kv.commit({ put: [{ key: lifecyclePassKey(id), value: lifecyclePassCodec.encode(pass) }] }, { signal });
+    const { endedAtMs, startedAtMs, expiredVersions, deletedBytes, abortedUploads } = pass;
+    if (endedAtMs === undefined || expiredVersions + abortedUploads === 0) return;
+    const counts = { expiredVersions, deletedBytes, abortedUploads, durationMs: endedAtMs - startedAtMs };
+    log.info('Lifecycle rules were applied.', { bucket: name, ...counts });
+  }
+
+  async #advance(slice: Slice): Promise<void> {
+    const { kv } = this.#options.context;
+    const { bucket, pass, signal } = slice;
+    const isComplete = isReplica(bucket.record) || (await this.#expireVersions(slice));
+    if (isComplete) {
+      for await (const due of findDueUploads(kv, bucket.record, slice)) {
+        if ((await expireUpload(kv, due, slice)) !== 'expired') continue;
+        pass.abortedUploads += 1;
+        this.#count('upload');
+      }
+    }
+    // Every removal fails once the bucket's record has changed, so the slice is then repeated with the new record.
+    if (await this.#hasChanged(bucket, { signal })) pass.after = slice.after;
+    else if (isComplete) pass.endedAtMs = pass.upToDateAtMs = this.#nowMs;
+  }
+
+  async #hasChanged({ key, value }: Stored<BucketRecord>, options: CallOptions): Promise<boolean> {
+    const now = await this.#options.context.kv.get(key, options);
+    return now === undefined || !equalBytes(now.value, value);
+  }
+
+  /** Resolves with whether the scan has reached the end of the bucket. */
+  async #expireVersions(slice: Slice): Promise<boolean> {
+    const { context, sliceMs = defaultSliceMs } = this.#options;
+    const { kv, clock } = context;
+    const { bucket, pass, signal } = slice;
+    const endMs = clock.monotonicMs() + sliceMs;
+    const scan = { lastKey: undefined as string | undefined, isComplete: false };
+    async function* dueInSlice() {
+      for await (const { key, due } of scanVersions(kv, bucket.record, slice)) {
+        // A slice ends between two keys, because the versions of a key are judged together.
+        if (scan.lastKey !== undefined && key !== scan.lastKey && clock.monotonicMs() >= endMs) return;
+        scan.lastKey = key;
+        pass.scannedVersions += 1;
+        if (due !== undefined) yield due;
+      }
+      scan.isComplete = true;
+    }
+    const expire = async (due: DueVersion) => {
+      const outcome = await expireVersion(kv, due, slice);
+      if (outcome === 'protected') pass.protectedVersions += 1;
+      if (outcome !== 'expired') return;
+      pass.expiredVersions += 1;
+      if (isPermanent(bucket.record, due)) pass.deletedBytes += due.version.bytes;
+      this.#count(due.kind);
+    };
+    const atOnce = removalsAtOnce[bucket.record.quotaBytes === undefined ? 'plain' : 'withQuota'];
+    await eachBounded(dueInSlice(), { atOnce, maxBytes: MiB, bytesOf: () => 1 }, expire, { signal });
+    pass.after = scan.lastKey ?? pass.after;
+    return scan.isComplete;
+  }
+}

@@ -1,0 +1,174 @@
+/**
+ * The job that restores missing copies. It moves partitions after a layout change and works through the repair queue,
+ * both at once, so that an urgent block never waits for a long move. In a site, every node does its own share.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { allDone } from '../../base/async/promises.ts';
+import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { settlesWithin } from '../../base/clock.ts';
+import { throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { JobControl, Jobs } from '../../base/jobs/jobs.ts';
+import { listBuckets } from '../catalog/buckets.ts';
+import { classOf } from '../catalog/records/bucket.ts';
+import { countQueuedRepairs } from '../catalog/repair-queue.ts';
+import { type ClassLayout, copysetOfPartition } from '../layout/layout.ts';
+import type { InventoryItem } from '../replica/inventory.ts';
+import { hasOwnMoves, movePartitions } from '../replica/move-partitions.ts';
+import type { OnUnit } from '../replica/repair-block.ts';
+import { ownRepairs, processRepairQueue, type QueueOptions, type RepairQueueReport } from '../replica/repair-queued.ts';
+import type { Storage } from '../storage/storage.ts';
+import { repairThrottle } from './repair-throttle.ts';
+
+export type RepairShare = {
+  /** Whether this process fills the volume. By default, it fills all. */
+  readonly isOwn?: (id: VolumeId) => boolean;
+  /** The most that is written to one volume per second. By default, there is no limit. */
+  readonly bytesPerSecond?: number | undefined;
+};
+
+/**
+ * The known number of blocks with fewer than M good copies: those in the repair queue, and those of moving partitions.
+ */
+export async function countUnderReplicated(storage: Storage, signal: AbortSignal): Promise<number> {
+  const queued = await countQueuedRepairs(storage.repair.kv, { signal });
+  return queued + (await countGaps(storage, signal));
+}
+
+/**
+ * Counts blocks of moving partitions that are missing on a volume of their copyset. Classes without blocks are skipped.
+ * In a large store, the number is estimated from a sample.
+ */
+async function countGaps(storage: Storage, signal: AbortSignal): Promise<number> {
+  const layouts = await storage.layouts.loadAll({ signal });
+  const used = new Set((await listBuckets(storage.repair.kv, { signal })).map(classOf));
+  const short = layouts.filter((layout) => used.has(layout.classId) && isShort(layout)).map(({ classId }) => classId);
+  let gaps = 0;
+  for (const isUsed of [true, false]) {
+    const classes = layouts.filter(({ classId }) => used.has(classId) === isUsed);
+    const moving = new Set(classes.flatMap((layout) => [...layout.moving.keys()]));
+    const partitions = isUsed && short.length > 0 ? new Set(Array(partitionCount).keys()) : moving;
+    let found = 0;
+    const visit = ({ address, holders }: InventoryItem) => {
+      const layout = classes.find(({ classId }) => classId === address.classId);
+      if (layout === undefined) return;
+      const partition = partitionOf(address.name);
+      const isLacking = copysetOfPartition(layout, partition).some((id) => !holders.includes(id));
+      if (short.includes(address.classId) || (layout.moving.has(partition) && isLacking)) found += 1;
+    };
+    const listed = await storage.repair.inventory.sample(partitions, visit, { signal });
+    // The sample may consist of finished partitions whose end is not committed yet, so it cannot prove that all is
+    // well.
+    const unlisted = isUsed ? partitions.size - listed.size : 0;
+    gaps += found === 0 ? unlisted : Math.round((found * partitions.size) / listed.size);
+  }
+  return gaps;
+}
+
+/** Whether the layout's copysets have fewer volumes than the required number of copies. */
+export function isShort(layout: ClassLayout): boolean {
+  return (layout.copysets[0]?.length ?? 0) < layout.copies;
+}
+
+/** Whether any partition moves or any block is in the repair queue. */
+export async function hasWork(storage: Storage, signal: AbortSignal): Promise<boolean> {
+  const layouts = await storage.layouts.loadAll({ signal });
+  return layouts.some(({ moving }) => moving.size > 0) || (await countQueuedRepairs(storage.repair.kv, { signal })) > 0;
+}
+
+/**
+ * Limits the memory for the list of unreadable blocks after a disaster. Further blocks are reported as lost only if no
+ * volume has them at all.
+ */
+const maxUnreadable = 200_000;
+/** How often the queue is read again while partitions move. */
+const queuePauseMs = 2_000;
+
+/**
+ * Repairs everything that can be repaired now. Returns true if all remaining blocks are unreadable on every volume, so
+ * that another attempt would not help.
+ */
+export async function repairAll(storage: Storage, job: JobControl, share: RepairShare = {}): Promise<boolean> {
+  const { repair } = storage;
+  const call = { signal: job.signal, isOwn: share.isOwn };
+  const throttle = repairThrottle(storage, share.bytesPerSecond, job);
+  const left = { moves: 0, queue: 0 };
+  const expect = (kind: keyof typeof left, blocks: number) => {
+    left[kind] = Math.max(0, blocks);
+    job.expect(left.moves + left.queue);
+  };
+  const onUnit = (kind: keyof typeof left): OnUnit => {
+    return async (unit) => {
+      storage.repaired.blocks += unit.ok ? 1 : 0;
+      storage.repaired.bytes += unit.bytes;
+      job.advance(unit.ok ? 1 : 0);
+      expect(kind, left[kind] - 1);
+      await throttle(unit);
+    };
+  };
+  const onPlan = (blocks: number) => expect('moves', blocks);
+  const moving = movePartitions(repair, onUnit('moves'), { ...call, onPlan });
+  const [{ stuck }, report] = await allDone([
+    moving,
+    repeatWhile(storage, moving, call, async () => {
+      expect('queue', await countOwnRepairs(storage, job.signal, share));
+      return repairQueue(storage, onUnit('queue'), call);
+    }),
+  ]);
+  job.expect(0);
+  return stuck === 0 && report.left > 0 && report.left === report.unreadable;
+}
+
+/** Runs `work` again and again while `other` runs, and once more afterwards. Only that last run's outcome counts. */
+async function repeatWhile<T>(
+  { repair: { clock } }: Storage,
+  other: Promise<unknown>,
+  { signal }: CallOptions,
+  work: () => Promise<T>,
+): Promise<T> {
+  while (!(await settlesWithin(other, queuePauseMs, { clock, signal }))) await work().catch(throwIfBug);
+  return work();
+}
+
+/** Makes one pass over the queue, and records which blocks have no readable copy. */
+async function repairQueue(storage: Storage, onUnit: OnUnit, options: QueueOptions): Promise<RepairQueueReport> {
+  const found = new Set<string>();
+  const record: OnUnit = (unit) => {
+    const { unreadable } = unit;
+    if (unreadable !== undefined && found.size < maxUnreadable) found.add(`${unreadable.classId} ${unreadable.name}`);
+    return onUnit(unit);
+  };
+  const report = await processRepairQueue(storage.repair, record, options);
+  storage.unreadable.own = found;
+  return report;
+}
+
+async function countOwnRepairs({ repair }: Storage, signal: AbortSignal, { isOwn }: RepairShare): Promise<number> {
+  let count = 0;
+  for await (const _ of ownRepairs(repair, { signal, isOwn })) count += 1;
+  return count;
+}
+
+/**
+ * While a node is down, the queue grows but has no work for the others. Reading it takes at most a tenth of the time.
+ */
+const restAfterReading = { factor: 9, maxMs: 30_000, minMs: 1_000 };
+
+export async function repairRound(
+  storage: Storage,
+  jobs: Jobs,
+  signal: AbortSignal,
+  share: RepairShare = {},
+): Promise<void> {
+  const { repair } = storage;
+  const call = { signal, isOwn: share.isOwn };
+  const startedMs = repair.clock.monotonicMs();
+  if ((await hasOwnMoves(repair, call)) || (await ownRepairs(repair, call).next()).done !== true) {
+    const work = async (job: JobControl) => void (await repairAll(storage, job, share));
+    return jobs.finished(jobs.start({ kind: 'repair', unit: 'blocks' }, work), { signal });
+  }
+  storage.unreadable.own = new Set();
+  const { factor, minMs, maxMs } = restAfterReading;
+  const tookMs = repair.clock.monotonicMs() - startedMs;
+  if (tookMs >= minMs) await repair.clock.sleep(Math.min(maxMs, factor * tookMs), { signal });
+}

@@ -1,0 +1,154 @@
+/** Reads and verifies every copy once per period. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type CopysetError, throwIfBug } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { JobControl } from '../../base/jobs/jobs.ts';
+import type { Finding } from '../../clients/admin/contract.ts';
+import { volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
+import { enqueueRepairs, type RepairEntry } from '../catalog/repair-queue.ts';
+import { readRecord, unchanged } from '../catalog/stored.ts';
+import { markRecords } from '../object/collect/mark.ts';
+import type { BlockLocation } from '../replica/block-store.ts';
+import { type PaceRule, Pacer } from '../replica/core/pacing.ts';
+import { compareWithLayout, type ScrubFinding, scrubVolume } from '../replica/scrub.ts';
+import { withVolumeTimeout } from '../replica/volume-registry.ts';
+import { type Storage, usersAreServed } from '../storage/storage.ts';
+import type { Volume, VolumeUsage } from '../volume/volume.ts';
+import type { Duties } from './duties.ts';
+import { findLost } from './missing-copies.ts';
+
+type ScrubScope = {
+  /** The only volume to verify. */
+  readonly only?: VolumeId | undefined;
+  /** Limits the scrub to this node's share of the work. */
+  readonly duties?: Pick<Duties, 'isCoordinator'>;
+};
+
+/**
+ * Whether a bad copy that a read has found is a reason to scrub early. In a site, a missing copy is not: its node may
+ * have been down, or the write may still be on its way there.
+ */
+export function suggestsDamage(error: CopysetError, { node }: Pick<Duties, 'node'>): boolean {
+  return error.code !== 'block.missing' || node === undefined;
+}
+
+/** Verifies the volumes. Then compares the lists of blocks with the layout. */
+export async function scrub(storage: Storage, pace: PaceRule, job: JobControl & ScrubScope): Promise<void> {
+  const { only, duties } = job;
+  const wanted = storage.registry
+    .holding()
+    .filter(({ entry }) => only === undefined || entry.id === only)
+    .filter(({ isOnOtherNode }) => duties === undefined || !isOnOtherNode);
+  for (const { entry, isOffline } of wanted) if (isOffline) job.find(unverified(entry.id, 'it does not respond'));
+  const targets = wanted.flatMap(({ volume, isOffline }) => (volume === undefined || isOffline ? [] : volume));
+  const usages = await Promise.all(targets.map((volume) => usageOf(storage, volume, job)));
+  job.expect(usages.reduce((sum, { liveBytes }) => sum + liveBytes, 0));
+  await Promise.all(
+    targets.map(async (volume) => {
+      const { findings, cutShort } = await scrubVolume(storage.repair, volume, paced(storage, pace, job), job);
+      for (const finding of findings) job.find(toFinding(finding));
+      if (cutShort === undefined) await recordScrub(storage, volume.id, job);
+      else job.find(unverified(volume.id, cutShort));
+    }),
+  );
+  if (duties?.isCoordinator() === false) return;
+  await repairMissing(storage, await compareWithLayout(storage.repair, job), job);
+  const allAnswer = storage.registry.holding().every(({ volume, isOffline }) => volume !== undefined && !isOffline);
+  if (only === undefined && allAnswer) await enqueueLost(storage, job);
+}
+
+const lostPerBatch = 1_000;
+
+/** Queues the blocks that no volume has. They appear in no volume's list, so only the catalog can reveal them. */
+export async function enqueueLost(storage: Storage, options: CallOptions): Promise<void> {
+  const { kv, clock } = storage.repair;
+  const batch: RepairEntry[] = [];
+  for await (const entry of findLost(storage, options)) {
+    batch.push(entry);
+    if (batch.length === lostPerBatch) await enqueueRepairs(kv, batch.splice(0), clock.wallMs(), options);
+  }
+  await enqueueRepairs(kv, batch, clock.wallMs(), options);
+}
+
+/**
+ * Reports and repairs missing copies of blocks that objects or parts refer to. Other blocks are garbage, for example
+ * from an upload that a crash interrupted. While writes are running, unreferenced blocks are repaired too, because one
+ * of the writes may need them.
+ */
+async function repairMissing(storage: Storage, missing: readonly RepairEntry[], job: JobControl): Promise<void> {
+  if (missing.length === 0) return;
+  // Check for running writes before reading the records, so that a write that commits in between is not missed.
+  // The writes of other nodes are not known here, so in a site there may always be some.
+  const areWritesRunning =
+    storage.registry.nodeOf !== undefined || storage.context.writes.snapshot().running() !== undefined;
+  const referenced = await findReferenced(storage, missing, job);
+  const { kv, clock } = storage.repair;
+  await enqueueRepairs(kv, areWritesRunning ? missing : referenced, clock.wallMs(), job);
+  for (const { name, volumes } of referenced)
+    for (const volume of volumes) job.find(toFinding({ volume, name, problem: 'the copy is missing' }));
+}
+
+/**
+ * Returns those of `blocks` that objects or parts refer to. Returns all of them if the catalog cannot be read
+ * completely, for instance because a manifest is lost.
+ */
+async function findReferenced(
+  storage: Storage,
+  blocks: readonly RepairEntry[],
+  options: CallOptions,
+): Promise<readonly RepairEntry[]> {
+  const names = new Set(blocks.map(({ name }) => name));
+  const found = new Set<string>();
+  const add = ({ name, classId }: BlockLocation) => {
+    if (names.has(name)) found.add(`${classId} ${name}`);
+  };
+  try {
+    await markRecords(storage.repair.kv, storage.context.blocks, { add }, options);
+  } catch (error) {
+    throwIfBug(error);
+    return blocks;
+  }
+  return blocks.filter(({ name, classId }) => found.has(`${classId} ${name}`));
+}
+
+/**
+ * Records when the volume was scrubbed, for the schedule and the metrics. If the volume's entry changes concurrently,
+ * the time is recorded only in memory.
+ */
+async function recordScrub({ registry, repair: { kv, clock } }: Storage, id: VolumeId, job: JobControl): Promise<void> {
+  const scrubbedAtMs = Math.floor(clock.wallMs());
+  const registered = registry.get(id);
+  if (registered !== undefined) registered.entry = { ...registered.entry, scrubbedAtMs };
+  const stored = await readRecord(kv, volumeCodec, volumeKey(id), job);
+  if (stored === undefined) return;
+  const value = volumeCodec.encode({ ...stored.record, scrubbedAtMs });
+  await kv.commit({ expect: [unchanged(stored)], put: [{ key: stored.key, value }] }, job);
+}
+
+/** Returns the live bytes of a volume, or 0 after an error. The number is used only to show progress. */
+async function usageOf(storage: Storage, volume: Volume, job: JobControl): Promise<Pick<VolumeUsage, 'liveBytes'>> {
+  const asked = withVolumeTimeout(storage.repair.clock, job, (call) => volume.usage(call));
+  return asked.catch(() => ({ liveBytes: 0 }));
+}
+
+/** Returns a callback that counts scrubbed bytes and pauses in proportion to the time since its last call. */
+function paced(storage: Storage, rule: PaceRule, job: JobControl): (unit: { readonly bytes: number }) => Promise<void> {
+  const { clock } = storage.repair;
+  const pacer = new Pacer(rule);
+  let workedSinceMs = clock.monotonicMs();
+  return async ({ bytes }) => {
+    job.advance(bytes);
+    const restMs = pacer.restAfter(clock.monotonicMs() - workedSinceMs, { areBusy: usersAreServed(storage) });
+    if (restMs >= 1) await clock.sleep(restMs, job);
+    workedSinceMs = clock.monotonicMs();
+  };
+}
+
+function unverified(volume: VolumeId, why: string): Finding {
+  return { where: `volume ${volume}`, problem: `could not be verified completely: ${why}` };
+}
+
+function toFinding({ volume, name, problem }: ScrubFinding): Finding {
+  return { where: `volume ${volume}, block ${name}`, problem };
+}

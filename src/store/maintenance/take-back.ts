@@ -1,0 +1,123 @@
+/**
+ * Takes back volumes that were marked lost for being offline, as soon as they answer again. A volume is not taken back
+ * if an operator retired or replaced it, or if its sync failed. The catalog records which volumes are expected to
+ * return, so this also works after a restart.
+ */
+import { deadline } from '../../base/clock.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
+import { registerVolumes, volumesPerChange } from '../replica/change-volumes.ts';
+import { type RegisteredVolume, volumeTimeoutMs } from '../replica/volume-registry.ts';
+import type { StoreDirectory } from '../storage/directory/store-directory.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Volume } from '../volume/volume.ts';
+import { isBack } from './adopt.ts';
+import type { Duties } from './duties.ts';
+import { stateOnReturn } from './volume-monitor.ts';
+import type { VolumePositions } from './volume-positions.ts';
+
+export type TakeBackOptions = {
+  readonly storage: Storage;
+  readonly directory: StoreDirectory;
+  readonly positions: Pick<VolumePositions, 'forget' | 'compareAll'>;
+  readonly duties: Pick<Duties, 'mayOpen'>;
+  readonly log: Log;
+  /** Called after a volume has returned. The layout has then changed, and the volumes must be compared. */
+  readonly onReturn: () => void;
+};
+
+/**
+ * A volume that is present but does not work is retried only after this time, because opening it takes a lot of I/O.
+ */
+const retryMs = 60_000;
+
+type Returned = { readonly registered: RegisteredVolume; readonly lost: VolumeEntry; readonly volume: Volume };
+
+export class TakeBack {
+  readonly #options: TakeBackOptions;
+  readonly #retryAtMs = new Map<VolumeId, number>();
+  #mustCompare = false;
+
+  constructor(options: TakeBackOptions) {
+    this.#options = options;
+  }
+
+  async round(signal: AbortSignal): Promise<void> {
+    const { storage, positions, duties, log, onReturn } = this.#options;
+    const { clock } = storage.repair;
+    const expected = storage.registry
+      .all()
+      .filter(({ entry }) => stateOnReturn(entry) !== undefined && duties.mayOpen(entry))
+      .filter(({ entry }) => clock.monotonicMs() >= (this.#retryAtMs.get(entry.id) ?? 0));
+    const attempts = expected.map(async (registered) => {
+      const { id: volume, path } = registered.entry;
+      try {
+        return await this.#open(registered, signal);
+      } catch (error) {
+        this.#retryAtMs.set(volume, clock.monotonicMs() + retryMs);
+        if (!signal.aborted)
+          log.warn('Lost volume cannot be used yet.', { volume, path, error: toCopysetError(error) });
+        return undefined;
+      }
+    });
+    const returned = (await Promise.all(attempts)).filter((each) => each !== undefined);
+    await this.#register(returned.slice(0, volumesPerChange), signal);
+    if (!this.#mustCompare) return;
+    for (const { classId } of storage.layouts.allCached()) await storage.layouts.refresh(classId, { signal });
+    // A volume that has returned may have blocks that no other volume has.
+    await positions.compareAll({ signal });
+    this.#mustCompare = false;
+    onReturn();
+  }
+
+  /** Returns undefined if the volume is not back. */
+  async #open(registered: RegisteredVolume, signal: AbortSignal): Promise<Returned | undefined> {
+    const { storage, directory } = this.#options;
+    const { clock } = storage.repair;
+    const lost = registered.entry;
+    const { id, path } = lost;
+    if (directory.isOpening(id) || !(await isBack(directory, lost))) return undefined;
+    const volume = await directory.open(lost, { signal });
+    // The volume is still being opened, so a later round will take it back.
+    if (volume === undefined && directory.isOpening(id)) return undefined;
+    if (volume === undefined) throw new CopysetError('volume.gone', `${path} cannot be opened as a volume`);
+    try {
+      using limit = deadline(clock, volumeTimeoutMs, 'the check of a volume', { signal });
+      await volume.check(limit);
+    } catch (error) {
+      if (registered.entry === lost) await directory.release(id);
+      throw error;
+    }
+    return { registered, lost, volume };
+  }
+
+  /** The disks of a node return together, so they share one layout change. */
+  async #register(returned: readonly Returned[], signal: AbortSignal): Promise<void> {
+    const { storage, positions, log } = this.#options;
+    const addedAtMs = Math.floor(storage.repair.clock.wallMs());
+    const members = returned.flatMap(({ registered, lost, volume }) => {
+      const state = stateOnReturn(lost);
+      // An operator may have retired or replaced the volume in the meantime.
+      if (registered.entry !== lost || state === undefined) return [];
+      return { registered, volume, expected: lost, entry: { ...lost, state, reason: undefined, addedAtMs } };
+    });
+    if (members.length === 0) return;
+    for (const { entry } of members) await positions.forget(entry.id, { signal });
+    // Set the flag first, because the commit may take effect even if it reports a failure.
+    this.#mustCompare = true;
+    try {
+      await registerVolumes(storage.repair, members, { signal });
+    } catch (error) {
+      // The outcome could not be read from the catalog. Restore the old entries, so that a later round tries again.
+      for (const { registered, entry, expected } of members)
+        if (registered.entry === entry) registered.entry = expected;
+      throw error;
+    }
+    for (const { registered, entry } of members) {
+      registered.isOffline = false;
+      log.warn('Lost volume has returned and is used again.', { volume: entry.id, path: entry.path });
+    }
+  }
+}

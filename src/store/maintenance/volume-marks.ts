@@ -1,0 +1,87 @@
+/** The marks on the volumes that this process has open. A volume that hangs or fails delays no other volume. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, settlesWithin } from '../../base/clock.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import type { Log } from '../../base/observe/log.ts';
+import type { HistoryMark } from '../catalog/records/history-mark.ts';
+import { withVolumeTimeout } from '../replica/volume-registry.ts';
+import { decodeMark, encodeMark, type MarkFile, markFileName } from '../volume/mark-file.ts';
+import type { Volume } from '../volume/volume.ts';
+
+export class VolumeMark {
+  /** Whether `mark` is known. A volume that is new, or that only earlier releases have used, has no mark. */
+  isRead = false;
+  mark: HistoryMark | undefined;
+  /** Whether the catalog was found to have the volume's mark. Only then may the mark be replaced. */
+  isVerified = false;
+  readonly #volume: Volume;
+  readonly #file: MarkFile;
+  readonly #parts: { readonly clock: Clock; readonly log: Log };
+  #running: Promise<void> | undefined;
+  #wanted: HistoryMark | undefined;
+  #hasWarned = false;
+
+  constructor(volume: Volume, file: MarkFile, parts: { readonly clock: Clock; readonly log: Log }) {
+    [this.#volume, this.#file, this.#parts] = [volume, file, parts];
+  }
+
+  /** Reads the mark, unless that was done already. After a failure, `isRead` stays false. */
+  async read(): Promise<void> {
+    if (this.isRead) return;
+    await this.#run(async (call) => {
+      const bytes = await this.#file.read(call);
+      // The path of a disk that is not mounted has no mark either. `list` rejects then, and works on a retired volume.
+      if (bytes === undefined) await this.#volume.list({ limit: 1 }, call);
+      this.mark = bytes && this.#decode(bytes);
+      this.isRead = true;
+    });
+  }
+
+  isBehind({ writer, count }: HistoryMark): boolean {
+    return this.isVerified && (this.mark?.writer !== writer || this.mark.count < count);
+  }
+
+  /** If a write is running, this mark follows it. After a failure, the volume stays behind. */
+  write(mark: HistoryMark): Promise<void> {
+    this.#wanted = mark;
+    return this.#run(async (call) => {
+      for (let next = this.#wanted; next !== undefined && this.isBehind(next); next = this.#wanted) {
+        await this.#volume.check(call);
+        await this.#file.write(encodeMark(next), call);
+        this.mark = next;
+      }
+    });
+  }
+
+  /** Waits a limited time for the running call, so that the volume is not written after it was closed. */
+  async settle(waitMs: number): Promise<void> {
+    if (this.#running !== undefined) await settlesWithin(this.#running, waitMs, this.#parts);
+  }
+
+  #run(work: (call: CallOptions) => Promise<void>): Promise<void> {
+    const { clock, log } = this.#parts;
+    this.#running ??= withVolumeTimeout(clock, {}, work)
+      .catch((error: unknown) => {
+        throwIfBug(error);
+        // The volume monitor reports volumes that are offline, retired or full.
+        if (this.#hasWarned || !isCopysetError(error, 'disk.io', 'format.unknown_version', 'access.denied')) return;
+        this.#hasWarned = true;
+        log.warn('The mark of the catalog cannot be read or written.', { volume: this.#volume.id, error });
+      })
+      .finally(() => {
+        this.#running = undefined;
+      });
+    return this.#running;
+  }
+
+  /** A damaged mark counts as none, because the other volumes have the same evidence. */
+  #decode(bytes: Uint8Array): HistoryMark | undefined {
+    try {
+      return decodeMark(bytes, markFileName);
+    } catch (error) {
+      if (!isCopysetError(error, 'format.damaged')) throw error;
+      this.#parts.log.warn('The mark of the catalog is damaged and will be replaced.', { volume: this.#volume.id });
+      return undefined;
+    }
+  }
+}

@@ -1,0 +1,198 @@
+import { describe, expect, it } from 'vitest';
+import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { SimTime } from '../../../test/support/sim-clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { FaultSchedule } from '../../base/fault-schedule.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { seededRandom } from '../../base/random.ts';
+import { withKvFaults } from '../kv/faults/faulty-kv.ts';
+import { MemoryKv } from '../kv/memory/memory-kv.ts';
+import { setVolumeState } from '../replica/change-volumes.ts';
+import { movePartitions } from '../replica/move-partitions.ts';
+import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { MemoryVolume } from '../volume/memory/memory-volume.ts';
+import { isLost, stateOnReturn, VolumeMonitor } from './volume-monitor.ts';
+
+const { signal } = new AbortController();
+const rule = { goneGraceMs: 5_000, silentGraceMs: 20_000 };
+const gone = new CopysetError('volume.gone', 'the path leads nowhere');
+const retired = new CopysetError('volume.retired', 'a sync failed');
+
+it('recognizes lost volumes by the reasons that existing stores have recorded', () => {
+  const recorded = ['it was offline or did not respond for too long', 'a sync failed'];
+  expect(recorded.filter((reason) => isLost({ reason }))).toEqual(recorded);
+  expect(isLost({ reason: 'asked for by an operator' })).toBe(false);
+});
+
+type Kept = {
+  readonly storage: MemoryStorage;
+  readonly volumeMonitor: VolumeMonitor;
+  readonly first: RegisteredVolume;
+  readonly lost: VolumeId[];
+  readonly fail: (failure: CopysetError | undefined) => void;
+  readonly pass: (ms: number) => Promise<void>;
+};
+
+/**
+ * Creates a site with five volumes. Its time passes only when a test advances it; then all volumes are checked once.
+ */
+async function keep(work: (kept: Kept) => Promise<void>, schedule = new FaultSchedule({ seed: 1 })): Promise<void> {
+  const time = new SimTime();
+  const clock = time.clock();
+  const kv = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule, clock });
+  const storage = await startMemoryStorage({ volumes: 5, clock, kv });
+  const lost: VolumeId[] = [];
+  const volumeMonitor = new VolumeMonitor({
+    storage: { ...storage, layouts: storage.repair.layouts },
+    log: silentLog,
+    rule,
+    onLayoutChange: () => undefined,
+    onLost: async (id) => void lost.push(id),
+  });
+  const first = storage.registry.all()[0] as RegisteredVolume;
+  const volume = first.volume as MemoryVolume;
+  const pass = async (ms: number) => {
+    await clock.sleep(ms);
+    await volumeMonitor.round(signal);
+  };
+  await time.run(
+    work({ storage, volumeMonitor, first, lost, fail: (failure) => volume.fail(failure), pass }),
+    3_600_000,
+    'a test of the volume monitor',
+  );
+}
+
+async function count(storage: MemoryStorage): Promise<number> {
+  return (await Array.fromAsync(storage.repair.inventory.scan({ from: 0, to: 1024 }))).length;
+}
+
+describe('the volume monitor', () => {
+  it('marks a volume as lost if it is offline for too long, not earlier', () =>
+    keep(async ({ first, lost, fail, pass }) => {
+      fail(gone);
+      await pass(1_000);
+      await pass(4_000);
+      expect(first.entry.state).toBe('active');
+      await pass(1_000);
+      expect(first.entry.state).toBe('lost');
+      expect(first.volume).toBeUndefined();
+      expect(lost).toEqual([first.entry.id]);
+    }));
+
+  it('does not let an offline volume block listings', () =>
+    keep(async ({ storage, fail, pass }) => {
+      fail(gone);
+      await expect(count(storage)).rejects.toThrow('leads nowhere');
+      await pass(1_000);
+      expect(await count(storage)).toBe(0);
+    }));
+
+  it('does not mark a lost volume again after it was added again', () =>
+    keep(async ({ storage, volumeMonitor, first, fail, pass }) => {
+      fail(gone);
+      await pass(1_000);
+      await pass(6_000);
+      expect(first.entry.state).toBe('lost');
+      const volume = new MemoryVolume({ id: first.entry.id, clock: storage.context.clock });
+      storage.registry.set({ ...first.entry, state: 'active', addedAtMs: storage.context.clock.wallMs() }, volume);
+      await pass(1_000);
+      expect(first.entry.state).toBe('active');
+      expect(volumeMonitor.healthOf(first.entry.id).state).toBe('ok');
+    }));
+
+  it('closes a retired volume that is offline, because it would block repairs', () =>
+    keep(async ({ storage, first, lost, fail, pass }) => {
+      fail(retired);
+      await pass(1_000);
+      expect(first.entry.state).toBe('retired');
+      fail(gone);
+      await pass(1_000);
+      expect(await count(storage)).toBe(0);
+      expect(first.volume).toBeDefined();
+      await pass(6_000);
+      expect(first.volume).toBeUndefined();
+      expect(first.entry.state).toBe('retired');
+      expect(lost).toEqual([first.entry.id]);
+    }));
+
+  it('still reads from a retired volume that is available', () =>
+    keep(async ({ first, fail, pass }) => {
+      fail(retired);
+      for (let look = 0; look < 30; look++) await pass(1_000);
+      expect(first.volume).toBeDefined();
+      expect(first.isOffline).toBe(false);
+    }));
+});
+
+describe('volumes that are offline for too long', () => {
+  const statesOf = (storage: MemoryStorage) => storage.registry.all().map(({ entry }) => entry.state);
+  const failAll = (registry: readonly RegisteredVolume[], failure: CopysetError | undefined) => {
+    for (const { volume } of registry) (volume as MemoryVolume).fail(failure);
+  };
+  const allActive = ['active', 'active', 'active', 'active', 'active'];
+
+  it.each([gone, new CopysetError('timeout', 'no answer')])('are all kept if all fail together (%s)', (failure) =>
+    keep(async ({ storage, volumeMonitor, first, pass }) => {
+      failAll(storage.registry.all(), failure);
+      for (let look = 0; look < 3; look++) await pass(30_000);
+      expect([statesOf(storage), volumeMonitor.outageOf(first.entry.id)?.hasLastCopies]).toEqual([allActive, true]);
+      failAll(storage.registry.all(), undefined);
+      await pass(1_000);
+      expect([statesOf(storage), storage.registry.answering().length]).toEqual([allActive, 5]);
+    }),
+  );
+
+  it('are given up one after the other only as far as repair has restored their copies', async () => {
+    for (const isRepaired of [false, true]) {
+      await keep(async ({ storage, pass }) => {
+        for (const registered of storage.registry.all()) {
+          failAll([registered], gone);
+          await pass(1_000);
+          await pass(6_000);
+          if (isRepaired) await movePartitions(storage.repair, async () => undefined);
+        }
+        expect(statesOf(storage).filter((state) => state === 'lost')).toHaveLength(isRepaired ? 4 : 2);
+      });
+    }
+  });
+
+  it('are kept for a bucket with one copy, unless they have copies of a replicated bucket', () =>
+    keep(async ({ storage, first, fail, pass }) => {
+      await storage.store.createBucket('scratch', { set: { copies: 1 } });
+      fail(gone);
+      await pass(1_000);
+      await pass(6_000);
+      expect(first.entry.state).toBe('active');
+      await storage.store.createBucket('models');
+      await pass(1_000);
+      expect(first.entry.state).toBe('lost');
+    }));
+
+  it.each([
+    ['error', 'active'],
+    ['unknown', 'lost'],
+  ] as const)('agree with the catalog when they return after the commit of their loss failed (%s)', (fault, state) => {
+    const schedule = new FaultSchedule({ seed: 1 });
+    return keep(async ({ first, fail, pass }) => {
+      fail(gone);
+      await pass(1_000);
+      schedule.force('commit', fault);
+      await expect(pass(6_000)).rejects.toThrow('could not be recorded');
+      fail(undefined);
+      await pass(1_000);
+      expect(first.entry.state).toBe(state);
+    }, schedule);
+  });
+
+  it('are expected back as draining if they were being drained', () =>
+    keep(async ({ storage, first, fail, pass }) => {
+      const draining = { state: 'draining', reason: 'asked for by an operator' } as const;
+      await setVolumeState(storage.kv, first.entry.id, draining);
+      first.entry = { ...first.entry, ...draining };
+      fail(gone);
+      await pass(1_000);
+      await pass(6_000);
+      expect([isLost(first.entry), stateOnReturn(first.entry)]).toEqual([true, 'draining']);
+    }));
+});

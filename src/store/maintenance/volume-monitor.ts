@@ -1,0 +1,303 @@
+/**
+ * Checks every volume regularly: whether its path still leads to it, whether it responds, and whether a sync failed.
+ * replica/core/volume-health.ts decides when a volume has been offline for too long. Unless that volume has the last
+ * copies of some data, it is then marked lost: the layout changes, and the repair job does the rest. take-back.ts
+ * watches for its return.
+ */
+import { SlowCalls } from '../../base/async/slow-calls.ts';
+import { deadline } from '../../base/clock.ts';
+import { isUrl } from '../../base/config/volume-location.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Log } from '../../base/observe/log.ts';
+import { type VolumeEntry, volumeCodec, volumeKey } from '../catalog/records/volume-entry.ts';
+import { readRecord } from '../catalog/stored.ts';
+import type { ClassLayout } from '../layout/layout.ts';
+import { changeVolumes, setVolumeState } from '../replica/change-volumes.ts';
+import { hasLastCopies } from '../replica/core/last-copies.ts';
+import { type CheckResult, type HealthRule, onVolumeCheck, type VolumeHealth } from '../replica/core/volume-health.ts';
+import type { RegisteredVolume } from '../replica/volume-registry.ts';
+import { forgetBacklog } from '../replica/write-backlog.ts';
+import type { Storage } from '../storage/storage.ts';
+import type { Volume } from '../volume/volume.ts';
+import { classesInUse, volumeFacts } from './removal-plan.ts';
+
+export type VolumeMonitorOptions = {
+  readonly storage: Storage;
+  readonly log: Log;
+  readonly rule: HealthRule;
+  /** Called when the layout has changed, which creates work for the repair job. */
+  readonly onLayoutChange: () => void;
+  /** Whether the volume is still being opened. */
+  readonly isOpening?: (id: VolumeId) => boolean;
+  /** Whether another node decides when the volume is lost. It can be offline here, but is never marked lost. */
+  readonly isElsewhere?: (id: VolumeId) => boolean;
+  /** Called to close a lost volume. */
+  readonly onLost: (id: VolumeId) => Promise<void>;
+};
+
+const checkTimeoutMs = 2_000;
+/** A storage engine may need seconds for an answer, and a check may have to renew the volume's lease, too. */
+const engineTimeoutMs = 15_000;
+/** The checks of other volumes and `status` wait only this long for an engine. Until it answers, its state stays. */
+const engineWaitMs = 1_500;
+const neverLost: HealthRule = { goneGraceMs: Number.POSITIVE_INFINITY, silentGraceMs: Number.POSITIVE_INFINITY };
+
+/**
+ * The reasons that are recorded when the store gives up a volume by itself. The reason is overwritten when an operator
+ * replaces the volume. These texts must never change, because `isLost` compares stored reasons with them.
+ */
+const lossReasons = {
+  lost: 'it was offline or did not respond for too long',
+  lostWhileDraining: 'it was offline for too long while it was being drained',
+  retired: 'a sync failed',
+};
+
+export function isLost({ reason }: Pick<VolumeEntry, 'reason'>): boolean {
+  return Object.values(lossReasons).some((each) => each === reason);
+}
+
+/** The entry of a volume that the store gives up by itself, and takes back if it returns. */
+export function asLost(entry: VolumeEntry): VolumeEntry & { readonly reason: string } {
+  const reason = entry.state === 'draining' ? lossReasons.lostWhileDraining : lossReasons.lost;
+  return { ...entry, state: 'lost', reason };
+}
+
+/** The state that a lost volume gets when it returns; undefined if it is not expected back. */
+export function stateOnReturn({ state, reason }: VolumeEntry): 'active' | 'draining' | undefined {
+  if (state !== 'lost') return undefined;
+  if (reason === lossReasons.lostWhileDraining) return 'draining';
+  return reason === lossReasons.lost ? 'active' : undefined;
+}
+
+/**
+ * When a volume stopped answering, and when it will count as lost (Infinity means never). Both are wall-clock times.
+ */
+export type Outage = {
+  readonly sinceMs: number;
+  readonly lostAtMs: number;
+  /**
+   * Whether the volume is past its deadline but was not marked lost, because it may have the last copy of some data.
+   */
+  readonly hasLastCopies: boolean;
+};
+
+const lastCopiesError = new CopysetError('precondition_failed', 'it may have the last copy of some data');
+
+const healthy: VolumeHealth = { state: 'ok', sinceMs: 0 };
+
+type Observation = { readonly health: VolumeHealth; readonly addedAtMs: number };
+
+export class VolumeMonitor {
+  readonly #options: VolumeMonitorOptions;
+  readonly #seen = new Map<VolumeId, Observation>();
+  /** The state of retired volumes, which may still be read. */
+  readonly #retired = new Map<VolumeId, VolumeHealth>();
+  /** The volumes that are past their deadline but were not marked lost, because they may have last copies. */
+  readonly #withLastCopies = new Set<VolumeId>();
+  /** The volumes that the catalog may list as lost, because the commit reported a failure but may have taken effect. */
+  readonly #maybeLost = new Set<VolumeId>();
+  readonly #engineChecks: SlowCalls<Volume, CheckResult>;
+
+  constructor(options: VolumeMonitorOptions) {
+    this.#options = options;
+    this.#engineChecks = new SlowCalls(options.storage.repair.clock);
+  }
+
+  /** Returns the last observed health of a volume. A lost volume that is added again starts with a new history. */
+  healthOf(id: VolumeId): VolumeHealth {
+    const seen = this.#seen.get(id);
+    const addedAtMs = this.#options.storage.registry.get(id)?.entry.addedAtMs;
+    return seen === undefined || seen.addedAtMs !== addedAtMs ? healthy : seen.health;
+  }
+
+  outageOf(id: VolumeId): Outage | undefined {
+    const rule = this.#ruleOf(id);
+    const { clock } = this.#options.storage.repair;
+    const { state, sinceMs } = this.healthOf(id);
+    if (state !== 'gone' && state !== 'silent') return undefined;
+    const wallMs = clock.wallMs() - (clock.monotonicMs() - sinceMs);
+    const lostAtMs = wallMs + (state === 'gone' ? rule.goneGraceMs : rule.silentGraceMs);
+    return { sinceMs: wallMs, lostAtMs, hasLastCopies: this.#withLastCopies.has(id) };
+  }
+
+  /**
+   * Returns the grace periods of a volume. A volume in a storage engine always gets the longer period, because an
+   * unreachable engine usually returns, and replacing its volumes means copying a lot of data.
+   */
+  #ruleOf(id: VolumeId): HealthRule {
+    const { storage, rule, isElsewhere } = this.#options;
+    if (isElsewhere?.(id) === true) return neverLost;
+    const isInEngine = isUrl(storage.registry.get(id)?.entry.path ?? '');
+    return isInEngine ? { ...rule, goneGraceMs: Math.max(rule.goneGraceMs, rule.silentGraceMs) } : rule;
+  }
+
+  /** Checks every volume that has blocks, or may still be read. */
+  async round(signal: AbortSignal): Promise<void> {
+    const { registry } = this.#options.storage;
+    const retired = registry.all().filter(({ entry, volume }) => entry.state === 'retired' && volume !== undefined);
+    await Promise.all([
+      ...registry.holding().map((registered) => this.look(registered, signal)),
+      ...retired.map((registered) => this.#checkRetired(registered, signal)),
+    ]);
+  }
+
+  /** Checks one volume and acts on the result. `status` calls this too, because it must show the current state. */
+  async look(registered: RegisteredVolume, signal: AbortSignal): Promise<VolumeHealth> {
+    const { storage, log } = this.#options;
+    const { id, addedAtMs } = registered.entry;
+    const result = await this.#check(registered, signal);
+    const before = this.healthOf(id);
+    if (result === 'pending') return before;
+    const check = { result, atMs: storage.repair.clock.monotonicMs() };
+    // The volume may have been given up or added again during the check.
+    if (registered.entry.state === 'lost' || registered.entry.addedAtMs !== addedAtMs) return before;
+    // A volume counts as lost only when the catalog says so. Until then, it can recover.
+    const after = onVolumeCheck(neverLost, before, check);
+    this.#seen.set(id, { health: after, addedAtMs });
+    if (registered.isOffline && after.state === 'ok' && registered.volume) forgetBacklog(registered.volume);
+    registered.isOffline = after.state === 'silent' || after.state === 'gone';
+    if (after.state === 'ok') this.#withLastCopies.delete(id);
+    else registered.isUnreliable = true;
+    const level = registered.isOnOtherNode ? 'debug' : 'warn';
+    if (after.state !== before.state)
+      log[level]('Volume state changed.', { volume: id, from: before.state, to: after.state });
+    const due = onVolumeCheck(this.#ruleOf(id), before, check).state;
+    if (due === 'retired' && registered.entry.state !== 'retired')
+      await this.#recordFailure(registered, 'retired', signal);
+    else if (due === 'lost' || (await this.#wasRecordedAsLost(id, signal)))
+      await this.#recordFailure(registered, 'lost', signal);
+    return this.healthOf(id);
+  }
+
+  /**
+   * Ends the grace period of a disk of this node if it is gone. Like any lost volume, it is taken back if it returns,
+   * and it is not given up if it may have last copies.
+   */
+  async giveUpIfGone(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
+    const { id, path } = registered.entry;
+    if (isUrl(path) || this.#options.isElsewhere?.(id) === true) return;
+    const { state } = await this.look(registered, signal);
+    if (state === 'gone' && registered.entry.state !== 'lost') await this.#recordFailure(registered, 'lost', signal);
+  }
+
+  /** Closes a volume that the operator has given up, if it does not answer now. No call then has to wait for it. */
+  async releaseIfSilent(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
+    const result = await this.#check(registered, signal);
+    const isSilent = result === 'silent' || (result === 'pending' && registered.isOffline);
+    if (result === 'gone' || isSilent) this.#release(registered, this.#options.onLost);
+  }
+
+  /**
+   * Checks a retired volume, which stays open because it may have the last copy of a block. The volume is closed if it
+   * is offline or hangs for too long.
+   */
+  async #checkRetired(registered: RegisteredVolume, signal: AbortSignal): Promise<void> {
+    const { storage, rule, onLost } = this.#options;
+    const { id } = registered.entry;
+    const result = await this.#check(registered, signal);
+    if (result === 'pending') return;
+    const before = this.#retired.get(id) ?? healthy;
+    const seen = { result: result === 'retired' ? 'ok' : result, atMs: storage.repair.clock.monotonicMs() } as const;
+    const after = onVolumeCheck(rule, before, seen);
+    this.#retired.set(id, after);
+    registered.isOffline = after.state !== 'ok';
+    if (after.state === 'lost') this.#release(registered, onLost);
+  }
+
+  async #check(registered: RegisteredVolume, signal: AbortSignal): Promise<CheckResult | 'pending'> {
+    const { clock } = this.#options.storage.repair;
+    const { volume, entry } = registered;
+    if (volume === undefined) return this.#options.isOpening?.(entry.id) ? 'silent' : 'gone';
+    if (!isUrl(entry.path)) return this.#ask(volume, checkTimeoutMs, signal);
+    const timed = async () => {
+      const startedMs = clock.monotonicMs();
+      const result = await this.#ask(volume, engineTimeoutMs);
+      registered.checkMs = clock.monotonicMs() - startedMs;
+      return result;
+    };
+    return this.#engineChecks.poll(volume, timed, { waitMs: engineWaitMs, signal });
+  }
+
+  async #ask(volume: Volume, timeoutMs: number, signal?: AbortSignal): Promise<CheckResult> {
+    using limit = deadline(this.#options.storage.repair.clock, timeoutMs, 'the check of a volume', { signal });
+    try {
+      await volume.check(limit);
+      return 'ok';
+    } catch (error) {
+      if (signal?.aborted === true) throw error;
+      if (isCopysetError(error, 'volume.retired')) return 'retired';
+      return isCopysetError(error, 'volume.gone') ? 'gone' : 'silent';
+    }
+  }
+
+  async #wasRecordedAsLost(id: VolumeId, signal: AbortSignal): Promise<boolean> {
+    if (!this.#maybeLost.has(id)) return false;
+    const stored = await readRecord(this.#options.storage.repair.kv, volumeCodec, volumeKey(id), { signal });
+    if (stored?.record.state === 'lost') return true;
+    this.#maybeLost.delete(id);
+    return false;
+  }
+
+  async #recordFailure(registered: RegisteredVolume, state: 'lost' | 'retired', signal: AbortSignal): Promise<void> {
+    const { storage, log, onLayoutChange, onLost } = this.#options;
+    const { id, path, addedAtMs } = registered.entry;
+    const { reason } = state === 'lost' ? asLost(registered.entry) : { reason: lossReasons.retired };
+    try {
+      const layouts = await (state === 'lost'
+        ? this.#recordLoss(id, reason, signal)
+        : setVolumeState(storage.repair.kv, id, { state, reason }, { signal }));
+      registered.entry = { ...registered.entry, state, reason };
+      this.#seen.set(id, { health: { state, sinceMs: storage.repair.clock.monotonicMs() }, addedAtMs });
+      this.#maybeLost.delete(id);
+      this.#withLastCopies.delete(id);
+      if (state === 'lost') this.#release(registered, onLost);
+      await Promise.all(layouts.map(({ classId }) => storage.layouts.refresh(classId, { signal })));
+      log.error('Volume lost. Re-replicating its blocks to other volumes.', { volume: id, path, reason });
+      onLayoutChange();
+    } catch (thrown) {
+      if (thrown === lastCopiesError) return this.#reportLastCopies(registered);
+      if (registered.entry.state !== state) this.#maybeLost.add(id);
+      const error = toCopysetError(thrown);
+      if (signal.aborted) throw error;
+      throw new CopysetError(
+        error.code,
+        `volume ${registered.entry.id} is ${state}, but this could not be recorded: ${error.message}`,
+        { cause: error },
+      );
+    }
+  }
+
+  /**
+   * Marks the volume as lost, or rejects with `lastCopiesError` if it may have the last copy of some data. The commit
+   * succeeds only if the layouts that this decision was based on have not changed.
+   */
+  async #recordLoss(id: VolumeId, reason: string, signal: AbortSignal): Promise<readonly ClassLayout[]> {
+    const { storage } = this.#options;
+    const classes = await classesInUse(storage, { signal });
+    const change = (volumes: readonly VolumeEntry[], layouts: readonly ClassLayout[]): VolumeEntry[] => {
+      const entry = volumes.find((volume) => volume.id === id);
+      if (entry === undefined || entry.state === 'lost') return [];
+      const inUse = layouts.filter(({ classId }) => classes.has(classId));
+      if (hasLastCopies(id, inUse, volumeFacts(storage, volumes, [id]))) throw lastCopiesError;
+      return [{ ...entry, state: 'lost', reason }];
+    };
+    return await changeVolumes(storage.repair.kv, change, { signal });
+  }
+
+  #reportLastCopies({ entry: { id, path } }: RegisteredVolume): void {
+    if (this.#withLastCopies.has(id)) return;
+    this.#withLastCopies.add(id);
+    const message =
+      'Volume has been offline for too long, but is kept, because it may have the last copy of some data.';
+    this.#options.log.error(message, { volume: id, path });
+  }
+
+  /** Starts closing the volume, but does not wait for that, because the device may hang. */
+  #release(registered: RegisteredVolume, onLost: (id: VolumeId) => Promise<void>): void {
+    registered.volume = undefined;
+    onLost(registered.entry.id).catch((error: unknown) =>
+      this.#options.log.warn('Lost volume could not be closed.', { volume: registered.entry.id, error }),
+    );
+  }
+}

@@ -1,0 +1,32 @@
+/** The part of the object API with which applications exclude each other. The guarantees of store.ts apply. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { HeldLock, LockQuery } from '../catalog/app-locks.ts';
+import type { Fence } from '../catalog/fences.ts';
+import type { AppLockRecord } from '../catalog/records/app-lock.ts';
+
+export type { Fence };
+
+export type LockInfo = Pick<AppLockRecord, 'name' | 'token' | 'ttlMs' | 'acquiredAtMs' | 'holder'>;
+
+/** A lock's name follows the rules for keys, but has nothing to do with the object of that name. */
+export type NewLock = Pick<LockInfo, 'name' | 'ttlMs' | 'holder'> & { readonly bucket: string };
+
+/** The access key of the request, which is empty for an anonymous one. */
+export type ByOwner = CallOptions & { readonly owner: string };
+
+/**
+ * A lock ends when it is released, or after it has not been renewed for its TTL. Each grant has a higher token than all
+ * earlier grants of that lock. `details.what` is `lock` in the errors that are named here.
+ */
+export type AppLocks = {
+  /**
+   * Rejects with `conflict` if the lock is held, and with `request.too_large` if the owner holds too many. If the same
+   * owner and holder ask again, their lock is renewed.
+   */
+  acquireLock(lock: NewLock, options: ByOwner): Promise<LockInfo>;
+  /** Rejects with `precondition_failed` if the lock was lost. */
+  renewLock(lock: HeldLock, options?: CallOptions): Promise<LockInfo>;
+  /** Rejects with `precondition_failed` if the lock was lost. */
+  releaseLock(lock: HeldLock, options: ByOwner): Promise<void>;
+  listLocks(bucket: string, query: LockQuery, options?: CallOptions): Promise<readonly LockInfo[]>;
+};

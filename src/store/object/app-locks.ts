@@ -1,0 +1,90 @@
+/** Implements app-lock-contract.ts, and ends expired locks. catalog/app-locks.ts describes the protocol. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { Semaphore } from '../../base/async/semaphore.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import { acquireLock, expireLocks, listLocks, releaseLock, renewLock } from '../catalog/app-locks.ts';
+import { type AppLockRecord, allAppLocks, appLockCodec } from '../catalog/records/app-lock.ts';
+import { type Scanned, scanRecords } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { AppLocks, ByOwner, LockInfo, NewLock } from './app-lock-contract.ts';
+import type { ObjectContext } from './context.ts';
+import { checkKey } from './names.ts';
+
+/** After a failover, a bucket grants no lock for the longest TTL that it has seen. */
+const maxTtlSeconds = 60;
+const maxHolderBytes = 256;
+const maxWaitingPerOwner = 2_000;
+
+export function appLocks({ kv, stamps, limits }: ObjectContext): AppLocks {
+  const catalog = { kv, wallMs: () => stamps.next().modifiedAtMs };
+  // All grants and releases change the ledger. Those of one owner take turns, so a burst does not starve the others.
+  const queues = new Map<string, Semaphore>();
+  const inTurn = async <T>({ owner, signal }: ByOwner, work: (call: CallOptions) => Promise<T>) => {
+    const queue = getOrCreate(queues, owner, () => new Semaphore('requests for locks', 1, maxWaitingPerOwner));
+    try {
+      return await queue.use(1, () => work({ signal }), { signal });
+    } finally {
+      if (queue.inUse + queue.waiting === 0) queues.delete(owner);
+    }
+  };
+  return {
+    acquireLock: async (lock, options) => {
+      checkNewLock(lock);
+      const request = { ...lock, owner: options.owner, maxLocks: limits.maxLocksPerKey };
+      return infoOf(await inTurn(options, (call) => acquireLock(catalog, request, call)));
+    },
+    renewLock: async (lock, options = {}) => infoOf(await renewLock(catalog, lock, options)),
+    releaseLock: (lock, options) => inTurn(options, (call) => releaseLock(catalog, lock, call)),
+    listLocks: async (bucket, query, options = {}) => (await listLocks(kv, bucket, query, options)).map(infoOf),
+  };
+}
+
+function checkNewLock({ name, ttlMs, holder = '' }: NewLock): void {
+  checkKey(name);
+  if (ttlMs % 1000 !== 0 || ttlMs < 1000 || ttlMs > maxTtlSeconds * 1000)
+    throw new CopysetError('request.invalid', `The ttl of a lock must be 1 to ${maxTtlSeconds} whole seconds`);
+  if (Buffer.byteLength(holder) > maxHolderBytes || /\p{Cc}/u.test(holder))
+    throw new CopysetError('request.invalid', `The holder must be at most ${maxHolderBytes} bytes of plain text`);
+}
+
+function infoOf({ name, token, ttlMs, acquiredAtMs, holder }: AppLockRecord): LockInfo {
+  return { name, token, ttlMs, acquiredAtMs, holder };
+}
+
+const locksPerCommit = 32;
+
+/**
+ * Ends the locks whose records have not changed for their TTL. Only this process's monotonic clock measures that time,
+ * so clocks need not agree. A process that takes over this job starts all TTLs again.
+ */
+export class LockExpiry {
+  /** The pause between rounds. A lock ends at most two pauses after its TTL. */
+  static readonly pauseMs = 500;
+  readonly #kv: Kv;
+  readonly #clock: Clock;
+  /** When each state of a lock was first seen. */
+  #seenAtMs = new Map<string, number>();
+
+  constructor(kv: Kv, clock: Clock) {
+    this.#kv = kv;
+    this.#clock = clock;
+  }
+
+  async round(options: CallOptions = {}): Promise<void> {
+    const seenAtMs = new Map<string, number>();
+    const expired: Scanned<AppLockRecord>[] = [];
+    for await (const lock of scanRecords(this.#kv, appLockCodec, allAppLocks, options)) {
+      const { bucketId, name, token, renewals, ttlMs } = lock.record;
+      const [state, nowMs] = [`${bucketId} ${token} ${renewals} ${name}`, this.#clock.monotonicMs()];
+      const sinceMs = this.#seenAtMs.get(state) ?? nowMs;
+      seenAtMs.set(state, sinceMs);
+      if (nowMs - sinceMs >= ttlMs) expired.push(lock);
+    }
+    this.#seenAtMs = seenAtMs;
+    for (let at = 0; at < expired.length; at += locksPerCommit)
+      await expireLocks(this.#kv, expired.slice(at, at + locksPerCommit), options);
+  }
+}

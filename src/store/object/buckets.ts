@@ -1,0 +1,209 @@
+/**
+ * Creates and changes buckets, and lists their content page by page: objects, versions and open uploads.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { utf8 } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { type BucketId, newId } from '../../base/ids.ts';
+import type { BucketChangeOptions } from '../../base/notifications.ts';
+import { changedOwners, noOwners } from '../../clients/hub/format/owners.ts';
+import { addBucket, changeBucket as changeBucketRecord, findBucket } from '../catalog/buckets.ts';
+import { keepsVersions, mayHaveSeveralNulls } from '../catalog/find-version.ts';
+import { allowFeatures } from '../catalog/format-level.ts';
+import { listKeys, listUploads, listVersions } from '../catalog/listing.ts';
+import { requireVersioning } from '../catalog/object-lock.ts';
+import { type BucketRecord, bucketKey } from '../catalog/records/bucket.ts';
+import type { UploadRecord } from '../catalog/records/upload.ts';
+import type { VersionRecord } from '../catalog/records/version.ts';
+import { isReplicated, requireHome } from '../catalog/replicated.ts';
+import { realIdOf, versionIdOf } from '../catalog/stamps.ts';
+import type { ObjectContext } from './context.ts';
+import { wrapContentKey } from './encryption/content-keys.ts';
+import type { BucketEncryption } from './encryption/encryption.ts';
+import { bucketInfo, objectInfo, uploadInfo } from './info.ts';
+import { checkLifecycleSize } from './lifecycle-info.ts';
+import { checkBucketName, refuseReservedName } from './names.ts';
+import { prepareNotifications, queueTestEvents } from './notifications.ts';
+import type {
+  BucketChange,
+  BucketInfo,
+  BucketOptions,
+  ListPage,
+  ListQuery,
+  NewBucket,
+  UploadPage,
+  UploadQuery,
+  VersionPage,
+  VersionQuery,
+} from './store.ts';
+
+export async function createBucket(
+  context: ObjectContext,
+  name: string,
+  request: CallOptions & NewBucket,
+): Promise<BucketInfo> {
+  checkBucketName(name);
+  // Some clients create a bucket before each upload, and expect to hear that it exists.
+  if ((await context.kv.get(bucketKey(name), request)) === undefined) refuseReservedName(name);
+  const copies = request.set?.copies ?? context.bucketDefaults.copies;
+  const options = { ...context.bucketDefaults, copies, writeQuorum: defaultQuorum(copies), ...request.set };
+  checkOptions(context, options);
+  const { modifiedAtMs: createdAtMs } = context.stamps.next();
+  const { lifecycle, tags, acl, ownership } = request;
+  const bucket = {
+    id: newId<BucketId>(context.random),
+    name,
+    createdAtMs,
+    lifecycle,
+    tags,
+    acl,
+    ownership,
+    ...options,
+  };
+  if (request.hasObjectLock === true) await allowFeatures(context.kv, request);
+  const record =
+    request.hasObjectLock === true ? { ...bucket, versioning: 'enabled' as const, objectLock: {} } : bucket;
+  await addBucket(context.kv, record, request);
+  return bucketInfo(record);
+}
+
+/**
+ * Changes a bucket's settings without touching its existing blocks. The number of copies (M) cannot be changed here.
+ */
+export async function changeBucket(
+  context: ObjectContext,
+  name: string,
+  request: BucketChangeOptions & { readonly change: BucketChange },
+): Promise<BucketInfo> {
+  const { options: set, hubOwners, ...rest } = request.change;
+  checkDocuments(rest);
+  checkLifecycleSize(rest);
+  if (rest.objectLock !== undefined) await allowFeatures(context.kv, request);
+  if (rest.encryption !== undefined) await prepareEncryption(context, name, rest.encryption, request);
+  if (rest.notifications !== undefined) await prepareNotifications(context, rest.notifications, request);
+  const change = (bucket: BucketRecord) => {
+    const owners = hubOwners && { hubOwners: changedOwners(bucket.hubOwners ?? noOwners, hubOwners) };
+    const changed = checkObjectLock(bucket, { ...bucket, ...rest, ...set, ...owners });
+    const isShared = Object.keys({ ...rest, ...owners }).length > 0 || changed.md5Etags !== bucket.md5Etags;
+    if (isShared) requireHome(bucket);
+    checkOptions(context, changed);
+    return isShared && isReplicated(bucket) ? { ...changed, settingsCount: (bucket.settingsCount ?? 0) + 1 } : changed;
+  };
+  const changed = await changeBucketRecord(context.kv, name, change, request);
+  if (request.testsWebhooks === true) await queueTestEvents(context, changed, request);
+  return bucketInfo(changed);
+}
+
+/** Returns the record to store. Suspending versioning cancels an unfinished attempt to turn object lock on. */
+function checkObjectLock(before: BucketRecord, after: BucketRecord): BucketRecord {
+  if (after.objectLock === undefined)
+    return after.versioning === 'enabled' ? after : { ...after, lockPreparedAt: undefined };
+  requireVersioning(after);
+  // The sites of a replicated bucket must agree first, which features/sites/enable-object-lock.ts does.
+  if (before.objectLock === undefined && isReplicated(before))
+    throw new CopysetError('conflict', `the sites of bucket ${before.name} have just changed`);
+  return { ...after, lockPreparedAt: undefined };
+}
+
+/** Tries the key, so that a default under which every write would fail is refused. */
+async function prepareEncryption(
+  context: ObjectContext,
+  name: string,
+  { kind, kmsKeyId }: BucketEncryption,
+  { signal }: CallOptions,
+): Promise<void> {
+  requireHome((await findBucket(context.kv, name, { signal })).record);
+  if (kind !== undefined) await wrapContentKey(context, { kind, kmsKeyId }, { signal });
+  await allowFeatures(context.kv, { signal });
+}
+
+const maxDocumentBytes = 64 * 1024;
+
+function checkDocuments({ policy = '', cors = '', publicAccessBlock = '' }: BucketChange): void {
+  const isSmall = [policy, cors, publicAccessBlock].every((text) => utf8(text).byteLength <= maxDocumentBytes);
+  if (isSmall) return;
+  throw new CopysetError('request.too_large', `a document of a bucket has at most ${maxDocumentBytes} bytes`, {
+    details: { reason: 'bucket-document' },
+  });
+}
+
+/** The default write quorum is a majority of the copies, and at least 2 if there are two or more copies. */
+export function defaultQuorum(copies: number): number {
+  return copies === 1 ? 1 : Math.max(2, Math.floor(copies / 2) + 1);
+}
+
+function checkOptions({ limits }: ObjectContext, options: Omit<BucketOptions, 'md5Etags'>): void {
+  const { minBlockBytes, maxBlockBytes } = limits;
+  const { copies, writeQuorum, blockBytes } = options;
+  const problem =
+    (!within(copies, 1, 5) && `copies must be 1 to 5, not ${copies}`) ||
+    (!within(writeQuorum, Math.min(copies, 2), copies) &&
+      `writeQuorum must be ${Math.min(copies, 2)} to ${copies}, not ${writeQuorum}`) ||
+    (!within(blockBytes, minBlockBytes, maxBlockBytes) &&
+      `blockBytes must be ${minBlockBytes} to ${maxBlockBytes}, not ${blockBytes}`);
+  if (problem) throw new CopysetError('request.invalid', problem, { details: { reason: 'bucket-options' } });
+}
+
+function within(value: number, min: number, max: number): boolean {
+  return Number.isInteger(value) && value >= min && value <= max;
+}
+
+export async function listObjects(
+  context: ObjectContext,
+  bucketName: string,
+  query: ListQuery,
+  options: CallOptions,
+): Promise<ListPage> {
+  const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  if (query.limit === 0) return { objects: [], commonPrefixes: [], next: undefined };
+  const { versions, commonPrefixes, next } = await listKeys(context.kv, bucket, query, options);
+  return { objects: versions, commonPrefixes, next };
+}
+
+export async function listObjectVersions(
+  context: ObjectContext,
+  bucketName: string,
+  query: VersionQuery,
+  options: CallOptions,
+): Promise<VersionPage> {
+  const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  if (query.limit === 0) return { versions: [], commonPrefixes: [], next: undefined };
+  const { versions, commonPrefixes, next } = await listVersions(context.kv, bucket, query, options);
+  return {
+    versions: versions.map((version) => {
+      const { versionId, isLatest, isDeleteMarker } = version;
+      return { ...objectInfo(bucket, version), versionId, isLatest, isDeleteMarker };
+    }),
+    commonPrefixes,
+    next: next === undefined ? undefined : versionMarker(bucket, next),
+  };
+}
+
+export async function listOpenUploads(
+  context: ObjectContext,
+  bucketName: string,
+  query: UploadQuery,
+  options: CallOptions,
+): Promise<UploadPage> {
+  const bucket = (await findBucket(context.kv, bucketName, options)).record;
+  if (query.limit === 0) return { uploads: [], commonPrefixes: [], next: undefined };
+  const { uploads, commonPrefixes, next } = await listUploads(context.kv, bucket, query, options);
+  return {
+    uploads: uploads.map(uploadInfo),
+    commonPrefixes,
+    next: next === undefined ? undefined : uploadMarker(next),
+  };
+}
+
+/** Builds the marker for the next page from the last entry of a page, which is either a version or a common prefix. */
+function versionMarker(bucket: BucketRecord, next: VersionRecord | string) {
+  if (typeof next === 'string') return { key: next, versionId: undefined };
+  // The marker `null` has no position once the client has deleted that version.
+  const mayHaveOlder = keepsVersions(bucket) || mayHaveSeveralNulls(bucket);
+  return { key: next.key, versionId: mayHaveOlder ? realIdOf(next) : versionIdOf(next) };
+}
+
+function uploadMarker(next: UploadRecord | string) {
+  return typeof next === 'string' ? { key: next, id: undefined } : { key: next.key, id: next.id };
+}

@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest';
+import { bodyOf } from '../../../../test/support/bodies.ts';
+import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { listBlocks, noHeaders } from '../../../../test/support/replicated-blocks.ts';
+import { nameBlock } from '../../../base/block-name.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { allVersions } from '../../catalog/records/version.ts';
+import { Marks, markReferences } from './mark.ts';
+
+const blocks = Array.from({ length: 40_000 }, (_, at) => ({ name: nameBlock([utf8(`${at}`)], 'blake3'), classId: 3 }));
+const marked = blocks.slice(0, 20_000);
+const unmarked = blocks.slice(20_000);
+
+function mark(pass: number): Marks {
+  const marks = new Marks({ copies: 3 * marked.length, pass });
+  for (const block of marked) marks.add(block);
+  return marks;
+}
+
+test('finds every marked block and few others', () => {
+  const marks = mark(1);
+  expect(marked.every((block) => marks.has(block))).toBe(true);
+  expect(unmarked.filter((block) => marks.has(block)).length).toBeLessThan(unmarked.length / 100);
+  const inOtherClass = marked.map((block) => ({ ...block, classId: 2 }));
+  expect(inOtherClass.filter((block) => marks.has(block)).length).toBeLessThan(marked.length / 100);
+});
+
+test('a false positive does not repeat in the next passes', () => {
+  const passes = [mark(1), mark(2), mark(3)];
+  expect(unmarked.filter((block) => passes.every((marks) => marks.has(block)))).toEqual([]);
+});
+
+test('marks a block whose only reference moves during the scan, to a record that was already passed', async () => {
+  const storage = await startMemoryStorage({ volumes: 3 });
+  const { store, kv, context } = storage;
+  await store.createBucket('models');
+  await store.put('models', 'object', { body: bodyOf(new Uint8Array(20_000).fill(1)), headers: noHeaders });
+  const id = await store.createUpload('models', 'copy', { headers: noHeaders });
+  const range = kv.range.bind(kv);
+  kv.range = async (query, options) => {
+    if (Buffer.compare(query.from, allVersions.from) === 0) {
+      kv.range = range; // the parts have been read, the versions have not
+      await store.copyPart({ bucket: 'models', key: 'object' }, { bucket: 'models', key: 'copy', id, number: 1 });
+      await store.delete('models', 'object');
+    }
+    return range(query, options);
+  };
+  const marks = new Marks({ copies: 100, pass: 1 });
+  await markReferences(kv, context.blocks, marks);
+  const blocks = await listBlocks(storage);
+  expect(blocks.length).toBeGreaterThan(0);
+  expect(blocks.filter((block) => !marks.has(block))).toEqual([]);
+});

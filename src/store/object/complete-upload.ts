@@ -1,0 +1,249 @@
+/** Completes multipart uploads, and answers a repeated completion like the first one. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { concatBytes, equalBytes, utf8 } from '../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../base/errors.ts';
+import { sha256 } from '../../base/hash.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import type { BlockRef } from '../catalog/codec/fields.ts';
+import { lockLost } from '../catalog/fences.ts';
+import { findCurrent } from '../catalog/find-version.ts';
+import type { BucketRecord } from '../catalog/records/bucket.ts';
+import type { PartRecord } from '../catalog/records/part.ts';
+import { tombstoneKey } from '../catalog/records/tombstone.ts';
+import type { UploadRecord } from '../catalog/records/upload.ts';
+import { type VersionRecord, versionCodec, versionKey } from '../catalog/records/version.ts';
+import { isReplica, isReplicated, requireWriter } from '../catalog/replicated.ts';
+import { ifUsable, reserveId } from '../catalog/reserved-id.ts';
+import { stampsPerMs } from '../catalog/stamps.ts';
+import { maxAttempts, type Stored, unchanged } from '../catalog/stored.ts';
+import {
+  findFinishedUpload,
+  findUpload,
+  finishedUploadPut,
+  listParts,
+  markCompleting,
+  totalPartBytes,
+} from '../catalog/uploads.ts';
+import type { Kv } from '../kv/kv.ts';
+import { announceWrite } from './announcement.ts';
+import { checksumText, chooseParts } from './choose-parts.ts';
+import { checksumOfParts } from './content/checksums.ts';
+import { claimedHash, verifyClaimedHash, withoutClaimedHash } from './content/claimed-hash.ts';
+import { multipartEtag } from './content/etags.ts';
+import { walkContent } from './content/manifest.ts';
+import { toContent } from './content/write-content.ts';
+import type { ObjectContext } from './context.ts';
+import { openContentKey, openUploadKey } from './encryption/content-keys.ts';
+import type { CustomerKey } from './encryption/encryption.ts';
+import { newObjectInfo } from './info.ts';
+import { checkPreconditions, newVersion, toCondition, tryCommitVersion, withSession } from './objects.ts';
+import type { CompleteOptions, Completion, ObjectHeaders, ObjectInfo, UploadPath } from './store.ts';
+import { cutNewVersion } from './tensors/cut-new-version.ts';
+import { checkWriter, forgetParts, placedAs } from './uploads.ts';
+
+/**
+ * Completes an upload with a single commit, which joins the parts' block references and expects the upload to be
+ * unchanged. If a completion races with an abort or a new part, only one of them therefore succeeds. Repeating the same
+ * request within a day returns the same result.
+ */
+export async function completeUpload(
+  context: ObjectContext,
+  path: UploadPath,
+  completion: Completion,
+  options: CompleteOptions,
+): Promise<ObjectInfo> {
+  const request = digestOf(completion);
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const bucket = await findBucket(context.kv, path.bucket, options);
+    const findResult = () => findEarlierResult(context, { path, bucket: bucket.record, request }, options);
+    const finished = await findResult();
+    if (finished !== undefined) return finished;
+    const outcome = await tryCompletion(context, { path, bucket, completion, request }, options).catch(
+      async (error: unknown) => {
+        // If an equal request has just succeeded, the upload and its parts are gone, and its object fails conditions.
+        const mayHaveLost = isCopysetError(error, 'not_found', 'precondition_failed', 'request.too_large', 'busy');
+        return (mayHaveLost ? await findResult() : undefined) ?? Promise.reject(error);
+      },
+    );
+    // An abort, a new part or another completion came first, so the upload must be read again.
+    if (outcome === 'lost-race') continue;
+    await forgetParts(context, path, {});
+    return outcome;
+  }
+  throw new CopysetError('conflict', `gave up after ${maxAttempts} races for upload ${path.id}`);
+}
+
+type Attempt = Pick<CompletionTask, 'bucket' | 'completion' | 'request'> & { readonly path: UploadPath };
+
+async function tryCompletion(
+  context: ObjectContext,
+  { path, bucket, completion, request }: Attempt,
+  options: CompleteOptions,
+): Promise<ObjectInfo | 'lost-race'> {
+  const { signal } = options;
+  const open = await findUpload(context.kv, bucket.record, path.key, { signal, id: path.id });
+  checkWriter(open.record, options);
+  const { fence } = open.record;
+  // The home has moved, which ends all locks. The upload cannot follow it.
+  if (fence !== undefined && isReplica(bucket.record)) throw lockLost(fence);
+  const condition = toCondition(options.condition, fence);
+  const { customerKey } = completion;
+  if (customerKey !== undefined) await openUploadKey(context, open.record.encryption, { signal, customerKey });
+  const write = { key: path.key, condition, bytes: undefined };
+  if (condition !== undefined) await checkPreconditions(context, bucket.record, write, options);
+  const reserveId = options.announce && (await planId(context, bucket.record, path.key, { signal }));
+  const upload = await markCompleting(context.kv, open, { signal, reserveId });
+  const isRepeated = open.record.isCompleting;
+  return commitCompletion(context, { bucket, upload, completion, request, isRepeated }, options);
+}
+
+/** Returns the function that chooses the version id. It keeps the id of an earlier completion that may still run. */
+async function planId({ kv, stamps, limits }: ObjectContext, bucket: BucketRecord, key: string, options: CallOptions) {
+  const found = bucket.versioning === 'enabled' ? await findCurrent(kv, bucket, key, options) : undefined;
+  const target = { bucket, current: found?.current?.record };
+  const oldestStamp = (stamps.nowMs() - limits.requestDeadlineMs) * stampsPerMs;
+  return ({ reservedId }: UploadRecord) => {
+    const earlier = ifUsable(reservedId, target);
+    return earlier !== undefined && earlier.stamp > oldestStamp ? earlier : reserveId(stamps, target);
+  };
+}
+
+function digestOf({ parts, checksum, bytes }: Completion): Uint8Array {
+  const named = parts.map((part) => [part.number, part.etag, checksumText(part.checksum)]);
+  return sha256(utf8(JSON.stringify([named, checksumText(checksum), bytes])));
+}
+
+type CompletionQuery = { readonly path: UploadPath; readonly bucket: BucketRecord; readonly request: Uint8Array };
+
+async function findEarlierResult(
+  { kv }: ObjectContext,
+  { path, bucket, request }: CompletionQuery,
+  options: CallOptions,
+): Promise<ObjectInfo | undefined> {
+  const finished = await findFinishedUpload(kv, path.id, options);
+  const isThis = finished?.bucketId === bucket.id && finished.key === path.key && equalBytes(finished.request, request);
+  if (finished === undefined || !isThis) return undefined;
+  const version = versionCodec.decode(finished.version);
+  return (await wasSetAside(kv, bucket, version, options)) ? undefined : newObjectInfo(bucket, version);
+}
+
+/** After a failover, a version that is neither stored nor removed was left behind, and must not be acknowledged. */
+async function wasSetAside(kv: Kv, bucket: BucketRecord, version: VersionRecord, options: CallOptions) {
+  if (!isReplicated(bucket) || bucket.sites.epoch === version.homeEpoch) return false;
+  requireWriter(bucket);
+  if ((await kv.get(versionKey(bucket.id, version), options)) !== undefined) return false;
+  return (await kv.get(tombstoneKey(bucket.id, version), options)) === undefined;
+}
+
+type CompletionTask = {
+  readonly bucket: Stored<BucketRecord>;
+  readonly upload: Stored<UploadRecord>;
+  readonly completion: Completion;
+  readonly request: Uint8Array;
+  readonly isRepeated: boolean | undefined;
+};
+
+async function commitCompletion(
+  context: ObjectContext,
+  { bucket, upload, completion, request, isRepeated }: CompletionTask,
+  options: CompleteOptions,
+): Promise<ObjectInfo | 'lost-race'> {
+  const { record } = upload;
+  const recorded = await listParts(context.kv, record.id, options);
+  const parts = chooseParts(context, recorded, completion);
+  const checksum = await checksumOfParts(record, parts, completion.checksum);
+  const etag = multipartEtag(parts.map((part) => part.etag));
+  const bytes = totalPartBytes(parts);
+  const draft = { ...record, bytes, modifiedAtMs: context.stamps.nowMs() };
+  const announced = await announceWrite({ bucket: bucket.record, draft, reservedId: record.reservedId }, options);
+  // This takes time in proportion to the object, so the deadline of a write must not apply.
+  const headers = await verifiedHeaders(context, record, parts, { ...options, customerKey: completion.customerKey });
+  return withSession(
+    context,
+    placedAs(bucket.record, record),
+    async (session, call) => {
+      const { maxInlineBlocks } = context.limits;
+      const content = await toContent(session, await joinParts(context, parts, call), { ...call, maxInlineBlocks });
+      const partBytes = parts.map((part) => part.bytes);
+      const object = { headers, tags: record.tags, acl: record.acl, lock: record.lock };
+      const version = {
+        ...newVersion(record.key, object, { content, bytes, etag, checksum }),
+        parts: parts.length,
+        partBytes,
+        partDigests: checksum?.type === 'composite' ? digestsOf(parts) : undefined,
+        encryption: record.encryption && { ...record.encryption, partNumbers: parts.map((part) => part.number) },
+      };
+      const prepared = await cutNewVersion(context, { session, bucket, version, isRepeated }, call);
+      await options.toStandby?.finish(prepared.version, call);
+      const putWith = (committed: VersionRecord) => [
+        ...(prepared.putWith?.(committed) ?? []),
+        finishedUploadPut(toFinishedUpload(context, { record, request, committed })),
+      ];
+      const condition = toCondition(options.condition, record.fence);
+      const commit = {
+        session,
+        bucket,
+        version: prepared.version,
+        ...announced,
+        condition,
+        endedPartBytes: totalPartBytes(recorded),
+        expect: [unchanged(upload)],
+        delete: [upload.key],
+        putWith,
+        event: { name: 'ObjectCreated:CompleteMultipartUpload', origin: options.origin } as const,
+      };
+      return tryCommitVersion(context, commit, call);
+    },
+    options,
+  );
+}
+
+/** Returns the headers of the object. It gets the hash that the upload claims only if these parts have that hash. */
+async function verifiedHeaders(
+  context: ObjectContext,
+  upload: UploadRecord,
+  parts: readonly PartRecord[],
+  options: CallOptions & CustomerKey,
+): Promise<ObjectHeaders> {
+  const claimed = claimedHash(upload);
+  if (claimed === undefined || upload.isInternal === true) return upload;
+  // A client need not send its key with the completion.
+  if (upload.encryption?.kind === 'sse-c' && options.customerKey === undefined) return withoutClaimedHash(upload);
+  const key = await openContentKey(context, upload.encryption, options);
+  const pieces = parts.map((part) => ({ content: part, bytes: part.bytes, cipher: key && { key, streams: [part] } }));
+  await verifyClaimedHash(context, claimed, pieces, options);
+  return upload;
+}
+
+async function joinParts(
+  context: ObjectContext,
+  parts: readonly PartRecord[],
+  options: CallOptions,
+): Promise<BlockRef[]> {
+  const refs: BlockRef[] = [];
+  for (const part of parts) {
+    for await (const { ref } of walkContent(context.blocks, part, options)) refs.push(ref);
+  }
+  return refs;
+}
+
+type CommittedCompletion = {
+  readonly record: UploadRecord;
+  readonly request: Uint8Array;
+  readonly committed: VersionRecord;
+};
+
+function toFinishedUpload({ clock }: ObjectContext, { record, request, committed }: CommittedCompletion) {
+  const omitted = { blocks: [], manifest: undefined, manifestDepth: undefined, partDigests: undefined };
+  const version = versionCodec.encode({ ...committed, ...omitted });
+  const { id: uploadId, bucketId, key } = record;
+  return { uploadId, bucketId, key, finishedAtMs: Math.floor(clock.wallMs()), request, version, upload: record };
+}
+
+/** The digests of 10,000 parts with SHA-256. A record has room for them, but not for as many with SHA-512. */
+const maxPartDigestBytes = 320_000;
+
+function digestsOf(parts: readonly PartRecord[]): Uint8Array | undefined {
+  const digests = concatBytes(...parts.flatMap(({ checksum }) => checksum?.digest ?? []));
+  return digests.byteLength <= maxPartDigestBytes ? digests : undefined;
+}

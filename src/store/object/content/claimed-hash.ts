@@ -1,0 +1,88 @@
+/**
+ * The hub takes the metadata `hub-hash` as proof of an object's content. So the store commits no object with that field
+ * before it has compared the field with the bytes. See docs/decisions/hub.md.
+ */
+import { type CallOptions, throwIfAborted } from '../../../base/async/abort.ts';
+import { afterTurn } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { startHash } from '../../../base/hash.ts';
+import { MiB } from '../../../base/units.ts';
+import { hashMetadata } from '../../../clients/hub/format/layout.ts';
+import type { ObjectContext } from '../context.ts';
+import { type Readable, readPlain } from '../encryption/read-plain.ts';
+import type { ObjectHeaders } from '../store.ts';
+
+/** Stored content, with the size of its plaintext. */
+type Piece = Readable & { readonly bytes: number };
+
+const bytesPerTurn = MiB;
+
+export function claimedHash({ metadata }: Pick<ObjectHeaders, 'metadata'>): string | undefined {
+  return metadata[hashMetadata];
+}
+
+/**
+ * Reads the pieces of an object, and rejects with `request.digest_mismatch` unless `claimed` is their SHA-256 or the id
+ * of their Git blob, in lower case. A value of another form is refused without reading.
+ */
+export async function verifyClaimedHash(
+  context: ObjectContext,
+  claimed: string,
+  pieces: readonly Piece[],
+  options: CallOptions,
+): Promise<void> {
+  if (!/^(?:[0-9a-f]{40}|[0-9a-f]{64})$/.test(claimed)) throw wrongHash();
+  using slot = await context.acquireHashSlot?.(options);
+  const size = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
+  const hash = claimed.length === 40 ? startHash('sha1').update(`blob ${size}\0`) : startHash('sha256');
+  let hashedBytes = 0;
+  try {
+    for await (const slice of slicesOf(context, pieces, options)) {
+      hash.update(slice);
+      hashedBytes += slice.byteLength;
+    }
+  } catch (error) {
+    if (options.signal?.aborted) slot?.wasted(hashedBytes);
+    throw error;
+  }
+  if (hash.digest('hex') === claimed) return;
+  slot?.wasted(hashedBytes);
+  throw wrongHash();
+}
+
+/** Lets the thread serve other requests between slices. A slice is valid until the next one is requested. */
+async function* slicesOf(
+  context: ObjectContext,
+  pieces: readonly Piece[],
+  options: CallOptions,
+): AsyncGenerator<Uint8Array> {
+  let leftInTurn = bytesPerTurn;
+  for (const piece of pieces) {
+    for await (const buffer of readPlain(context, piece, { from: 0, to: piece.bytes }, options)) {
+      using _ = { [Symbol.dispose]: () => buffer.release() };
+      for (let at = 0; at < buffer.bytes.byteLength; at += bytesPerTurn) {
+        if (leftInTurn <= 0) {
+          await new Promise<void>(afterTurn);
+          leftInTurn = bytesPerTurn;
+        }
+        throwIfAborted(options.signal);
+        const slice = buffer.bytes.subarray(at, at + bytesPerTurn);
+        leftInTurn -= slice.byteLength;
+        yield slice;
+      }
+    }
+  }
+}
+
+function wrongHash(): CopysetError {
+  const problem = `The metadata ${hashMetadata} is neither the SHA-256 of the object nor the id of its Git blob`;
+  return new CopysetError('request.digest_mismatch', `${problem}. Send the right hash, or leave that metadata out`, {
+    details: { what: 'hub' },
+  });
+}
+
+/** Returns the headers of an object whose content the store cannot read. */
+export function withoutClaimedHash(headers: ObjectHeaders): ObjectHeaders {
+  const { [hashMetadata]: _, ...metadata } = headers.metadata;
+  return { ...headers, metadata };
+}

@@ -1,0 +1,66 @@
+import { createHash } from 'node:crypto';
+import { expect, onTestFinished, test } from 'vitest';
+import { bodyOf } from '../../../../test/support/bodies.ts';
+import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { noHeaders as headers } from '../../../../test/support/replicated-blocks.ts';
+import { DigestThreads } from '../../../base/digests/digest-threads.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { bucketCodec } from '../../catalog/records/bucket.ts';
+import { createObjectStore } from '../object-store.ts';
+import type { Body } from '../store.ts';
+
+const large = seededRandom(1).bytes(300_000);
+const opaque = /^[0-9a-f]{32}-1$/;
+
+function md5(bytes: Uint8Array): Buffer {
+  return createHash('md5').update(bytes).digest();
+}
+
+async function startStore() {
+  const digestThreads = new DigestThreads();
+  onTestFinished(() => digestThreads.close());
+  const store = createObjectStore({ ...(await startMemoryStorage({ volumes: 3 })).context, digestThreads });
+  await store.createBucket('models');
+  const put = async (body: Body) => (await store.put('models', 'key', { body, headers })).etag;
+  return { store, put, digestThreads };
+}
+
+test('the ETag of a single PUT is the MD5 of its body, at every size and without a declared size', async () => {
+  const { put } = await startStore();
+  for (const length of [0, 5, 65_536, 65_537, large.byteLength]) {
+    const bytes = large.subarray(0, length);
+    expect(await put(bodyOf(bytes))).toBe(md5(bytes).toString('hex'));
+    expect(await put({ ...bodyOf(bytes), declaredBytes: undefined })).toBe(md5(bytes).toString('hex'));
+  }
+});
+
+test('only large bodies need the MD5 threads', async () => {
+  const { put, digestThreads } = await startStore();
+  await digestThreads.close();
+  await put(bodyOf(large.subarray(0, 65_536)));
+  await expect(put(bodyOf(large))).rejects.toMatchObject({ code: 'closed' });
+});
+
+test('a bucket without MD5 ETags marks those of large bodies, and still verifies Content-MD5', async () => {
+  const { store, put } = await startStore();
+  await store.changeBucket('models', { options: { md5Etags: false } });
+  expect(await put(bodyOf(large))).toMatch(opaque);
+  expect(await put(bodyOf(Buffer.from('hello')))).toBe('5d41402abc4b2a76b9719d911017c592');
+  expect(await put({ ...bodyOf(large), md5: md5(large) })).toBe(md5(large).toString('hex'));
+  const wrong = put({ ...bodyOf(large), md5: new Uint8Array(16) });
+  await expect(wrong).rejects.toMatchObject({ code: 'request.digest_mismatch' });
+});
+
+test('large parts do not pay for MD5', async () => {
+  const { store } = await startStore();
+  const id = await store.createUpload('models', 'key', { headers });
+  expect((await store.putPart({ bucket: 'models', key: 'key', id }, 1, bodyOf(large))).etag).toMatch(opaque);
+});
+
+test('a bucket of version 0.1.0, which stored 0 for this setting, has MD5 ETags', () => {
+  const stored = Buffer.from(
+    '01 01080000000000000001 020162 030100 040103 050102 060101 070100'.replaceAll(' ', ''),
+    'hex',
+  );
+  expect(bucketCodec.decode(stored).md5Etags).toBe(true);
+});

@@ -1,0 +1,133 @@
+import { beforeEach, describe, expect, test } from 'vitest';
+import { bodyOf, readAll } from '../../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../../test/support/delete-block.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { copysetNow, listBlocks, noHeaders, putBlock, volumeOf } from '../../../../test/support/replicated-blocks.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { FaultSchedule } from '../../../base/fault-schedule.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { allTrash, trashCodec } from '../../catalog/records/trash.ts';
+import { scanRepairQueue } from '../../catalog/repair-queue.ts';
+import { collectRecords } from '../../catalog/stored.ts';
+import { trashBlocks } from '../../catalog/trash.ts';
+import { withKvFaults } from '../../kv/faults/faulty-kv.ts';
+import { MemoryKv } from '../../kv/memory/memory-kv.ts';
+import { setVolumeState } from '../../replica/change-volumes.ts';
+import { WriteSession } from './write-session.ts';
+
+const classId = 3;
+const bytes = new Uint8Array(100).fill(7);
+const gone = new CopysetError('volume.gone', 'the path leads nowhere');
+
+let catalog: FaultSchedule;
+let storage: MemoryStorage;
+
+beforeEach(async () => {
+  catalog = new FaultSchedule({ seed: 1 });
+  const kv = withKvFaults(new MemoryKv({ random: seededRandom(1) }), { schedule: catalog, clock: systemClock });
+  storage = await startMemoryStorage({ volumes: 4, kv });
+  await storage.store.createBucket('models');
+});
+
+const begin = () => new WriteSession(storage.context, { classId, quorum: 2 });
+const trash = () => collectRecords(storage.kv, trashCodec, allTrash);
+const repairQueue = async () => (await Array.fromAsync(scanRepairQueue(storage.kv))).map(({ record }) => record);
+const theBlock = async () => {
+  const [block] = await listBlocks(storage);
+  if (block === undefined) throw new Error('there is no block');
+  return block;
+};
+
+describe('a session', () => {
+  test('takes a block out of the trash, whether its volumes still have it or not', async () => {
+    const { ref } = await begin().write([bytes]);
+    const block = { name: ref.name, classId };
+    await trashBlocks(storage.kv, [block], 1);
+    await begin().write([bytes]);
+    expect(await trash()).toEqual([]);
+    for (const { volume } of storage.registry.all()) if (volume) await deleteBlock(volume, { ...block, fragment: 0 });
+    await trashBlocks(storage.kv, [block], 1);
+    const { missing } = await begin().write([bytes]);
+    expect(missing()).toEqual([]);
+    expect(await trash()).toEqual([]);
+  });
+
+  test('counts only copies that were confirmed for this session', async () => {
+    const block = await putBlock(storage, 'models', 'weights');
+    const [first, second] = (await copysetNow(storage, block)) as [VolumeId, VolumeId];
+    const session = begin();
+    const ref = { name: block.name, bytes: 100 };
+    for (const id of [first, second]) volumeOf(storage, id).fail(gone);
+    await expect(session.adopt(ref)).rejects.toMatchObject({ code: 'write.not_durable' });
+    for (const id of [first, second]) volumeOf(storage, id).fail(undefined);
+    await session.adopt(ref);
+  });
+
+  test('is a running write until it ends', async () => {
+    const session = begin();
+    const snapshot = storage.context.writes.snapshot();
+    await session.write([bytes]);
+    expect(snapshot.running()?.count).toBe(1);
+    session.end();
+    expect(snapshot.running()).toBeUndefined();
+  });
+});
+
+describe('its commit', () => {
+  test('queues a repair for every missing copy', async () => {
+    const first = begin();
+    const { copyset } = await first.write([bytes]);
+    for (const id of copyset) await deleteBlock(volumeOf(storage, id), await theBlock());
+    const [late] = copyset as [VolumeId];
+    volumeOf(storage, late).fail(gone);
+    const session = begin();
+    await session.write([bytes]);
+    expect(await session.commit(repairQueue)).toMatchObject([{ volumes: [late] }]);
+  });
+
+  test('with many missing copies, queues all repairs in advance', async () => {
+    const id = storage.registry.all()[0]?.entry.id as VolumeId;
+    volumeOf(storage, id).fail(gone);
+    const session = begin();
+    const missing = new Set<string>();
+    for (let index = 0; index < 80; index++) {
+      const written = await session.write([seededRandom(index).bytes(50)]);
+      if (written.missing().length > 0) missing.add(written.ref.name);
+    }
+    expect(await session.commit(repairQueue)).toHaveLength(missing.size);
+  });
+
+  test('is repeated after a layout change, with the blocks at their new places', async () => {
+    const session = begin();
+    const { copyset, ref } = await session.write([bytes]);
+    const seen: Uint8Array[] = [];
+    await session.commit(async ({ epoch }) => {
+      seen.push(epoch);
+      if (seen.length > 1) return 'done';
+      await setVolumeState(storage.kv, copyset[0] as VolumeId, { state: 'draining', reason: 'asked for' });
+      return 'layout-moved';
+    });
+    expect(seen).toHaveLength(2);
+    expect(seen[1]).not.toEqual(seen[0]);
+    const block = { name: ref.name, classId, fragment: 0 };
+    const [item] = await Array.fromAsync(storage.repair.inventory.scan({ from: 0, to: 1024 }));
+    expect(item?.holders).toEqual(expect.arrayContaining([...(await copysetNow(storage, block))]));
+  });
+
+  test('fails if the layout changes too often', async () => {
+    const session = begin();
+    await session.write([bytes]);
+    await expect(session.commit(async () => 'layout-moved')).rejects.toMatchObject({ code: 'busy' });
+  });
+});
+
+test('an upload is complete even if its parts cannot be deleted', async () => {
+  const id = await storage.store.createUpload('models', 'big', { headers: noHeaders });
+  const path = { bucket: 'models', key: 'big', id };
+  const part = await storage.store.putPart(path, 1, bodyOf(bytes));
+  catalog.force('commit', 'error', 3);
+  await storage.store.completeUpload(path, { parts: [part].map(({ number, etag }) => ({ number, etag })) });
+  expect(await readAll(await storage.store.get('models', 'big'))).toHaveLength(100);
+});

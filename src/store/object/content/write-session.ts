@@ -1,0 +1,130 @@
+/**
+ * Tracks one request that writes content. The session remembers which copies are missing, and adds those to the repair
+ * queue before the commit. It also remembers each block's copyset. If the layout changes, the blocks are copied to
+ * their new copysets before anything is acknowledged. Garbage collection treats the session as a running write until
+ * `end` is called.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import type { BlockName } from '../../../base/block-name.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { BlockRef } from '../../catalog/codec/fields.ts';
+import { enqueueRepairs, findRepair, type RepairEntry } from '../../catalog/repair-queue.ts';
+import { claimBlock } from '../../catalog/trash.ts';
+import type { PlacementGuard } from '../../catalog/versions.ts';
+import type { BlockStore, WrittenBlock } from '../../replica/block-store.ts';
+import type { ObjectContext } from '../context.ts';
+
+type WritePolicy = { readonly classId: number; readonly quorum: number };
+
+const maxPlacements = 16;
+
+export class WriteSession {
+  readonly #context: ObjectContext;
+  readonly #placing: WritePolicy;
+  /** The blocks that this session has claimed, which protects them from garbage collection. */
+  readonly #claimed = new Set<BlockName>();
+  readonly #written = new Map<BlockName, WrittenBlock>();
+  /** Ends the session. Always call this function, even after a failure. */
+  readonly end: () => void;
+  /** When the session began, on the monotonic clock. */
+  readonly beganMs: number;
+
+  constructor(context: ObjectContext, placing: WritePolicy) {
+    this.#context = context;
+    this.#placing = placing;
+    this.beganMs = context.clock.monotonicMs();
+    this.end = context.writes.begin();
+  }
+
+  get classId(): number {
+    return this.#placing.classId;
+  }
+
+  /** Writes bytes as one block; resolves when W copies are durable. */
+  async write(pieces: readonly Uint8Array[], options: CallOptions = {}): Promise<WrittenBlock> {
+    const { blocks } = this.#context;
+    const block = blocks.seal(pieces, this.#placing.classId);
+    const { name } = block.address;
+    await this.#claim(name, options);
+    const { quorum } = this.#placing;
+    const found = await blocks.write(block, { ...options, quorum });
+    const isDoubtful = found.wasPresent && (await findRepair(this.#context.kv, block.address, options)) !== undefined;
+    const written = isDoubtful ? await this.#replace(block, found, options) : found;
+    this.#written.set(name, written);
+    return written;
+  }
+
+  /**
+   * Overwrites the existing copies of a block that is queued for repair. Those copies may be damaged, and this upload
+   * may have the only good data.
+   */
+  async #replace(
+    block: ReturnType<BlockStore['seal']>,
+    found: WrittenBlock,
+    options: CallOptions,
+  ): Promise<WrittenBlock> {
+    const { quorum } = this.#placing;
+    const written = await this.#context.blocks.write(block, { ...options, quorum, replace: true });
+    const buffersReleased = Promise.all([found.buffersReleased, written.buffersReleased]);
+    return { ...written, buffersReleased: buffersReleased.then((each) => each.every(Boolean)) };
+  }
+
+  /**
+   * Works like `adopt`, for a copy of an object in this site. If all volumes have the block, it is not read: the copy
+   * has the same blocks as its source, so neither is safer than the other.
+   */
+  async share(ref: BlockRef, options: CallOptions = {}): Promise<void> {
+    await this.#claim(ref.name, options);
+    const kept = await this.#context.blocks.keep(ref, { ...options, classId: this.classId });
+    if (kept === undefined) await this.adopt(ref, options);
+    else this.#written.set(ref.name, kept);
+  }
+
+  /** Reuses a block of another record, and verifies it. Resolves when W copies of the block are durable. */
+  async adopt(ref: BlockRef, options: CallOptions = {}): Promise<void> {
+    const { classId, quorum } = this.#placing;
+    await this.#claim(ref.name, options);
+    this.#written.set(ref.name, await this.#context.blocks.confirm(ref, { ...options, classId, quorum }));
+  }
+
+  async #claim(name: BlockName, options: CallOptions): Promise<void> {
+    if (this.#claimed.has(name)) return;
+    await claimBlock(this.#context.kv, { name, classId: this.#placing.classId }, options);
+    this.#claimed.add(name);
+  }
+
+  /**
+   * Queues the missing copies for repair, and calls `attempt` to commit, passing it a guard on the layout. If `attempt`
+   * returns `layout-moved`, the affected blocks are copied to their new copysets and the commit is retried.
+   */
+  async commit<T>(
+    attempt: (guard: PlacementGuard) => Promise<T | 'layout-moved'>,
+    options: CallOptions = {},
+  ): Promise<T> {
+    for (let placements = 0; placements < maxPlacements; placements++) {
+      const guard = await this.#context.blocks.guard(this.#placing.classId, { ...options, isOutdated: placements > 0 });
+      await this.#placeAgain(options);
+      await this.#enqueueRepairs(options);
+      const outcome = await attempt(guard);
+      if (outcome !== 'layout-moved') return outcome as T;
+    }
+    throw new CopysetError('busy', `the layout changed ${maxPlacements} times during one request`);
+  }
+
+  async #placeAgain(options: CallOptions): Promise<void> {
+    const { blocks } = this.#context;
+    const { classId, quorum } = this.#placing;
+    for (const [name, block] of this.#written) {
+      if (blocks.isPlaced(block)) continue;
+      this.#written.set(name, await blocks.confirm(block.ref, { ...options, classId, quorum, alsoOn: block.copyset }));
+    }
+  }
+
+  async #enqueueRepairs(options: CallOptions): Promise<void> {
+    const { kv, clock } = this.#context;
+    const repairs: RepairEntry[] = [...this.#written.values()]
+      .map((block) => ({ name: block.ref.name, classId: block.classId, volumes: block.missing() }))
+      .filter((repair) => repair.volumes.length > 0);
+    await enqueueRepairs(kv, repairs, clock.wallMs(), options);
+  }
+}

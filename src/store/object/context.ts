@@ -1,0 +1,96 @@
+/** The dependencies of all operations of the object API: the catalog, the block store, memory and limits. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BodyMemory } from '../../base/async/memory-budget.ts';
+import type { Turns } from '../../base/async/turns.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { DigestThreads } from '../../base/digests/digest-threads.ts';
+import type { KeyRing } from '../../base/encryption/key-ring.ts';
+import type { Transit } from '../../base/encryption/transit.ts';
+import type { CopysetError } from '../../base/errors.ts';
+import type { Random } from '../../base/random.ts';
+import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { MemoryCache } from '../cache/memory-cache.ts';
+import type { Stamps } from '../catalog/stamps.ts';
+import type { Kv } from '../kv/kv.ts';
+import type { BlockStore } from '../replica/block-store.ts';
+import type { CountRead } from './content/cached-blocks.ts';
+import type { HashSlot } from './content/hash-shares.ts';
+import type { ManifestNodes } from './content/manifest.ts';
+import type { ReadAhead } from './read-ahead/read-ahead.ts';
+import type { RunningWrites } from './running-writes.ts';
+import type { BucketOptions, ObjectPath } from './store.ts';
+
+export type ObjectLimits = {
+  /** The maximum duration of a write request. The grace period of garbage collection is longer than this. */
+  readonly requestDeadlineMs: number;
+  /** Maximum size of an object uploaded in one request, and of a part. */
+  readonly maxBodyBytes: number;
+  readonly maxPartNumber: number;
+  /** Minimum size of all parts except the last. */
+  readonly minPartBytes: number;
+  readonly maxInlineBlocks: number;
+  /** Limits for a bucket's block size B. */
+  readonly minBlockBytes: number;
+  readonly maxBlockBytes: number;
+  /** A tensor of at least this size gets blocks of its own. Smaller ones form groups of about this size. */
+  readonly largeTensorBytes: number;
+  /** The number of locks that one access key can hold in a site. */
+  readonly maxLocksPerKey: number;
+};
+
+export const defaultObjectLimits: ObjectLimits = {
+  requestDeadlineMs: 60 * 60 * 1000,
+  maxBodyBytes: 5 * 2 ** 30,
+  maxPartNumber: 10_000,
+  minPartBytes: 5 * 2 ** 20,
+  maxInlineBlocks: 16,
+  minBlockBytes: 2 ** 20,
+  maxBlockBytes: 128 * 2 ** 20,
+  largeTensorBytes: 256 * 1024,
+  maxLocksPerKey: 1_000,
+};
+
+export type KeySources = { readonly ring?: KeyRing | undefined; readonly service?: Transit | undefined };
+
+/** Called when a safetensors file has been cut at the boundaries of its tensors, or with the reason why that failed. */
+export type OnCut = (
+  cut: ObjectPath & { readonly when: 'upload' | 'commit' | 'background'; readonly error?: CopysetError },
+) => void;
+
+/** The components that all operations use. The server creates them once. */
+export type ObjectContext = {
+  /** The catalog. Its commits are tracked by `writes`. */
+  readonly kv: Kv;
+  readonly writes: RunningWrites;
+  readonly blocks: BlockStore;
+  readonly cache: MemoryCache;
+  readonly countRead?: CountRead | undefined;
+  readonly onCut?: OnCut | undefined;
+  /** Asks the volumes whether one of them is nearly full. */
+  readonly isNearlyFull?: ((options: CallOptions) => Promise<boolean>) | undefined;
+  /** The clock for ages and timeouts. Changes to the system clock do not affect it. */
+  readonly clock: Clock;
+  readonly stamps: Stamps;
+  readonly random: Random;
+  /** The memory budget for all bodies. */
+  readonly memory: BodyMemory;
+  /** Limits how many bytes of large blocks are transferred at the same time. */
+  readonly turns: Turns;
+  /** Set for a client's request that can order hashing without sending the bytes. */
+  readonly acquireHashSlot?: ((options: CallOptions) => Promise<HashSlot>) | undefined;
+  /** The pool of read buffers. */
+  readonly readMemory: ReadBufferPool;
+  /** The threads that compute digests. Without them, this thread does so, which keeps simulations deterministic. */
+  readonly digestThreads?: DigestThreads | undefined;
+  /** Prefetches data for sequential readers. If this is undefined, nothing is prefetched. */
+  readonly readAhead?: ReadAhead | undefined;
+  /** The cache of manifest nodes. If this is undefined, every read fetches the manifest again. */
+  readonly nodes?: ManifestNodes | undefined;
+  /** Without them, only SSE-C encrypts objects. */
+  readonly keys?: KeySources | undefined;
+  /** The names of the webhooks to which buckets may send events. */
+  readonly webhooks?: readonly string[] | undefined;
+  readonly limits: ObjectLimits;
+  readonly bucketDefaults: BucketOptions;
+};

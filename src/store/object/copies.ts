@@ -1,0 +1,334 @@
+/**
+ * Copies objects. Within a placement class, the copy refers to the source's blocks and no data is transferred. Each
+ * block is claimed and confirmed first, because garbage collection could otherwise delete it during the copy. Between
+ * placement classes, the data is read, verified and written again. A copy of an encrypted object shares its content
+ * key, wrapped anew. If only one of the two is encrypted, the data is written again, too.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import { unlimitedTurns } from '../../base/async/turns.ts';
+import { hex } from '../../base/bytes.ts';
+import { encryptedBytes } from '../../base/encryption/chunks.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import type { BlockRef } from '../catalog/codec/fields.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import type { Content, VersionRecord } from '../catalog/records/version.ts';
+import { reserveId } from '../catalog/reserved-id.ts';
+import { maxAttempts } from '../catalog/stored.ts';
+import { announceWrite } from './announcement.ts';
+import { checksumOfContent } from './content/checksums.ts';
+import { claimedHash, verifyClaimedHash } from './content/claimed-hash.ts';
+import { isHubFile } from './content/content-id.ts';
+import { opaqueEtag } from './content/etags.ts';
+import { walkContent } from './content/manifest.ts';
+import { toContent, writeContent } from './content/write-content.ts';
+import type { WriteSession } from './content/write-session.ts';
+import type { ObjectContext } from './context.ts';
+import { chooseEncryption, openContentKey, wrapContentKey } from './encryption/content-keys.ts';
+import { type CustomerKey, hidesMd5 } from './encryption/encryption.ts';
+import { type Readable, readableOf, readPlain, storedRange } from './encryption/read-plain.ts';
+import { headersOf, resolveRange } from './info.ts';
+import { checkKey } from './names.ts';
+import {
+  checkLock,
+  checkPreconditions,
+  type FoundObject,
+  findObject,
+  foundInfo,
+  newVersion,
+  objectStillCurrent,
+  toCondition,
+  tryCommitVersion,
+  withSession,
+} from './objects.ts';
+import type {
+  Body,
+  CopyOptions,
+  CopySource,
+  ObjectInfo,
+  ObjectPath,
+  PartInfo,
+  PooledBuffer,
+  RangeRequest,
+} from './store.ts';
+import { cutNewVersion } from './tensors/cut-new-version.ts';
+import { findOpenUpload, type PartPath, placedAs, recordPart, uploadPart } from './uploads.ts';
+
+/**
+ * Copies an object. Copying an object onto itself, which clients do to change its metadata, is atomic. Such a copy
+ * starts over if the object is replaced in the meantime, because it would otherwise bring back the old content.
+ */
+export async function copyObject(
+  context: ObjectContext,
+  from: CopySource,
+  to: ObjectPath,
+  options: CopyOptions,
+): Promise<ObjectInfo> {
+  checkKey(to.key);
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const outcome = await tryCopy(context, from, to, options);
+    if (outcome !== 'lost-race') return outcome;
+  }
+  throw new CopysetError('conflict', `${maxAttempts} attempts to copy ${from.key} conflicted with other changes`);
+}
+
+async function tryCopy(
+  context: ObjectContext,
+  from: CopySource,
+  to: ObjectPath,
+  options: CopyOptions,
+): Promise<ObjectInfo | 'lost-race'> {
+  const original = await findSource(context, from, options);
+  const source = original.version.record;
+  const isOntoItself = from.bucket === to.bucket && from.key === to.key && from.versionId === undefined;
+  const expect = isOntoItself ? objectStillCurrent(original) : [];
+  const bucket = await findBucket(context.kv, to.bucket, options);
+  const condition = toCondition(options.condition);
+  checkLock(context, bucket.record, options);
+  const wanted = chooseEncryption(bucket.record, options.encryption);
+  const sharesBlocks = (wanted === undefined) === (source.encryption === undefined);
+  const isSameFile = sharesBlocks && isHubFile({ key: to.key, metadata: (options.headers ?? source).metadata });
+  const contentId = isSameFile ? source.contentId : undefined;
+  // Only the commit knows whether the quota has counted this content already.
+  const write = { key: to.key, condition, bytes: isSameFile ? 0 : source.bytes };
+  const found = await checkPreconditions(context, bucket.record, write, options);
+  const { bytes, parts, partBytes } = source;
+  const { websiteRedirect, tags = source.tags, acl, checksumKind } = options;
+  const draft = { key: to.key, bytes, tags, modifiedAtMs: context.stamps.nowMs(), encryption: wanted };
+  const target = { bucket: bucket.record, current: found.current?.record };
+  const reservedId = options.announce && reserveId(context.stamps, target);
+  const announced = await announceWrite({ bucket: bucket.record, draft, reservedId }, options);
+  const claimed = options.headers && claimedHash(options.headers);
+  return withSession(
+    context,
+    bucket.record,
+    async (session, call) => {
+      if (claimed !== undefined && claimed !== claimedHash(source))
+        await verifyClaimedHash(context, claimed, [{ ...original.readable, bytes }], call);
+      const { content, etag, encryption } = await copyData(
+        context,
+        session,
+        { source, readable: original.readable, bucket: bucket.record, wanted },
+        call,
+      );
+      const headers = options.headers ?? { ...headersOf(source), websiteRedirect };
+      const checksum =
+        checksumKind === undefined
+          ? source.checksum
+          : await checksumOfContent(
+              context,
+              { ...original.readable, bytes, checksum: source.checksum },
+              checksumKind,
+              call,
+            );
+      const partDigests = checksum?.type === 'composite' ? source.partDigests : undefined;
+      const object = { headers, tags, acl, lock: options.lock };
+      const ofParts = { parts, partBytes, partDigests };
+      const version = {
+        ...newVersion(to.key, object, { content, bytes, etag, checksum }),
+        ...ofParts,
+        encryption,
+        contentId,
+      };
+      const event = { name: 'ObjectCreated:Copy', origin: options.origin } as const;
+      // A copy of a file that still waits to be cut would otherwise keep the old blocks.
+      const prepared = await cutNewVersion(context, { session, bucket, version }, call);
+      await options.toStandby?.finish(prepared.version, call);
+      const commit = { session, bucket, ...prepared, ...announced, condition, found, expect, event };
+      return tryCommitVersion(context, commit, call);
+    },
+    options,
+  );
+}
+
+/** Finds the source version, and rejects if it does not meet the conditions of the copy. */
+async function findSource(
+  context: ObjectContext,
+  { condition, ...from }: CopySource,
+  { signal }: CallOptions,
+): Promise<FoundObject & { readonly readable: Readable }> {
+  const { versionId, acls, expectedTags, customerKey } = from;
+  const found = await findObject(context, from, { signal, versionId, acls, expectedTags });
+  const { record } = found.version;
+  const key = await openContentKey(context, record.encryption, { signal, customerKey });
+  await condition?.(foundInfo(found, from));
+  return { ...found, readable: readableOf(record, key) };
+}
+
+type DataCopy = {
+  readonly source: VersionRecord;
+  readonly readable: Readable;
+  readonly bucket: BucketRecord;
+  readonly wanted: CopyOptions['encryption'];
+};
+
+/** Stores the data of the copy, with the encryption that the request or the bucket asks for. */
+async function copyData(
+  context: ObjectContext,
+  session: WriteSession,
+  { source, readable, bucket, wanted }: DataCopy,
+  options: CallOptions,
+): Promise<Pick<VersionRecord, 'etag' | 'encryption'> & { readonly content: Content }> {
+  const secret = wanted && (await wrapContentKey(context, wanted, { ...options, key: readable.cipher?.key }));
+  const needsNewEtag = secret !== undefined && hidesMd5(wanted) && !hidesMd5(source.encryption);
+  const etag = needsNewEtag ? opaqueEtag(hex(secret.record.wrappedKey), source.parts ?? 1) : source.etag;
+  if ((secret === undefined) === (readable.cipher === undefined)) {
+    const encryption = secret && { ...secret.record, partNumbers: source.encryption?.partNumbers };
+    return { content: await copyContent(context, session, { source, options }), etag, encryption };
+  }
+  const { blockBytes } = bucket;
+  const stream = secret && { key: secret.key, number: 0 };
+  const rule = { ...options, blockBytes, md5Etags: false, stream, cutsTensors: stream === undefined };
+  // The limit for the body of a request does not apply to a copy.
+  const unlimited = { ...context, limits: { ...context.limits, maxBodyBytes: source.bytes } };
+  const reading = { readable, range: { from: 0, to: source.bytes }, blockBytes };
+  const { content } = await withBody(
+    unlimited,
+    reading,
+    (own, body) => writeContent(own, session, body, rule),
+    options,
+  );
+  return { content, etag, encryption: secret?.record };
+}
+
+/** Copies the source's content into the session's placement class, reusing its blocks if they are already there. */
+function copyContent(context: ObjectContext, session: WriteSession, copying: ContentCopy): Promise<Content> {
+  const isShared = copying.source.classId === session.classId;
+  return (isShared ? shareContent : moveContent)(context, session, copying);
+}
+
+type ContentCopy = { readonly source: VersionRecord; readonly options: CallOptions };
+
+async function shareContent(
+  context: ObjectContext,
+  session: WriteSession,
+  { source, options }: ContentCopy,
+): Promise<Content> {
+  const manifests: BlockRef['name'][] = [];
+  for await (const { ref } of walkContent(context.blocks, source, {
+    ...options,
+    onManifest: ({ name }) => manifests.push(name),
+  })) {
+    await session.share(ref, options);
+  }
+  for (const name of manifests) await session.share({ name, bytes: 0 }, options);
+  const { classId, blocks, manifest, manifestDepth } = source;
+  return { classId, blocks, manifest, manifestDepth };
+}
+
+export async function moveContent(
+  context: ObjectContext,
+  session: WriteSession,
+  { source, options }: ContentCopy,
+): Promise<Content> {
+  const refs: BlockRef[] = [];
+  for await (const { ref } of walkContent(context.blocks, source, options)) {
+    using _memory = await context.memory.acquire(ref.bytes, options);
+    const bytes = await context.blocks.read({ name: ref.name, classId: source.classId }, options);
+    refs.push((await session.write([bytes], options)).ref);
+  }
+  return toContent(session, refs, { ...options, maxInlineBlocks: context.limits.maxInlineBlocks });
+}
+
+/** A copy waits only for memory that it releases itself, so the deadline of the request is enough. */
+const longestWaitMs = 24 * 60 * 60 * 1000;
+
+/** Copies a range of an object into a part of an upload. */
+export async function copyPart(
+  context: ObjectContext,
+  from: CopySource,
+  to: PartPath,
+  options: CallOptions & CustomerKey & { readonly range?: RangeRequest | undefined },
+): Promise<PartInfo> {
+  const { signal, customerKey } = options;
+  const { version, readable } = await findSource(context, from, { signal });
+  const source = version.record;
+  const range = resolveRange(options.range, source.bytes);
+  const { bucket, upload } = await findOpenUpload(context, to, { signal });
+  const isWhole = range.to - range.from === source.bytes;
+  // All parts of an encrypted upload have the upload's content key.
+  const isPlain = [source.encryption, upload.record.encryption, customerKey].every((each) => each === undefined);
+  if (isWhole && isPlain && classOf(placedAs(bucket.record, upload.record)) === source.classId)
+    return sharePart(context, source, to, { signal });
+  const write = (own: ObjectContext, body: Body) =>
+    uploadPart(own, to, body, { signal, customerKey, addsChecksum: true });
+  return withBody(context, { readable, range, blockBytes: bucket.record.blockBytes }, write, { signal });
+}
+
+function sharePart(
+  context: ObjectContext,
+  source: VersionRecord,
+  to: PartPath,
+  options: CallOptions,
+): Promise<PartInfo> {
+  const { bytes, etag } = source;
+  // A part cannot have a composite checksum.
+  const checksum = source.checksum?.type === 'whole' ? source.checksum : undefined;
+  return recordPart(
+    context,
+    to,
+    async (session, _open, call) => {
+      return { content: await copyContent(context, session, { source, options: call }), bytes, etag, checksum };
+    },
+    options,
+  );
+}
+
+type Rewrite = {
+  readonly readable: Readable;
+  readonly range: { readonly from: number; readonly to: number };
+  readonly blockBytes: number;
+};
+
+/** Calls `write` with a body that reads the range, and with a context that has the memory for the write. */
+async function withBody<T>(
+  context: ObjectContext,
+  { readable, range, blockBytes }: Rewrite,
+  write: (own: ObjectContext, body: Body) => Promise<T>,
+  options: CallOptions,
+): Promise<T> {
+  const declaredBytes = range.to - range.from;
+  const reading = 2 * Math.max(1, await largestBlockBytes(context, { readable, range }, options));
+  const writing = Math.max(1, Math.min(encryptedBytes(declaredBytes), 2 * encryptedBytes(blockBytes)));
+  using _memory = await context.memory.acquire(Math.min(writing + reading, context.memory.maxBytes), options);
+  const withMemory = (bytes: number) => ({ ...context, memory: memoryOf(context, bytes), turns: unlimitedTurns });
+  const buffers = copied(readPlain(withMemory(reading), readable, range, options));
+  const seal = async () => ({ checksum: undefined });
+  return await write(withMemory(writing), { buffers, declaredBytes, md5: undefined, seal });
+}
+
+/**
+ * Creates a private budget from the memory that one copy has reserved in advance. If copies reserved their memory for
+ * reading and for writing separately, they could deadlock. Each of the two then gets its own budget, because the reads
+ * could otherwise run ahead and leave nothing for the next write.
+ */
+function memoryOf({ clock }: ObjectContext, capacityBytes: number): MemoryBudget {
+  const shares = { smallBytes: 0, reservedForSmallBytes: 0, reservedForLargeBytes: 0 };
+  return new MemoryBudget({ ...shares, capacityBytes, clock, maxWaitMs: longestWaitMs });
+}
+
+async function largestBlockBytes(
+  context: ObjectContext,
+  { readable, range }: Pick<Rewrite, 'readable' | 'range'>,
+  options: CallOptions,
+): Promise<number> {
+  let largest = 0;
+  for await (const { ref } of walkContent(context.blocks, readable.content, {
+    ...options,
+    ...storedRange(readable, range),
+  }))
+    largest = Math.max(largest, ref.bytes);
+  return largest;
+}
+
+/** Copies the buffers and releases them immediately, because the write has memory of its own. */
+async function* copied(buffers: AsyncIterable<PooledBuffer>): AsyncGenerator<PooledBuffer> {
+  for await (const buffer of buffers) {
+    // Copy with the constructor, because `slice` on a Buffer returns a view.
+    const bytes = new Uint8Array(buffer.bytes);
+    buffer.release();
+    yield { bytes, release: () => undefined };
+  }
+}

@@ -1,0 +1,124 @@
+/**
+ * Wraps the content keys of all versions with the current keys, so that older keys can be destroyed. No block is read
+ * or written. The store must also learn which master keys it still needs, while clients keep writing:
+ *
+ * 1. All recorded master keys but the current one are marked as retiring. A later write that uses one, for example on a
+ *    node with an outdated file, removes that mark.
+ * 2. The earlier writes end.
+ * 3. Open uploads are read, and then versions, so that an upload that is completed meanwhile is not missed.
+ * 4. The retiring keys that nothing needs any more are removed from the record.
+ */
+
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { eachBounded } from '../../../base/async/promises.ts';
+import { keyNameOf } from '../../../base/encryption/key-source.ts';
+import { currentKey } from '../../../base/encryption/master-keys.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import { getOrCreate } from '../../../base/memoize.ts';
+import type { EncryptionRecord } from '../../catalog/records/encryption.ts';
+import { allKept } from '../../catalog/records/kept.ts';
+import { allUploads, uploadCodec } from '../../catalog/records/upload.ts';
+import { allVersions, type VersionRecord, versionCodec } from '../../catalog/records/version.ts';
+import { maxAttempts, readRecord, type Stored, scanRecords, unchanged } from '../../catalog/stored.ts';
+import { changeUsedKeys } from '../../catalog/used-keys.ts';
+import type { ObjectContext } from '../context.ts';
+import type { RaiseBarrier } from '../running-writes.ts';
+import { openContentKey, wrapContentKey } from './content-keys.ts';
+
+export type RewrapOptions = CallOptions & {
+  readonly raiseBarrier: RaiseBarrier;
+  readonly onRewrapped: () => void;
+  /** Called for each version or upload that keeps an older key. */
+  readonly onKept: (key: string, reason: string) => void;
+};
+
+const bounds = { atOnce: 16, maxBytes: 16, bytesOf: () => 1 };
+
+export async function rewrapAll(context: ObjectContext, options: RewrapOptions): Promise<void> {
+  const { kv, keys } = context;
+  const call = { signal: options.signal };
+  const currentId = keys?.ring && currentKey(await keys.ring.reread()).id;
+  const begun = await changeUsedKeys(
+    kv,
+    ({ masterKeyIds, retiringIds = [], rewraps = 0, ...others }) => ({
+      ...others,
+      masterKeyIds: masterKeyIds.filter((id) => id === currentId),
+      retiringIds: [...new Set([...masterKeyIds, ...retiringIds])],
+      rewraps: rewraps + 1,
+    }),
+    call,
+  );
+  if (begun === undefined) return;
+  await (await options.raiseBarrier(call)).passed(call);
+
+  const needed = new Set<string | undefined>();
+  const isOutdated = outdatedCheck(context, currentId, call);
+  const visit = async ({ key, encryption }: Pick<VersionRecord, 'key' | 'encryption'>, update: () => Promise<void>) => {
+    if (encryption === undefined) return;
+    try {
+      if (await isOutdated(encryption)) return await update();
+    } catch (error) {
+      if (!isCopysetError(error, 'key.unavailable', 'request.invalid', 'access.denied', 'format.damaged')) throw error;
+      options.onKept(key, error.message);
+    }
+    needed.add(encryption.masterKeyId);
+  };
+  const refuseUpload = () => Promise.reject(new CopysetError('request.invalid', 'its upload is still open'));
+  for await (const { record } of scanRecords(kv, uploadCodec, allUploads, call)) await visit(record, refuseUpload);
+  const visitVersion = (version: Stored<VersionRecord>) =>
+    visit(version.record, () => rewrapVersion(context, version, call).then(options.onRewrapped));
+  await eachBounded(encryptedVersions(context, call), bounds, visitVersion, call);
+
+  await changeUsedKeys(
+    kv,
+    (record) => {
+      if (record.rewraps !== begun.rewraps) throw new CopysetError('conflict', 'another node has begun a rewrap');
+      return { ...record, retiringIds: record.retiringIds?.filter((id) => needed.has(id)) };
+    },
+    call,
+  );
+}
+
+async function* encryptedVersions({ kv }: ObjectContext, options: CallOptions) {
+  // The kept versions come last, so that a version that a replica removes meanwhile is not missed.
+  for (const range of [allVersions, allKept]) {
+    for await (const version of scanRecords(kv, versionCodec, range, options)) {
+      if (version.record.encryption !== undefined) yield version;
+    }
+  }
+}
+
+/** An id from the key service begins with the version of its key, such as `vault:v2:`. */
+function outdatedCheck({ keys }: ObjectContext, currentId: string | undefined, options: CallOptions) {
+  const versionOf = (id: string) => id.slice(0, id.lastIndexOf(':'));
+  const latest = new Map<string, Promise<{ readonly id: string }>>();
+  return async ({ masterKeyId, serviceKeyId, kmsKeyId }: EncryptionRecord): Promise<boolean> => {
+    if (serviceKeyId === undefined) return masterKeyId !== undefined && masterKeyId !== currentId;
+    const service = keys?.service;
+    if (service === undefined) return true;
+    const name = keyNameOf(kmsKeyId);
+    const current = getOrCreate(latest, name, () => service.current(name, options));
+    return versionOf((await current).id) !== versionOf(serviceKeyId);
+  };
+}
+
+/** Other sites ignore this change, because it does not raise the version's change count. */
+async function rewrapVersion(
+  context: ObjectContext,
+  found: Stored<VersionRecord>,
+  options: CallOptions,
+): Promise<void> {
+  const { kv } = context;
+  let version: Stored<VersionRecord> | undefined = found;
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const old = version?.record.encryption;
+    if (version === undefined || old === undefined) return;
+    const key = await openContentKey(context, old, options);
+    const { record } = await wrapContentKey(context, old, { ...options, key });
+    const encryption = { ...old, masterKeyId: undefined, serviceKeyId: undefined, ...record };
+    const put = [{ key: found.key, value: versionCodec.encode({ ...version.record, encryption }) }];
+    if ((await kv.commit({ expect: [unchanged(version)], put }, options)).committed) return;
+    version = await readRecord(kv, versionCodec, found.key, options);
+  }
+  throw new CopysetError('conflict', `gave up after ${maxAttempts} races for ${found.record.key}`);
+}

@@ -1,0 +1,65 @@
+/**
+ * An S3 request on its way from a replica to the bucket's home. The S3 API of the replica calls a `Forward` of `site`,
+ * which carries the request to the home and calls the `Forward` of the S3 API there.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+
+/** A piece of a body. The receiver calls `release` once, or `abandon` if something may still read the memory. */
+type Piece = { readonly bytes: Uint8Array; release(): void; abandon?(): void };
+
+export type ForwardedRequest = {
+  /** The site at the other end: the home if the request is sent, and the replica if it is received. */
+  readonly site: string;
+  readonly requestId: string;
+  readonly method: string;
+  /** The path and the query, exactly as the client signed them. */
+  readonly target: string;
+  /** Names alternate with their values. */
+  readonly headers: readonly string[];
+  /** The domains of the replica's virtual-hosted names. The home may have others. */
+  readonly domains: readonly string[];
+  readonly clientAddress: string;
+  /** Whether the client uses TLS. */
+  readonly isSecure: boolean;
+  readonly tlsVersion?: string | undefined;
+  /** The receiving site sets this field if the sender is one of its edges. */
+  readonly edge?: ForwardingEdge | undefined;
+};
+
+/** The access key and the buckets of an edge. */
+export type ForwardingEdge = { readonly accessKeyId: string; readonly buckets: readonly string[] };
+
+export type ForwardOptions = CallOptions & {
+  /** The verified access key that is charged for the request. Without one, the client's address is charged. */
+  readonly key?: string | undefined;
+  /** If the home may have changed this bucket, the reply waits until this site has the change. */
+  readonly changes?: string | undefined;
+  /** The object in that bucket that the request names in its path or form. */
+  readonly changedKey?: string | undefined;
+  /** With `on request`, the body is read only when the home asks for it. The default is `none`. */
+  readonly body?: 'none' | 'at once' | 'on request' | undefined;
+};
+
+export type ForwardedReply = {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  /** The objects that the request has changed or judged. Even an empty list replaces `changedKey`. */
+  readonly changedKeys?: readonly string[] | undefined;
+  /** Rejects if the reply is cut off. The caller must read it to its end, or end the iteration. */
+  readonly body: AsyncIterable<Piece>;
+};
+
+/** The functions that the server adds to the store. S3 threads reach the main thread through them. */
+export type ServerCalls = {
+  /** Sends a request to another site. */
+  readonly forward?: Forward;
+  /** Calls the mirror of the hub. hub/mirror/contract.ts describes the messages. */
+  readonly askMirror?: (message: unknown, options?: CallOptions) => Promise<unknown>;
+};
+
+/** Resolves when the head of the reply has arrived. The request may have had its effect although this rejects. */
+export type Forward = (
+  request: ForwardedRequest,
+  body: AsyncIterable<Piece>,
+  options?: ForwardOptions,
+) => Promise<ForwardedReply>;

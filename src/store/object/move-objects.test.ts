@@ -1,0 +1,108 @@
+import { beforeEach, expect, test } from 'vitest';
+import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { noHeaders } from '../../../test/support/replicated-blocks.ts';
+import { partitionCount } from '../../base/block-name.ts';
+import { seededRandom } from '../../base/random.ts';
+import { placeBucket } from '../catalog/buckets.ts';
+import { allMoves, moveCodec } from '../catalog/records/move.ts';
+import { allVersions, versionCodec } from '../catalog/records/version.ts';
+import { collectRecords, scanRecords } from '../catalog/stored.ts';
+import { changeVolumes, classWithRule } from '../replica/change-volumes.ts';
+import type { MemoryVolume } from '../volume/memory/memory-volume.ts';
+import { moveObjects } from './move-objects.ts';
+
+const bodies = { small: seededRandom(1).bytes(100), large: seededRandom(2).bytes(400_000), empty: new Uint8Array(0) };
+
+let storage: MemoryStorage;
+
+/** Three disks, then two volumes in HDFS. */
+beforeEach(async () => {
+  storage = await startMemoryStorage({ volumes: 5, graceMs: 0 });
+  await changeVolumes(storage.kv, (volumes) => volumes.map((entry) => ({ ...entry, kind: kindAt(entry.path) })));
+  await storage.store.createBucket('models');
+  for (const [key, body] of Object.entries(bodies))
+    await storage.store.put('models', key, { body: bodyOf(body), headers: noHeaders });
+});
+
+function kindAt(path: string): string {
+  return ['memory:3', 'memory:4'].includes(path) ? 'hdfs' : 'disk';
+}
+
+async function placeOnHdfs(): Promise<number> {
+  const rule = [{ kind: 'hdfs', copies: 2 }];
+  const classId = await classWithRule(storage.kv, { copies: 2, rule });
+  const { stamp: mark } = storage.context.stamps.next();
+  await placeBucket(storage.kv, 'models', { placement: { classId, copies: 2, writeQuorum: 2 }, mark });
+  return classId;
+}
+
+/** Moves every marked bucket once; resolves with the number of objects that are left. */
+async function moveAll(): Promise<number> {
+  let sum = 0;
+  for await (const move of scanRecords(storage.kv, moveCodec, allMoves)) {
+    const progress = { expect: () => undefined, onObject: async () => undefined, onFull: () => undefined };
+    const { left, unreadable } = await moveObjects(storage.context, move, progress);
+    sum += left + unreadable;
+  }
+  return sum;
+}
+
+async function classes(): Promise<Set<number>> {
+  return new Set((await collectRecords(storage.kv, versionCodec, allVersions)).map(({ classId }) => classId));
+}
+
+async function expectReadable(): Promise<void> {
+  for (const [key, body] of Object.entries(bodies))
+    expect(Buffer.compare(await readAll(await storage.store.get('models', key)), body), key).toBe(0);
+}
+
+test('after a change of the rule, the objects move and stay readable, and the old copies are deleted', async () => {
+  const before = await storage.store.head('models', 'large');
+  const classId = await placeOnHdfs();
+  await expectReadable();
+  expect(await classes()).toEqual(new Set([3]));
+
+  expect(await moveAll()).toBe(0);
+  expect(await classes()).toEqual(new Set([classId]));
+  expect(await storage.store.head('models', 'large')).toEqual(before);
+  expect(await collectRecords(storage.kv, moveCodec, allMoves)).toEqual([]);
+
+  for (let pass = 0; pass < 3; pass++) await storage.collector.collect({ isSpaceNeeded: () => true });
+  const holders = new Set<string>();
+  for await (const block of storage.repair.inventory.scan({ from: 0, to: partitionCount })) {
+    expect(block.address.classId).toBe(classId);
+    for (const id of block.holders) holders.add(storage.registry.get(id)?.entry.path ?? id);
+  }
+  expect(holders).toEqual(new Set(['memory:3', 'memory:4']));
+  await expectReadable();
+});
+
+test('an upload that began before the change can be completed, and its object moves too', async () => {
+  const id = await storage.store.createUpload('models', 'parts', { headers: noHeaders });
+  const path = { bucket: 'models', key: 'parts', id };
+  const first = await storage.store.putPart(path, 1, bodyOf(bodies.large));
+  const classId = await placeOnHdfs();
+  const second = await storage.store.putPart(path, 2, bodyOf(bodies.small));
+  expect(await moveAll()).toBe(0);
+  await storage.store.completeUpload(path, { parts: [first, second].map(({ number, etag }) => ({ number, etag })) });
+  expect(await classes()).toEqual(new Set([3, classId]));
+
+  expect(await moveAll()).toBe(0);
+  expect(await classes()).toEqual(new Set([classId]));
+  const all = Buffer.concat([bodies.large, bodies.small]);
+  expect(Buffer.compare(await readAll(await storage.store.get('models', 'parts')), all)).toBe(0);
+});
+
+test('an object stays where it is until all its new copies can be written', async () => {
+  await placeOnHdfs();
+  const registered = storage.registry.all().find(({ entry }) => entry.path === 'memory:4');
+  const volume = registered?.volume as MemoryVolume;
+  volume.setCapacity(0);
+  expect(await moveAll()).toBe(2); // the empty object needs no copies
+  expect(await classes()).toContain(3);
+  await expectReadable();
+  volume.setCapacity(2 ** 30);
+  expect(await moveAll()).toBe(0);
+  expect(await classes()).not.toContain(3);
+});

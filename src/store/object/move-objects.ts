@@ -1,0 +1,128 @@
+/**
+ * Moves a bucket's objects into the bucket's new placement class after its placement rule has changed. Each object is
+ * read, verified and written to all volumes of its new copysets. A single commit then replaces its block references.
+ * Until that commit, readers use the old copies, which garbage collection deletes later. An object therefore never has
+ * fewer copies than before.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { type CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import type { MoveRecord } from '../catalog/records/move.ts';
+import { type VersionRecord, versionCodec, versionsIn } from '../catalog/records/version.ts';
+import { type Stored, scanRecords, unchanged } from '../catalog/stored.ts';
+import { changeContent } from '../catalog/versions.ts';
+import { WriteSession } from './content/write-session.ts';
+import type { ObjectContext } from './context.ts';
+import { moveContent } from './copies.ts';
+
+/** Allows many small objects or a few large objects to move at once. A large object needs memory for one block. */
+const bounds = {
+  atOnce: 32,
+  maxBytes: 32 * 2 ** 20,
+  bytesOf: ({ record }: Stored<VersionRecord>) => Math.min(record.bytes, 8 * 2 ** 20),
+};
+
+export type MoveProgress = {
+  /** Reports how many bytes remain to be moved. */
+  expect(bytes: number): void;
+  /** Called after each moved object. The move waits for the returned promise before it continues. */
+  onObject(bytes: number): Promise<void>;
+  /** Called after each object for which there is no space. May throw to end the move. */
+  onFull(error: CopysetError): void;
+};
+
+export type MoveResult = {
+  /** Objects that could not be moved now, for example because a volume has no space. */
+  readonly left: number;
+  /** The number of objects that have a block without any intact copy. Retrying these immediately would not help. */
+  readonly unreadable: number;
+  /** The keys and error messages of the first `maxProblems` unreadable objects. */
+  readonly problems: readonly { readonly key: string; readonly problem: string }[];
+};
+
+const maxProblems = 1_000;
+
+/** Moves all objects that can be moved now. */
+export async function moveObjects(
+  context: ObjectContext,
+  move: Stored<MoveRecord>,
+  progress: MoveProgress,
+  options: CallOptions = {},
+): Promise<MoveResult> {
+  const bucket = await bucketOf(context, move.record, options);
+  let [left, unreadable] = [0, 0];
+  const problems: { key: string; problem: string }[] = [];
+  if (bucket !== undefined) {
+    let bytes = 0;
+    for await (const { record } of scanMisplacedVersions(context, bucket, options)) bytes += record.bytes;
+    progress.expect(bytes);
+    const work = async (version: Stored<VersionRecord>) => {
+      const outcome = await moveVersion(context, bucket, version, options);
+      if (outcome === true) await progress.onObject(version.record.bytes);
+      else if (outcome === false) left += 1;
+      else if (outcome.code === 'disk.full') {
+        left += 1;
+        progress.onFull(outcome);
+      } else {
+        unreadable += 1;
+        if (problems.length < maxProblems) problems.push({ key: version.record.key, problem: outcome.message });
+      }
+    };
+    await eachBounded(scanMisplacedVersions(context, bucket, options), bounds, work, options);
+  }
+  // If another object has been added to the old class in the meantime, the bucket's move record has changed. This
+  // commit then fails, and the record remains for the next call.
+  if (left + unreadable === 0) await context.kv.commit({ expect: [unchanged(move)], delete: [move.key] }, options);
+  return { left, unreadable, problems };
+}
+
+/** Returns the bucket that is being moved, or undefined if it has been deleted. */
+async function bucketOf(
+  { kv }: ObjectContext,
+  { bucket, bucketId }: MoveRecord,
+  options: CallOptions,
+): Promise<BucketRecord | undefined> {
+  try {
+    const { record } = await findBucket(kv, bucket, options);
+    return record.id === bucketId ? record : undefined;
+  } catch (error) {
+    if (!isCopysetError(error, 'not_found')) throw error;
+    return undefined;
+  }
+}
+
+async function* scanMisplacedVersions(
+  { kv }: ObjectContext,
+  bucket: BucketRecord,
+  options: CallOptions,
+): AsyncGenerator<Stored<VersionRecord>> {
+  for await (const version of scanRecords(kv, versionCodec, versionsIn(bucket.id), options)) {
+    if (!version.record.isDeleteMarker && version.record.classId !== classOf(bucket)) yield version;
+  }
+}
+
+/**
+ * Moves one version and returns true on success. Returns false if the move must be tried again, which includes the case
+ * that the version was changed or deleted in the meantime. Returns an error if there is no space or if a block has no
+ * intact copy.
+ */
+async function moveVersion(
+  context: ObjectContext,
+  bucket: BucketRecord,
+  version: Stored<VersionRecord>,
+  options: CallOptions,
+): Promise<boolean | CopysetError> {
+  const session = new WriteSession(context, { classId: classOf(bucket), quorum: bucket.copies });
+  try {
+    const content = await moveContent(context, session, { source: version.record, options });
+    return await session.commit((guard) => changeContent(context.kv, { version, content, guard }, options), options);
+  } catch (error) {
+    throwIfBug(error);
+    if (isCopysetError(error, 'request.aborted', 'closed')) throw error;
+    return isCopysetError(error, 'block.unavailable', 'disk.full') && error;
+  } finally {
+    session.end();
+  }
+}

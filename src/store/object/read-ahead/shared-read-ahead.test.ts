@@ -1,0 +1,48 @@
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { bodyOf } from '../../../../test/support/bodies.ts';
+import { newFileVolume } from '../../../../test/support/file-volumes.ts';
+import { startMemoryStorage } from '../../../../test/support/memory-storage.ts';
+import { libc } from '../../../base/libc.ts';
+import { MetricRegistry } from '../../../base/observe/metrics/registry.ts';
+import { seededRandom } from '../../../base/random.ts';
+import { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import { MiB } from '../../../base/units.ts';
+import type { Piece } from '../store.ts';
+
+test.runIf(libc !== undefined)(
+  'prefetched data of large blocks is sent from the page cache and not kept in memory',
+  async () => {
+    const root = await mkdtemp(join(tmpdir(), 'copyset-ahead-'));
+    const metrics = new MetricRegistry();
+    const memory = new ReadBufferPool({ maxFreeBytes: 4 * MiB });
+    const storage = await startMemoryStorage({
+      volumes: 1,
+      readMemory: memory,
+      readAhead: { metrics },
+      openVolume: (id) => newFileVolume(join(root, id), id, memory),
+      bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 8 * MiB },
+    });
+    const content = seededRandom(7).bytes(6 * MiB);
+    await storage.store.createBucket('bucket');
+    await storage.store.put('bucket', 'key', { body: bodyOf(content, MiB), headers: { metadata: {} } });
+    const kinds: string[] = [];
+    for (let first = 0; first < content.byteLength; first += MiB / 2) {
+      const range = { kind: 'from', first, last: first + MiB / 2 - 1 } as const;
+      const pieces: Piece[] = [];
+      for await (const piece of (await storage.store.get('bucket', 'key', { range })).pieces) pieces.push(piece);
+      kinds.push(pieces.map((piece) => ('span' in piece ? 'shared' : 'read')).join());
+      for (const piece of pieces) piece.release();
+      await storage.context.readAhead?.settled();
+    }
+    // A block that was just read is shared as well, by the same rule: what tells is who read it.
+    expect(kinds.slice(2)).toEqual(kinds.slice(2).map(() => 'shared'));
+    const used = Number(/^copyset_read_ahead_used_bytes_total (.*)$/m.exec(metrics.print())?.[1]);
+    expect(used).toBe(content.byteLength - MiB);
+    await storage.context.readAhead?.stop();
+    await storage.registry.all()[0]?.volume?.close();
+    await rm(root, { recursive: true });
+  },
+);

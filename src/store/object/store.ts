@@ -1,0 +1,394 @@
+/**
+ * The object API: all operations on buckets and objects. The S3 API is built on it.
+ *
+ * Guarantees
+ * - Visibility: an object exists once its record is committed, and W copies of its blocks are durable before that. A
+ *   failed or aborted put leaves nothing visible. `get`, `head` and `list` are linearizable.
+ * - Bodies: a body is pulled piece by piece; the store never holds more of it than it reserved from the memory budget.
+ *   The `seal` of a body is awaited after its last byte and before the commit: it throws if a signature, trailer or
+ *   checksum is wrong.
+ * - All returned bytes are verified. Call `return()` on an iterator that you do not read to its end, as `for await`
+ *   does.
+ * - Keys are opaque: 1 to 1,024 bytes of UTF-8 without NUL, compared by bytes.
+ * - Errors: `not_found`, `already_exists`, `not_empty`, `request.*`, `precondition_failed`, `busy` (overload),
+ *   `write.not_durable`, `read_only`, `block.unavailable`, `disk.full`, `timeout`, `closed`. `details.what` says which
+ *   part of the request an error is about:
+ *   - `not_found`: `bucket`, `object`, `upload`, `part` (never uploaded, or its ETag differs), `version`, or
+ *     `delete_marker` (its id is `details.versionId`). If no version was requested and the current one is a delete
+ *     marker: `object`, with `details.deleteMarker` true.
+ *   - `request.invalid`: `range` (not satisfiable; `details.bytes` is the object's size), `part_size` (a part before
+ *     the last one is too small), `part_order`, `part` (no part has this number), `version_id` (malformed), `checksum`
+ *     (its algorithm differs from that of the upload or its parts).
+ *   - `request.digest_mismatch`: the MD5 of a body or the checksum of a multipart object is wrong.
+ *   - `precondition_failed`: `details.condition` is `If-Match`, `If-None-Match` or the header of a fence.
+ * - Versions: a new bucket has no versioning. When it is enabled, every put adds a version, and a delete without a
+ *   version id adds a delete marker. While it is suspended, puts and deletes replace the version called `null`.
+ *   Versions of a key are ordered by their stamps, which increase even if the clock is set back.
+ * - Object lock: removing a protected version, or weakening its retention, rejects with `object.locked`.
+ * - Encryption: a write is encrypted as it asks, or else as the bucket's default says, or it fails. With SSE-C, reads
+ *   and parts need `customerKey`: a wrong one for a read is `access.denied`, and any other mismatch is
+ *   `request.invalid` with `customer-key`. `head` and `completeUpload` check the key only if it is given.
+ *   encryption/key-source.ts lists the errors of other keys.
+ * - The metadata `hub-hash` is verified: a write whose content has another hash fails with `request.digest_mismatch`.
+ * - Conditions of writes are checked when the request arrives and again in the commit.
+ */
+
+import type { CannedAcl, ObjectOwnership } from '../../base/acl.ts';
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Requester } from '../../base/async/fair-shares.ts';
+import type { Awaitable } from '../../base/async/promises.ts';
+import type { ChecksumKind, ObjectChecksum } from '../../base/checksum.ts';
+import type { UploadId } from '../../base/ids.ts';
+import type { Attributed, BucketChangeOptions, NotificationRule } from '../../base/notifications.ts';
+import type { ObjectLockSetting, VersionLock } from '../../base/object-lock.ts';
+import type { HubOwners, OwnersChange } from '../../clients/hub/format/owners.ts';
+import type { BucketPage } from '../catalog/buckets.ts';
+import type { AccessKeyRecord } from '../catalog/records/access-key.ts';
+import type { Announced } from './announcement.ts';
+import type { AppLocks, Fence } from './app-lock-contract.ts';
+import type { Body, BodySeal, BodySource, FileRange, Piece, PooledBuffer } from './body.ts';
+import type { Completion } from './completion.ts';
+import type { BucketEncryption, CustomerKey, EncryptionInfo, EncryptionRequest } from './encryption/encryption.ts';
+import type { ServerCalls } from './forwarded-request.ts';
+import type { Expiring, WithLifecycle } from './lifecycle-info.ts';
+import type { ObjectHeaders } from './object-headers.ts';
+import type { RangeRequest, ReadRange } from './ranges.ts';
+import type { BucketSitesInfo, VersionReplication } from './replication-info.ts';
+import type { WithStandby } from './standby-transfer.ts';
+
+export type { CompletedPart, Completion } from './completion.ts';
+export type { Body, BodySeal, BodySource, FileRange, ObjectHeaders, Piece, PooledBuffer, RangeRequest, ReadRange };
+
+export type ObjectInfo = Expiring & {
+  readonly key: string;
+  readonly bytes: number;
+  readonly etag: string;
+  readonly modifiedAtMs: number;
+  readonly headers: ObjectHeaders;
+  /** Size of each part, in order; empty if the object was not uploaded in parts. */
+  readonly partBytes: readonly number[];
+  readonly checksum: ObjectChecksum | undefined;
+  /** The concatenated digests of the parts, if `checksum` is composite and they fit into the record. */
+  readonly partDigests?: Uint8Array | undefined;
+  readonly tags: Tags;
+  readonly acl: CannedAcl;
+  readonly lock?: VersionLock | undefined;
+  readonly encryption?: EncryptionInfo | undefined;
+  /** Undefined if the bucket never had versioning. A version written while versioning was off has the id `null`. */
+  readonly versionId: VersionId | undefined;
+  /** Only `get` and `head` set this field, and only in a replicated bucket. */
+  readonly replication?: VersionReplication | undefined;
+};
+
+/** An opaque id: either 20 hex digits or the string `null`. */
+type VersionId = string;
+
+export type Tags = Readonly<Record<string, string>>;
+
+type Versioning = 'never' | 'enabled' | 'suspended';
+
+export type BucketInfo = BucketSitesInfo & {
+  readonly name: string;
+  readonly createdAtMs: number;
+  readonly options: BucketOptions;
+  readonly versioning: Versioning;
+  readonly tags: Tags;
+  readonly acl: CannedAcl;
+  /** Undefined if the ownership controls were deleted, which has the effect of ObjectWriter. */
+  readonly ownership: ObjectOwnership | undefined;
+  /** The bucket's configuration documents, by name. The store saves them without interpreting them. */
+  readonly documents: BucketDocuments;
+  readonly lifecycle?: WithLifecycle['lifecycle'];
+  readonly encryption?: BucketEncryption | undefined;
+  /** Whether only the root key may use the bucket, whatever policies and ACLs say. */
+  readonly isRootOnly?: boolean | undefined;
+  readonly objectLock?: ObjectLockSetting | undefined;
+  /** Whether only the bucket's home may delete versions by their ids, because of object lock. */
+  readonly removesOnlyAtHome?: boolean | undefined;
+  readonly notifications?: readonly NotificationRule[] | undefined;
+  readonly hubOwners?: HubOwners | undefined;
+};
+
+/** Each document has at most 64 KiB of UTF-8. */
+export type BucketDocuments = {
+  readonly policy: string | undefined;
+  readonly cors: string | undefined;
+  readonly publicAccessBlock: string | undefined;
+};
+
+export type NewBucket = WithLifecycle & {
+  readonly set?: Partial<BucketOptions>;
+  readonly tags?: Tags | undefined;
+  readonly acl?: CannedAcl | undefined;
+  readonly ownership?: ObjectOwnership | undefined;
+  /** A bucket with object lock has versioning from the start. */
+  readonly hasObjectLock?: boolean | undefined;
+};
+
+/** The bucket settings to change. Setting a document to undefined deletes it. */
+export type BucketChange = WithLifecycle & {
+  readonly versioning?: 'enabled' | 'suspended';
+  readonly tags?: Tags;
+  readonly acl?: CannedAcl;
+  readonly ownership?: ObjectOwnership;
+  /** To delete the ownership controls, set this to true and `ownership` to ObjectWriter. */
+  readonly isOwnershipDeleted?: boolean;
+  readonly policy?: string | undefined;
+  readonly cors?: string | undefined;
+  readonly publicAccessBlock?: string | undefined;
+  /** Turns object lock on, or replaces its default retention. Versioning must be enabled, and then stays so. */
+  readonly objectLock?: ObjectLockSetting;
+  readonly encryption?: BucketEncryption | undefined;
+  readonly notifications?: readonly NotificationRule[] | undefined;
+  readonly hubOwners?: OwnersChange;
+  readonly options?: Partial<Pick<BucketOptions, 'writeQuorum' | 'blockBytes' | 'md5Etags'>>;
+};
+
+/** Conditions on the current object. `*` matches any object. ETags are without quotes; weak ones never match. */
+export type WriteCondition = {
+  /** Fails the write with `precondition_failed` if the ETag differs, or with `not_found` if there is no object. */
+  readonly ifMatch?: readonly string[] | '*' | undefined;
+  /** Fails the write with `precondition_failed` if an object exists and matches. */
+  readonly ifNoneMatch?: readonly string[] | '*' | undefined;
+  /** Fails the write with `precondition_failed` unless this lock of the bucket is held with this token. */
+  readonly fence?: Fence | undefined;
+};
+
+/** The request's memory counts against this requester's fair share. Without a requester, no such limit applies. */
+export type Charged = { readonly requester?: Requester | undefined };
+
+/** Conditions of a write. */
+export type WriteOptions = CallOptions & Attributed & WithStandby & { readonly condition?: WriteCondition | undefined };
+
+/**
+ * With `isInternal`, the server writes content whose `hub-hash` it verifies itself, so the store does not read it
+ * again. An upload that was created in this way rejects other parts and completions with `access.denied`. Never set
+ * this for a write whose content and hash a client has chosen.
+ */
+type Internal = { readonly isInternal?: boolean | undefined };
+
+/**
+ * With `md5Etag`, the ETag is the MD5 of the body, regardless of the body's size and the bucket's setting. With
+ * `addsChecksum`, the object gets the default checksum if it has no other; see content/default-checksum.ts.
+ */
+type Digests = { readonly md5Etag?: boolean | undefined; readonly addsChecksum?: boolean | undefined };
+
+export type PartOptions = CallOptions & Charged & Internal & Digests;
+
+/** `isScratch` says that the upload will never be completed, so its parts need not be sent to a standby. */
+type PutPartOptions = PartOptions & CustomerKey & { readonly isScratch?: boolean | undefined };
+
+export type PutOptions = WriteOptions & PartOptions;
+
+export type CompleteOptions = WriteOptions & Charged & Internal & Announced;
+
+export type VersionOptions = CallOptions & {
+  /** The version to use. The default is the current version. */
+  readonly versionId?: VersionId | undefined;
+  /** If set, the call fails with `access.denied` if the version has another ACL or `versionId` does not exist. */
+  readonly acls?: readonly CannedAcl[] | undefined;
+  /** If set, reading or changing a version that has other tags fails with `busy`, so that the client tries again. */
+  readonly expectedTags?: Tags | undefined;
+};
+
+/** With `bypassesGovernance`, governance retention does not keep a version from being removed or changed. */
+export type BypassOptions = Attributed & VersionOptions & { readonly bypassesGovernance?: boolean | undefined };
+
+export type BucketOptions = {
+  /** The number of replicas (M), from 1 to 5. */
+  readonly copies: number;
+  /** The write quorum (W): how many copies must be durable, in different failure domains, before the commit. */
+  readonly writeQuorum: number;
+  readonly blockBytes: number;
+  /** Whether the ETag of `put` is an MD5 at every size, not only for small bodies. It does not apply to parts. */
+  readonly md5Etags: boolean;
+};
+
+/** With `part`, a part of an open upload of this key is read as if it were an object. */
+export type GetOptions = VersionOptions &
+  Charged &
+  CustomerKey & { readonly range?: ReadRange | undefined; readonly part?: { id: UploadId; number: number } };
+
+export type ObjectReader = {
+  readonly info: ObjectInfo;
+  /** The returned range [from, to) of the object. */
+  readonly range: { readonly from: number; readonly to: number };
+  readonly buffers: AsyncIterable<PooledBuffer>;
+  /** The same data as `buffers`, for callers that can send file ranges. Read only one of the two, and only once. */
+  readonly pieces: AsyncIterable<Piece>;
+  /**
+   * Returns the whole range in one piece, for callers that can send file ranges. If the result is undefined, read
+   * `buffers` or `pieces` instead. The result is a promise only if the data must first be read from a volume.
+   */
+  readonly whole: () => Awaitable<Piece> | undefined;
+};
+
+export type ListQuery = {
+  readonly prefix: string;
+  readonly delimiter: string;
+  /** The listing starts after this key, in byte order. */
+  readonly after: string;
+  /** The maximum number of keys and common prefixes together, from 0 to 1000. */
+  readonly limit: number;
+};
+
+/** The data of an object in a listing. */
+export type ListedObject = Pick<ObjectInfo, 'key' | 'bytes' | 'etag' | 'modifiedAtMs'> &
+  Partial<Pick<ObjectInfo, 'checksum'>> &
+  Pick<ObjectHeaders, 'metadata'>;
+
+export type ListPage = {
+  readonly objects: readonly ListedObject[];
+  readonly commonPrefixes: readonly string[];
+  /** The value of `after` for the next page, or undefined if this is the last page. Any page may be empty. */
+  readonly next: string | undefined;
+};
+
+export type VersionInfo = ObjectInfo & { readonly isLatest: boolean; readonly isDeleteMarker: boolean };
+
+export type VersionQuery = Omit<ListQuery, 'after'> & {
+  /** The listing starts after this version of the key, or after all its versions if `versionId` is undefined. */
+  readonly after: { readonly key: string; readonly versionId: VersionId | undefined } | undefined;
+};
+
+export type VersionPage = {
+  /** The versions, sorted by key and then from newest to oldest. */
+  readonly versions: readonly VersionInfo[];
+  readonly commonPrefixes: readonly string[];
+  readonly next: { readonly key: string; readonly versionId: VersionId | undefined } | undefined;
+};
+
+/** The delete marker that was created or deleted, or the version that was deleted. */
+export type Deletion = { readonly versionId: VersionId | undefined; readonly isDeleteMarker: boolean };
+
+export type PartInfo = {
+  readonly number: number;
+  readonly bytes: number;
+  readonly etag: string;
+  readonly modifiedAtMs: number;
+  readonly checksum: ObjectChecksum | undefined;
+  /** Only the calls that store a part set this field. */
+  readonly encryption?: EncryptionInfo | undefined;
+};
+
+export type UploadInfo = Expiring &
+  Internal & {
+    readonly id: UploadId;
+    readonly key: string;
+    readonly startedAtMs: number;
+    /** The kind of checksum that was announced, if any. */
+    readonly checksum: UploadChecksum | undefined;
+    /** The ACL that was requested for the object, if any. */
+    readonly acl: CannedAcl | undefined;
+    readonly tags?: Tags | undefined;
+    readonly lock?: VersionLock | undefined;
+    readonly encryption?: EncryptionInfo | undefined;
+  };
+
+export type UploadChecksum = { readonly kind: ChecksumKind; readonly type: ObjectChecksum['type'] };
+
+export type UploadQuery = Omit<ListQuery, 'after'> & {
+  readonly after: { readonly key: string; readonly id: UploadId | undefined } | undefined;
+};
+
+export type UploadPage = {
+  /** The uploads, sorted by key and then by id. */
+  readonly uploads: readonly UploadInfo[];
+  readonly commonPrefixes: readonly string[];
+  readonly next: { readonly key: string; readonly id: UploadId | undefined } | undefined;
+};
+
+/** The object to copy, as a whole or in part. */
+export type CopySource = ObjectPath &
+  CustomerKey & {
+    readonly versionId?: VersionId | undefined;
+    readonly acls?: VersionOptions['acls'];
+    readonly expectedTags?: Tags | undefined;
+    readonly condition?: ReadCondition;
+  };
+
+/** Checks the source; if it throws or rejects, the copy fails with that error. */
+export type ReadCondition = (source: ObjectInfo) => void | Promise<void>;
+
+export type ObjectStore = AppLocks & ServerCalls & ObjectCalls;
+
+type ObjectCalls = {
+  createBucket(name: string, options?: CallOptions & NewBucket): Promise<BucketInfo>;
+  changeBucket(name: string, change: BucketChange, options?: BucketChangeOptions): Promise<BucketInfo>;
+  deleteBucket(name: string, options?: CallOptions): Promise<void>;
+  headBucket(name: string, options?: CallOptions): Promise<BucketInfo>;
+  /** Resolves with the bytes that the bucket's quota has left, or with undefined if there is no quota. */
+  freeQuota(name: string, options?: CallOptions): Promise<number | undefined>;
+  listBuckets(options?: CallOptions & { readonly page?: BucketPage }): Promise<readonly BucketInfo[]>;
+  /** Returns the access key followed by its ancestors, nearest first. The list is empty if the key cannot be used. */
+  findKeyChain(accessKeyId: string, options?: CallOptions): Promise<readonly AccessKeyRecord[]>;
+
+  put(
+    bucket: string,
+    key: string,
+    object: NewObject & { readonly body: Body },
+    options?: PutOptions,
+  ): Promise<ObjectInfo>;
+  get(bucket: string, key: string, options?: GetOptions): Promise<ObjectReader>;
+  head(bucket: string, key: string, options?: VersionOptions & CustomerKey): Promise<ObjectInfo>;
+  /** Deletes an object or a version. Deleting something that does not exist is not an error. */
+  delete(bucket: string, key: string, options?: WriteOptions & BypassOptions): Promise<Deletion>;
+  /** Copies `headers` and `tags` from the source unless they are given. */
+  copy(from: CopySource, to: ObjectPath, options?: CopyOptions): Promise<ObjectInfo>;
+  /** Replaces the tags, the ACL or the lock of a version; resolves with the version. */
+  changeObject(bucket: string, key: string, change: ObjectChange, options?: BypassOptions): Promise<ObjectInfo>;
+  list(bucket: string, query: ListQuery, options?: CallOptions): Promise<ListPage>;
+  listVersions(bucket: string, query: VersionQuery, options?: CallOptions): Promise<VersionPage>;
+
+  createUpload(bucket: string, key: string, options: CallOptions & NewUpload): Promise<UploadId>;
+  /** Stores a part. If the upload has a checksum algorithm and the client sends no checksum, the store computes one. */
+  putPart(upload: UploadPath, number: number, body: Body, options?: PutPartOptions): Promise<PartInfo>;
+  /** Creates a part from the source or a range of it. */
+  copyPart(
+    from: CopySource,
+    to: UploadPath & { readonly number: number },
+    options?: CallOptions & Charged & CustomerKey & { readonly range?: RangeRequest | undefined },
+  ): Promise<PartInfo>;
+  /** Completes an upload. Repeating the same request within a day returns the same result. */
+  completeUpload(upload: UploadPath, completion: Completion, options?: CompleteOptions): Promise<ObjectInfo>;
+  abortUpload(upload: UploadPath, options?: CallOptions): Promise<void>;
+  /** Returns the upload and its parts above `after`. With `orFinished`, an upload that was just completed counts. */
+  listParts(
+    upload: UploadPath,
+    after: number,
+    options: CallOptions & { readonly limit: number; readonly orFinished?: boolean },
+  ): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }>;
+  listUploads(bucket: string, query: UploadQuery, options?: CallOptions): Promise<UploadPage>;
+};
+
+export type NewObject = {
+  readonly headers: ObjectHeaders;
+  readonly tags?: Tags | undefined;
+  /** The object's ACL. The default is `private`. */
+  readonly acl?: CannedAcl | undefined;
+  /** Without a retention, the bucket's default applies. A copy never inherits the lock of its source. */
+  readonly lock?: VersionLock | undefined;
+  /** The default is that of the bucket, also for a copy. */
+  readonly encryption?: EncryptionRequest | undefined;
+};
+
+/** The upload remembers the fence, and its completion checks it. */
+export type NewUpload = NewObject &
+  Internal &
+  Pick<WriteCondition, 'fence'> & { readonly checksum?: UploadChecksum | undefined };
+
+export type CopyOptions = WriteOptions &
+  Announced &
+  Charged &
+  Partial<NewObject> & {
+    /** The copy gets a checksum of this kind over all its bytes. Default: the checksum of the source. */
+    readonly checksumKind?: ChecksumKind | undefined;
+    /** The copy's redirect location if `headers` is not given. As in S3, it is never inherited from the source. */
+    readonly websiteRedirect?: string | undefined;
+  };
+
+/** Only the fields that `lock` has are changed. A `retention` that is undefined removes the retention. */
+export type ObjectChange = { readonly tags?: Tags; readonly acl?: CannedAcl; readonly lock?: VersionLock };
+
+export type ObjectPath = { readonly bucket: string; readonly key: string };
+export type UploadPath = ObjectPath & { readonly id: UploadId };

@@ -1,0 +1,148 @@
+/**
+ * Cuts stored content again, at the boundaries of its tensors. A block that already has the right boundaries is kept.
+ * Every other one is assembled from verified ranges of the old blocks and written like any block, so a volume that
+ * already has it writes nothing. The caller must keep the old blocks referenced until it has committed the new ones.
+ */
+
+import { assert } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { eachBounded } from '../../../base/async/promises.ts';
+import { acquireMemory } from '../../../base/async/turns.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import type { BlockRef } from '../../catalog/codec/fields.ts';
+import type { Content, VersionRecord } from '../../catalog/records/version.ts';
+import { type PlacedRef, walkContent } from '../content/manifest.ts';
+import { toContent } from '../content/write-content.ts';
+import type { WriteSession } from '../content/write-session.ts';
+import type { ObjectContext } from '../context.ts';
+import { blockEnd, isCut, minCutBytes, type Sections, sectionsOf } from './boundaries.ts';
+import { headerBytesOf, parseLongHeader, signatureBytes } from './safetensors.ts';
+
+export type StoredFile = Content & Pick<VersionRecord, 'bytes' | 'encryption'>;
+
+type Range = { readonly from: number; readonly to: number };
+
+/** Whether the record alone allows that the version is cut. Equal tensors have different ciphertexts. */
+export function mayBeCut({ limits }: ObjectContext, file: Pick<StoredFile, 'bytes' | 'encryption'>): boolean {
+  return file.encryption === undefined && file.bytes >= minCutBytes(limits.largeTensorBytes);
+}
+
+/** Reads the first bytes of the file. Resolves with undefined if it is not a safetensors file. */
+export async function readHeaderBytes(context: ObjectContext, file: StoredFile, options: CallOptions) {
+  const headerBytes = headerBytesOf(await readBeginning(context, file, signatureBytes, options));
+  return headerBytes !== undefined && headerBytes <= file.bytes ? headerBytes : undefined;
+}
+
+export type CutOptions = CallOptions & {
+  readonly blockBytes: number;
+  /** Called after each block that was written. The work waits for the returned promise. */
+  readonly onBlock?: ((bytes: number) => Promise<void>) | undefined;
+};
+
+/** Resolves with the new content, or with undefined if the file is not a safetensors file or is cut already. */
+export async function cutStored(
+  context: ObjectContext,
+  session: WriteSession,
+  file: StoredFile,
+  { blockBytes, onBlock, signal }: CutOptions,
+): Promise<Content | undefined> {
+  assert(session.classId === file.classId, 'blocks can be kept only within their placement class');
+  const options = { signal };
+  const sections = await readSections(context, file, options);
+  if (sections === undefined) return undefined;
+  const old = await Array.fromAsync(walkContent(context.blocks, file, options));
+  const oldRefs = old.map(({ ref }) => ref);
+  // A copy from a bucket with another block size should go on sharing the blocks of its source.
+  const largestBytes = oldRefs.reduce((most, { bytes }) => Math.max(most, bytes), context.limits.minBlockBytes);
+  if (isCut(oldRefs, sections, largestBytes)) return undefined;
+  const refs: BlockRef[] = [];
+  const checkSpace = spaceCheck(context, options);
+  const cutBlock = async ({ index, range, sources }: NewBlock) => {
+    const [first] = sources;
+    const bytes = range.to - range.from;
+    const fits = first?.at === range.from && first.ref.bytes === bytes;
+    if (fits) refs[index] = first.ref;
+    else {
+      await checkSpace();
+      refs[index] = await writeRange(context, session, { range, sources }, options);
+      await onBlock?.(bytes);
+    }
+  };
+  const bounds = { atOnce: 8, maxBytes: 2 * blockBytes, bytesOf: ({ range }: NewBlock) => range.to - range.from };
+  await eachBounded(newBlocks(old, sections, blockBytes), bounds, cutBlock, options);
+  assert(refs.reduce((sum, { bytes }) => sum + bytes, 0) === file.bytes, 'the new blocks cover the whole file');
+  const content = await toContent(session, refs, { ...options, maxInlineBlocks: context.limits.maxInlineBlocks });
+  return { manifest: undefined, manifestDepth: undefined, ...content };
+}
+
+const spaceCheckMs = 250;
+
+/**
+ * Returns a function that rejects if a volume is nearly full. A file needs its space twice until its old blocks are
+ * collected, and uploads and the catalog need the last space more.
+ */
+function spaceCheck({ clock, isNearlyFull }: ObjectContext, options: CallOptions): () => Promise<void> {
+  let last: { readonly atMs: number; readonly answer: Promise<boolean> | undefined } | undefined;
+  return async () => {
+    const atMs = clock.monotonicMs();
+    if (last === undefined || atMs - last.atMs >= spaceCheckMs) last = { atMs, answer: isNearlyFull?.(options) };
+    if (await last.answer)
+      throw new CopysetError('disk.full', 'a volume is nearly full, and cutting a file needs more space for a while');
+  };
+}
+
+async function readSections(context: ObjectContext, file: StoredFile, options: CallOptions) {
+  const headerBytes = await readHeaderBytes(context, file, options);
+  if (headerBytes === undefined) return undefined;
+  using _ = await acquireMemory(context, headerBytes, { ...options, waitsFor: 'disks', isFirst: false });
+  const header = await readBeginning(context, file, headerBytes, options);
+  const sections = sectionsOf(await parseLongHeader(header, options), context.limits.largeTensorBytes);
+  return sections?.at(-1) === file.bytes ? sections : undefined;
+}
+
+async function readBeginning(context: ObjectContext, file: StoredFile, bytes: number, options: CallOptions) {
+  const range = { from: 0, to: bytes };
+  const sources = await Array.fromAsync(walkContent(context.blocks, file, { ...options, ...range }));
+  return Buffer.concat(await readRange(context, file.classId, { range, sources }, options));
+}
+
+/** A range of the file, with the old blocks that hold it. */
+type Located = { readonly range: Range; readonly sources: readonly PlacedRef[] };
+type NewBlock = Located & { readonly index: number };
+
+function* newBlocks(old: readonly PlacedRef[], sections: Sections, blockBytes: number): Generator<NewBlock> {
+  let [index, from] = [0, 0];
+  let to = blockEnd(sections, blockBytes, from);
+  let sources: PlacedRef[] = [];
+  for (const placed of old) {
+    const end = placed.at + placed.ref.bytes;
+    while (from < end) {
+      sources.push(placed);
+      if (to > end) break;
+      yield { index: index++, range: { from, to }, sources };
+      [from, to, sources] = [to, blockEnd(sections, blockBytes, to), []];
+    }
+  }
+}
+
+async function writeRange(context: ObjectContext, session: WriteSession, located: Located, { signal }: CallOptions) {
+  const { from, to } = located.range;
+  const waitsFor = context.blocks.waitReason(session.classId);
+  using _ = await acquireMemory(context, to - from, { waitsFor, isFirst: false, signal });
+  const pieces = await readRange(context, session.classId, located, { signal });
+  const { ref, buffersReleased } = await session.write(pieces, { signal });
+  void buffersReleased.then((areFree) => {
+    if (areFree) for (const piece of pieces) context.readMemory.give(piece);
+  });
+  return ref;
+}
+
+async function readRange({ blocks }: ObjectContext, classId: number, located: Located, { signal }: CallOptions) {
+  const { from, to } = located.range;
+  const pieces: Uint8Array[] = [];
+  for (const { ref, at } of located.sources) {
+    const range = { from: Math.max(from - at, 0), to: Math.min(to - at, ref.bytes), of: ref.bytes };
+    pieces.push(await blocks.read({ name: ref.name, classId }, { signal, range, skipsTiers: true }));
+  }
+  return pieces;
+}

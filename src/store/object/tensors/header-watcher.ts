@@ -1,0 +1,58 @@
+/** Recognizes a safetensors file while it is being received, so that its blocks are cut right the first time. */
+import { MiB } from '../../../base/units.ts';
+import { minCutBytes, type Sections, sectionsOf } from './boundaries.ts';
+import { headerBytesOf, parseHeader, signatureBytes } from './safetensors.ts';
+
+/**
+ * The copy of a header is outside the memory budget, because an upload that held a part of the budget while it waits
+ * for more could deadlock. This is enough for about 9,000 tensors. A file with a longer header is cut afterwards.
+ */
+const maxWatchedBytes = MiB;
+
+export class HeaderWatcher {
+  /** Whether the body may be a safetensors file whose header is too long to be watched. */
+  hasGivenUp = false;
+  readonly #largeTensorBytes: number;
+  readonly #declaredBytes: number | undefined;
+  /** The first bytes of the body. The buffer grows as they arrive, and is undefined once the outcome is known. */
+  #buffer: Uint8Array | undefined = new Uint8Array(signatureBytes);
+  #filledBytes = 0;
+  #wantedBytes = signatureBytes;
+
+  private constructor(largeTensorBytes: number, declaredBytes: number | undefined) {
+    this.#largeTensorBytes = largeTensorBytes;
+    this.#declaredBytes = declaredBytes;
+  }
+
+  /** Returns undefined if the body is too small to be cut. */
+  static start(largeTensorBytes: number, declaredBytes: number | undefined): HeaderWatcher | undefined {
+    const isSmall = declaredBytes !== undefined && declaredBytes < minCutBytes(largeTensorBytes);
+    return isSmall ? undefined : new HeaderWatcher(largeTensorBytes, declaredBytes);
+  }
+
+  /** Call this with every piece of the body, in order. Returns the sections if the piece completes a valid header. */
+  watch(piece: Uint8Array): Sections | undefined {
+    if (this.#buffer === undefined) return undefined;
+    const taken = piece.subarray(0, this.#wantedBytes - this.#filledBytes);
+    const received = this.#append(this.#buffer, taken);
+    if (this.#filledBytes < this.#wantedBytes) return undefined;
+    if (this.#wantedBytes === signatureBytes) {
+      this.#wantedBytes = headerBytesOf(received) ?? 0;
+      this.hasGivenUp = this.#wantedBytes > maxWatchedBytes;
+      if (this.#wantedBytes === 0 || this.hasGivenUp) this.#buffer = undefined;
+      return this.watch(piece.subarray(taken.byteLength));
+    }
+    this.#buffer = undefined;
+    const sections = sectionsOf(parseHeader(received), this.#largeTensorBytes);
+    return this.#declaredBytes === undefined || this.#declaredBytes === sections?.at(-1) ? sections : undefined;
+  }
+
+  #append(buffer: Uint8Array, bytes: Uint8Array): Uint8Array {
+    const filledBytes = this.#filledBytes + bytes.byteLength;
+    const grown = filledBytes <= buffer.length ? buffer : new Uint8Array(Math.min(2 * filledBytes, this.#wantedBytes));
+    if (grown !== buffer) grown.set(buffer);
+    grown.set(bytes, this.#filledBytes);
+    [this.#buffer, this.#filledBytes] = [grown, filledBytes];
+    return grown;
+  }
+}

@@ -1,0 +1,207 @@
+/** Multipart uploads: creates them, stores and lists their parts, and aborts them. */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import { CopysetError, isCopysetError, throwIfBug } from '../../base/errors.ts';
+import { newId, type UploadId } from '../../base/ids.ts';
+import { findBucket } from '../catalog/buckets.ts';
+import { planFences } from '../catalog/fences.ts';
+import { uploadExpiration } from '../catalog/lifecycle/rules.ts';
+import { putPart, removeUpload } from '../catalog/parts.ts';
+import { quotaCheck } from '../catalog/quotas.ts';
+import { type BucketRecord, classOf } from '../catalog/records/bucket.ts';
+import { type PartRecord, partCodec, partKey } from '../catalog/records/part.ts';
+import type { UploadRecord } from '../catalog/records/upload.ts';
+import { requireHome, requireWriter } from '../catalog/replicated.ts';
+import { maxAttempts, readRecord, type Stored } from '../catalog/stored.ts';
+import { addUpload, findFinishedUpload, findUpload, listPartsAfter, removeParts } from '../catalog/uploads.ts';
+import { checkChecksumKind, checksumOfContent } from './content/checksums.ts';
+import { allowsDefaultChecksum } from './content/default-checksum.ts';
+import { type WrittenContent, writeContent } from './content/write-content.ts';
+import type { WriteSession } from './content/write-session.ts';
+import type { ObjectContext } from './context.ts';
+import { chooseEncryption, openUploadKey, wrapContentKey } from './encryption/content-keys.ts';
+import { type CustomerKey, encryptionInfo, hidesMd5 } from './encryption/encryption.ts';
+import { headersOf, partInfo, uploadInfo } from './info.ts';
+import { checkKey } from './names.ts';
+import { checkLock, withSession } from './objects.ts';
+import type { Body, NewUpload, ObjectPath, PartInfo, PartOptions, UploadInfo, UploadPath } from './store.ts';
+
+export async function createUpload(
+  context: ObjectContext,
+  path: ObjectPath,
+  request: NewUpload,
+  options: CallOptions,
+): Promise<UploadId> {
+  checkKey(path.key);
+  // A rewrap waits for running writes, because they may have chosen an old master key.
+  using _ = { [Symbol.dispose]: context.writes.begin() };
+  const upload = {
+    id: newId<UploadId>(context.random),
+    key: path.key,
+    startedAtMs: context.stamps.next().modifiedAtMs,
+    ...headersOf(request.headers),
+    tags: request.tags,
+    acl: request.acl,
+    lock: request.lock,
+    checksumKind: request.checksum?.kind,
+    checksumType: request.checksum?.type,
+    fence: request.fence,
+    isInternal: request.isInternal,
+  };
+  for (let tries = 0; tries < maxAttempts; tries++) {
+    const bucket = await findBucket(context.kv, path.bucket, options);
+    requireWriter(bucket.record);
+    if (request.fence !== undefined) {
+      requireHome(bucket.record);
+      await planFences(context.kv, bucket.record, [request.fence], options);
+    }
+    checkLock(context, bucket.record, request);
+    const asked = chooseEncryption(bucket.record, request.encryption);
+    const encryption = asked && (await wrapContentKey(context, asked, options)).record;
+    const record = { ...upload, bucketId: bucket.record.id, classId: classOf(bucket.record), encryption };
+    if (await addUpload(context.kv, bucket, record, options)) return upload.id;
+  }
+  throw new CopysetError('conflict', `bucket ${path.bucket} changed ${maxAttempts} times during one request`);
+}
+
+export type PartPath = UploadPath & { readonly number: number };
+
+export function uploadPart(
+  context: ObjectContext,
+  path: PartPath,
+  body: Body,
+  options: PartOptions & CustomerKey,
+): Promise<PartInfo> {
+  const write: WritePart = async (session, { bucket, upload, key }, call) => {
+    const checkSize = await partQuotaCheck(context, bucket.record, path, call);
+    checkSize?.(body.declaredBytes ?? 0);
+    const md5Etags = options.md5Etag === true;
+    const etags = { md5Etags, hidesMd5: hidesMd5(upload.record.encryption) && !md5Etags };
+    const stream = key && { key, number: path.number };
+    const { checksumKind, encryption } = upload.record;
+    const computesCrc64 = options.addsChecksum && !checksumKind && allowsDefaultChecksum(bucket.record, encryption);
+    const rule = { ...call, ...etags, blockBytes: bucket.record.blockBytes, checkSize, stream, computesCrc64 };
+    const written = await writeContent(context, session, body, rule);
+    checkChecksumKind(upload.record, written.checksum);
+    return written;
+  };
+  return recordPart(context, path, write, options);
+}
+
+async function partQuotaCheck(
+  { kv }: ObjectContext,
+  bucket: BucketRecord,
+  { id, number }: PartPath,
+  options: CallOptions,
+): ReturnType<typeof quotaCheck> {
+  if (bucket.quotaBytes === undefined) return undefined;
+  const replaced = await readRecord(kv, partCodec, partKey(id, number), options);
+  return await quotaCheck(kv, bucket, replaced?.record.bytes ?? 0, options);
+}
+
+type OpenUpload = { readonly bucket: Stored<BucketRecord>; readonly upload: Stored<UploadRecord> };
+
+/** `key` is the content key of an encrypted upload. */
+type WritePart = (
+  session: WriteSession,
+  open: OpenUpload & { readonly key: Uint8Array | undefined },
+  options: CallOptions,
+) => Promise<WrittenContent>;
+
+export async function recordPart(
+  context: ObjectContext,
+  path: PartPath,
+  write: WritePart,
+  options: PartOptions & CustomerKey,
+): Promise<PartInfo> {
+  checkPartNumber(context, path.number);
+  const { bucket, upload } = await findOpenUpload(context, path, options);
+  checkWriter(upload.record, options);
+  const key = await openUploadKey(context, upload.record.encryption, options);
+  return withSession(
+    context,
+    placedAs(bucket.record, upload.record),
+    async (session, call) => {
+      const written = await write(session, { bucket, upload, key }, call);
+      const { content, bytes, etag, crc64 } = written;
+      const kind = upload.record.checksumKind;
+      const stored = { ...written, cipher: key && { key, streams: [{ number: path.number, bytes }] } };
+      const checksum = kind === undefined ? written.checksum : await checksumOfContent(context, stored, kind, call);
+      const identity = { uploadId: path.id, bucketId: bucket.record.id, key: path.key, number: path.number };
+      const { kv, stamps } = context;
+      const { modifiedAtMs } = stamps.next();
+      const part: PartRecord = { ...identity, bytes, etag, checksum, crc64, modifiedAtMs, ...content };
+      await session.commit((guard) => putPart(kv, { bucket, upload, stamps, part, guard }, call), call);
+      return { ...partInfo(part), encryption: encryptionInfo(upload.record.encryption) };
+    },
+    options,
+  );
+}
+
+/**
+ * Returns the bucket with the placement class that it had when the upload began. All parts are stored in that class.
+ */
+export function placedAs(bucket: BucketRecord, { classId = bucket.classId }: UploadRecord): BucketRecord {
+  return { ...bucket, classId };
+}
+
+/** Clients of a mirror read the parts of an internal upload, and its completion does not verify them again. */
+export function checkWriter(upload: UploadRecord, { isInternal }: Pick<PartOptions, 'isInternal'>): void {
+  if (upload.isInternal !== true || isInternal === true) return;
+  throw new CopysetError('access.denied', 'The hub has begun this upload, so clients cannot add to it or complete it', {
+    details: { what: 'hub' },
+  });
+}
+
+function checkPartNumber(context: ObjectContext, number: number): void {
+  const { maxPartNumber } = context.limits;
+  if (Number.isInteger(number) && number >= 1 && number <= maxPartNumber) return;
+  throw new CopysetError('request.invalid', `part numbers must be 1 to ${maxPartNumber}`, {
+    details: { what: 'part' },
+  });
+}
+
+export async function findOpenUpload(
+  context: ObjectContext,
+  path: UploadPath,
+  options: CallOptions,
+): Promise<OpenUpload> {
+  const bucket = await findBucket(context.kv, path.bucket, options);
+  return { bucket, upload: await findUpload(context.kv, bucket.record, path.key, { ...options, id: path.id }) };
+}
+
+export async function abortUpload(context: ObjectContext, path: UploadPath, options: CallOptions): Promise<void> {
+  const open = await findOpenUpload(context, path, options);
+  await removeUpload(context.kv, { ...open, stamps: context.stamps }, options);
+  await forgetParts(context, path, options);
+}
+
+/** The upload has already ended; if this cleanup fails, the collector deletes the remaining parts. */
+export async function forgetParts({ kv }: ObjectContext, { id }: UploadPath, options: CallOptions): Promise<void> {
+  try {
+    await removeParts(kv, id, options);
+  } catch (error) {
+    throwIfBug(error);
+  }
+}
+
+export async function listUploadParts(
+  context: ObjectContext,
+  path: UploadPath,
+  after: number,
+  { limit, orFinished, ...options }: CallOptions & { readonly limit: number; readonly orFinished?: boolean },
+): Promise<{ readonly upload: UploadInfo; readonly parts: readonly PartInfo[] }> {
+  const { kv } = context;
+  const bucket = (await findBucket(kv, path.bucket, options)).record;
+  const upload = await findUpload(kv, bucket, path.key, { ...options, id: path.id }).then(
+    ({ record }) => record,
+    async (error: unknown) => {
+      const isGone = orFinished === true && isCopysetError(error, 'not_found');
+      const finished = isGone ? (await findFinishedUpload(kv, path.id, options))?.upload : undefined;
+      return finished?.bucketId === bucket.id && finished.key === path.key ? finished : Promise.reject(error);
+    },
+  );
+  const expiration = bucket.lifecycle && uploadExpiration(bucket.lifecycle, upload);
+  const parts = await listPartsAfter(kv, path.id, { after, limit }, options);
+  return { upload: { ...uploadInfo(upload), expiration }, parts: parts.map(partInfo) };
+}

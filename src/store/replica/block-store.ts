@@ -1,0 +1,113 @@
+/**
+ * The interface between the object layer and replication. The object layer writes content-addressed blocks and reads
+ * them back verified, without knowing where the copies are.
+ *
+ * Guarantees
+ * - `write` resolves when W copies in W failure domains are durable, counting only volumes that confirmed in this call.
+ *   Before the first write of a block, the caller takes the block out of the trash (catalog/trash.ts). A volume that
+ *   already has the block keeps its copy, even a damaged one, unless the option `replace` is set.
+ * - `read` resolves with verified bytes or rejects; `readNow` returns verified bytes or undefined. If a copy is
+ *   damaged, both methods use another copy and add the block to the repair queue.
+ * - Errors: `write.not_durable`, `read_only`, `disk.full`, `block.unavailable`.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { ClassId } from '../../base/block-address.ts';
+import type { BlockName } from '../../base/block-name.ts';
+import type { ByteRange } from '../../base/byte-range.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { BlockRef } from '../catalog/codec/fields.ts';
+import type { PlacementGuard } from '../catalog/versions.ts';
+import type { Copyset } from '../layout/layout.ts';
+import type { DeleteToken } from '../volume/delete-fence.ts';
+import type { SharedFileRange } from '../volume/page-cache.ts';
+import type { SealedBlock } from '../volume/stored-form.ts';
+import type { PutOptions, Volume } from '../volume/volume.ts';
+
+export type WrittenBlock = {
+  readonly ref: BlockRef;
+  readonly classId: number;
+  /** Returns the members of the copyset that have no copy yet. The list shrinks as slow writes finish. */
+  readonly missing: () => readonly VolumeId[];
+  readonly copyset: Copyset;
+  /** Whether a volume already had the block. */
+  readonly wasPresent: boolean;
+  /**
+   * Resolves when all writes have ended. If the value is true, the caller can reuse the block's buffers. If it is
+   * false, a write that timed out or was aborted may still be using them.
+   */
+  readonly buffersReleased: Promise<boolean>;
+};
+
+export type BlockLocation = {
+  readonly name: BlockName;
+  readonly classId: number;
+  /** The bucket of the object that is being read. It is used only for metrics. */
+  readonly bucket?: string | undefined;
+  /** The size of the block, if it is known. It only helps to choose the fastest copy. */
+  readonly bytes?: number | undefined;
+};
+
+export type DeleteTokens = ReadonlyMap<Volume, DeleteToken>;
+
+/** Set `isOutdated` after a commit with the previous guard has failed, so that the layout is read again. */
+export type GuardOptions = CallOptions & { readonly isOutdated?: boolean };
+
+export type ConfirmOptions = CallOptions & {
+  readonly classId: number;
+  readonly quorum: number;
+  readonly alsoOn?: Copyset;
+};
+
+export type BlockStore = {
+  seal(pieces: readonly Uint8Array[], classId: ClassId): SealedBlock;
+  write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock>;
+  /** Whether reads and writes in this class wait for local disks or, with volumes in S3 or HDFS, for the network. */
+  waitReason(classId: ClassId): 'disks' | 'network';
+  /** The number of volumes over which the blocks of this class are spread; at least 1. */
+  volumeCount(classId: ClassId): number;
+  /** Reads the whole block or a range of it. With `skipsTiers`, the read neither uses nor changes the cache tiers. */
+  read(
+    block: BlockLocation,
+    options?: CallOptions & { readonly range?: ByteRange; readonly skipsTiers?: boolean },
+  ): Promise<Uint8Array>;
+  /**
+   * Works like `read`, for a caller that prefers a file range. A local copy is then verified in the page cache, which
+   * needs less CPU time and no buffer. Other copies are returned as bytes.
+   */
+  readOrShare(block: BlockLocation, range: ByteRange, options?: CallOptions): Promise<Uint8Array | SharedFileRange>;
+  /**
+   * Returns a file range that the kernel can send directly to a socket. Returns undefined unless the range was verified
+   * recently and is still in the page cache. With `verifies`, a range in the page cache is verified now if necessary,
+   * which blocks the thread for about 1 ms per 8 MiB.
+   */
+  share(block: BlockLocation, range: ByteRange, options?: { readonly verifies?: boolean }): SharedFileRange | undefined;
+  /**
+   * Reads and verifies the range synchronously, or returns undefined if the range is not in the page cache. This method
+   * blocks the thread, so use it for at most a few hundred KiB.
+   */
+  readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined;
+  /**
+   * Works like `write` for a block whose bytes the caller does not have. The block is copied from existing replicas
+   * until W members of the current copyset have it.
+   */
+  confirm(block: BlockRef, options: ConfirmOptions): Promise<WrittenBlock>;
+  /**
+   * Works like `confirm`, but reads nothing, and therefore does not notice a damaged copy. Resolves with undefined
+   * unless every member of the current copyset says soon that it has the block.
+   */
+  keep(block: BlockRef, options: CallOptions & { readonly classId: number }): Promise<WrittenBlock | undefined>;
+  /** Returns the precondition that makes a commit fail if the layout of this class has changed. */
+  guard(classId: number, options?: GuardOptions): Promise<PlacementGuard>;
+  /** Whether the block's copyset is still the one that it was written to. */
+  isPlaced(block: WrittenBlock): boolean;
+  /**
+   * Gets a token for `purge` from every volume that answers. Get the tokens before checking that the blocks are unused.
+   */
+  deleteTokens(options?: CallOptions): Promise<DeleteTokens>;
+  /**
+   * Deletes the block from the cache tiers and from the volumes in `tokens`. A volume keeps its copy if the block was
+   * put again after the token was issued. Returns false if a cache tier may still have the block. The caller must then
+   * try again later, because pinned data never expires.
+   */
+  purge(block: BlockLocation, tokens: DeleteTokens, options?: CallOptions): Promise<boolean>;
+};

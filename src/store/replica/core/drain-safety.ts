@@ -1,0 +1,93 @@
+/** Decides whether the store may drain a failing disk by itself, without I/O. It must never make things worse. */
+import type { VolumeId } from '../../../base/ids.ts';
+import { kindOf, type VolumeEntry } from '../../catalog/records/volume-entry.ts';
+import { type ClassLayout, domainLevels, type LayoutVolume } from '../../layout/layout.ts';
+import { planningInput } from '../../layout/planning-input.ts';
+import { domainAt } from '../../layout/spread-tree.ts';
+
+export type VolumeSpace = {
+  readonly liveBytes: number;
+  readonly usedBytes: number;
+  readonly freeBytes: number;
+  /** Volumes with the same value share their free space. */
+  readonly disk: string;
+};
+
+export type DrainFacts = {
+  readonly volumes: readonly VolumeEntry[];
+  /** The layouts of the placement classes that buckets use. */
+  readonly layouts: readonly ClassLayout[];
+  /** The space of the volumes that answer. */
+  readonly space: ReadonlyMap<VolumeId, VolumeSpace>;
+};
+
+/** How full a disk may be after the drain. The alert for a nearly full volume has the same limit. */
+const maxFill = 0.85;
+/** The share of the volumes that may be draining or drained. Ceph stops marking disks out at the same share. */
+const maxDrainedShare = 1 / 4;
+
+/** Returns why the volume must not be drained now, as the end of a sentence, or undefined if it may be. */
+export function drainObstacle(id: VolumeId, facts: DrainFacts): string | undefined {
+  const { volumes, layouts, space } = facts;
+  const active = volumes.filter(({ state }) => state === 'active');
+  const silent = active.find((volume) => !space.has(volume.id));
+  if (silent !== undefined) return `volume ${silent.id} does not answer`;
+  if (layouts.some(({ moving }) => moving.size > 0)) return 'data is still being moved after another change';
+  const drained = volumes.filter(({ state }) => state === 'draining').length;
+  if (drained > 0 && drained + 1 > maxDrainedShare * (active.length + drained))
+    return 'too many other volumes were drained and have not been replaced';
+  const before = active.map((entry): LayoutVolume => ({ ...entry, kind: kindOf(entry) }));
+  const after = before.filter((volume) => volume.id !== id);
+  if (!layouts.every((layout) => keepsSpread(layout, before, after)))
+    return 'too few failure domains or volumes of its kind would remain for the copies of some bucket';
+  const overfull = findOverfull(id, { before, after }, facts);
+  return overfull && `volume ${overfull} would be more than ${100 * maxFill}% full`;
+}
+
+/** Whether the copies can still be spread over as many domains at each level, also within each kind of the rule. */
+function keepsSpread({ copies, rule = [] }: ClassLayout, before: LayoutVolume[], after: LayoutVolume[]): boolean {
+  const isUnruled = ({ kind }: LayoutVolume) => !rule.some((term) => term.kind === kind);
+  const groups = [
+    { copies, has: () => true },
+    { copies: copies - rule.reduce((sum, term) => sum + term.copies, 0), has: isUnruled },
+    ...rule.map((term) => ({ copies: term.copies, has: ({ kind }: LayoutVolume) => kind === term.kind })),
+  ];
+  // The level after the last one counts the volumes themselves.
+  const levels = Array.from({ length: domainLevels.length + 1 }, (_, level) => level);
+  return groups.every((group) =>
+    levels.every((level) => {
+      const count = (all: LayoutVolume[]) => new Set(all.filter(group.has).map((each) => domainAt(each, level))).size;
+      return count(after) >= Math.min(group.copies, count(before));
+    }),
+  );
+}
+
+/** It is not known how much data each class has, so each volume is assumed to get its largest share in any class. */
+function findOverfull(
+  id: VolumeId,
+  { before, after }: { readonly before: LayoutVolume[]; readonly after: LayoutVolume[] },
+  { layouts, space }: DrainFacts,
+): VolumeId | undefined {
+  const received = new Map<VolumeId, number>();
+  for (const layout of layouts) {
+    const old = sharesOf(layout, before);
+    const leaving = old.get(id) ?? 0;
+    for (const [other, share] of leaving === 0 ? [] : sharesOf(layout, after))
+      received.set(other, Math.max(received.get(other) ?? 0, (share - (old.get(other) ?? 0)) / leaving));
+  }
+  const movedBytes = space.get(id)?.liveBytes ?? 0;
+  for (const sharing of Map.groupBy(space, ([, { disk }]) => disk).values()) {
+    const addedBytes = sharing.reduce((sum, [other]) => sum + movedBytes * (received.get(other) ?? 0), 0);
+    const usedBytes = sharing.reduce((sum, [, usage]) => sum + usage.usedBytes, 0);
+    const freeBytes = Math.min(...sharing.map(([, usage]) => usage.freeBytes));
+    if (addedBytes > 0 && usedBytes + addedBytes > maxFill * (usedBytes + freeBytes))
+      return sharing.find(([other]) => other !== id)?.[0];
+  }
+  return undefined;
+}
+
+/** The number of partitions that each volume would store. */
+function sharesOf(layout: ClassLayout, given: readonly LayoutVolume[]): Map<VolumeId, number> {
+  const { volumes, shares } = planningInput(layout.copies, given, layout);
+  return new Map(volumes.map(({ id }, at) => [id, shares[at] ?? 0]));
+}

@@ -1,0 +1,200 @@
+/**
+ * Lists all blocks and the volumes that store them, by merging the sorted lists of the volumes page by page. The
+ * collector, repair and the count of under-replicated blocks use it.
+ */
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { addressBefore, type BlockAddress, compareAddresses } from '../../base/block-address.ts';
+import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { BlockStat, Volume } from '../volume/volume.ts';
+import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
+
+export type InventoryItem = {
+  readonly address: BlockAddress;
+  readonly holders: readonly VolumeId[];
+  readonly storedBytes: number;
+  /** Time of the latest write of any copy. */
+  readonly newestWriteMs: number;
+};
+
+export type PartitionRange = { readonly from: number; readonly to: number };
+
+export type SampleOptions = CallOptions & { readonly volumes?: readonly Volume[] | undefined };
+
+const pageSize = 1000;
+/** A sample of this many blocks has an error of about 2 %. */
+const sampleBlocks = 3_000;
+
+export class BlockInventory {
+  readonly #registry: VolumeRegistry;
+  readonly #clock: Clock;
+
+  constructor(registry: VolumeRegistry, clock: Clock) {
+    this.#registry = registry;
+    this.#clock = clock;
+  }
+
+  /** Number of copies on the volumes that answer. */
+  async countCopies(options: CallOptions = {}): Promise<number> {
+    const usages = await Promise.all(
+      this.#registry.answering().map((volume) => withVolumeTimeout(this.#clock, options, (call) => volume.usage(call))),
+    );
+    return usages.reduce((sum, { blocks }) => sum + blocks, 0);
+  }
+
+  /**
+   * Yields all blocks of the partitions in address order, from all volumes that answer. Rejects with `timeout` if a
+   * volume stops answering.
+   */
+  async *scan(partitions: PartitionRange, options: CallOptions = {}): AsyncGenerator<InventoryItem> {
+    for await (const items of this.scanPages(partitions, options)) yield* items;
+  }
+
+  /** Works like `scan`, but lists exactly these volumes. */
+  async *scanOf(
+    volumes: readonly Volume[],
+    partitions: PartitionRange,
+    options: CallOptions = {},
+  ): AsyncGenerator<InventoryItem> {
+    for await (const items of this.#pages(volumes, partitions, options)) yield* items;
+  }
+
+  /**
+   * Calls `visit` for the blocks of some of these partitions, until it has seen a few thousand. Block names are hashes,
+   * so these partitions are a fair sample of the others. Returns the partitions that it has listed. By default, it
+   * lists the volumes that answer.
+   */
+  async sample(
+    partitions: Iterable<number>,
+    visit: (item: InventoryItem) => void,
+    { volumes, ...options }: SampleOptions = {},
+  ): Promise<Set<number>> {
+    const wanted = [...new Set(partitions)].sort((left, right) => left - right);
+    const sampled = volumes ?? this.#registry.answering();
+    let [done, seen] = [0, 0];
+    // Every call can wait for a busy disk. So one listing covers many partitions, and starts anew only after a gap.
+    const listFrom = async (from: number) => {
+      for await (const items of this.#pages(sampled, { from, to: partitionCount }, options)) {
+        let partition = from;
+        for (const item of items) {
+          partition = partitionOf(item.address.name);
+          const before = done;
+          while ((wanted[done] ?? partitionCount) < partition) done += 1;
+          if (done > before && seen >= sampleBlocks) return;
+          if (partition !== wanted[done]) continue;
+          visit(item);
+          seen += 1;
+        }
+        if (partition !== wanted[done]) return;
+      }
+      done = wanted.length;
+    };
+    for (let from = wanted[0]; from !== undefined && seen < sampleBlocks; from = wanted[done]) await listFrom(from);
+    return new Set(wanted.slice(0, done));
+  }
+
+  /** Works like `scan`, but yields a page of blocks at a time, which is faster for large listings. */
+  scanPages(partitions: PartitionRange, options: CallOptions = {}): AsyncGenerator<readonly InventoryItem[]> {
+    return this.#pages(this.#registry.answering(), partitions, options);
+  }
+
+  async *#pages(
+    volumes: readonly Volume[],
+    partitions: PartitionRange,
+    options: CallOptions,
+  ): AsyncGenerator<readonly InventoryItem[]> {
+    const lists = volumes.map((volume) => new VolumeList(volume, partitions));
+    for (;;) {
+      throwIfAborted(options.signal);
+      await Promise.all(lists.map((list) => withVolumeTimeout(this.#clock, options, (call) => list.fill(call))));
+      const items = mergeLists(lists);
+      const last = items.at(-1);
+      if (last === undefined) return;
+      yield items;
+      for (const list of lists) list.dropUpTo(last.address);
+    }
+  }
+}
+
+/** Lists the blocks that one volume has in a range of partitions, page by page. */
+class VolumeList implements ListedPage {
+  readonly #volume: Volume;
+  readonly #partitions: PartitionRange;
+  #after: BlockAddress | undefined;
+  stats: readonly BlockStat[] = [];
+  isLast: boolean;
+
+  constructor(volume: Volume, partitions: PartitionRange) {
+    this.#volume = volume;
+    this.#partitions = partitions;
+    this.#after = addressBefore(partitions.from);
+    this.isLast = partitions.from >= partitions.to;
+  }
+
+  get id(): VolumeId {
+    return this.#volume.id;
+  }
+
+  /** Loads the next page if the current one is used up. */
+  async fill(options: CallOptions): Promise<void> {
+    if (this.isLast || this.stats.length > 0) return;
+    const { from, to } = this.#partitions;
+    const only = to - from === 1 ? { partition: from } : {};
+    const page = await this.#volume.list({ after: this.#after, limit: pageSize, ...only }, options);
+    this.stats = page.filter(({ address }) => partitionOf(address.name) < to);
+    this.isLast = page.length < pageSize || this.stats.length < page.length;
+    this.#after = page.at(-1)?.address;
+  }
+
+  dropUpTo(last: BlockAddress): void {
+    const left = this.stats.findIndex(({ address }) => compareAddresses(address, last) > 0);
+    this.stats = left < 0 ? [] : this.stats.slice(left);
+  }
+}
+
+export type ListedPage = {
+  readonly id: VolumeId;
+  readonly stats: readonly BlockStat[];
+  /** This is the last page. */
+  readonly isLast: boolean;
+};
+
+/**
+ * Merges the volumes' pages into one item per block, in address order. It stops at the first block for which a later
+ * page could list another copy.
+ */
+export function mergeLists(lists: readonly ListedPage[]): InventoryItem[] {
+  const ends = lists.filter(({ isLast }) => !isLast).map(({ stats }) => stats.at(-1)?.address);
+  const isComplete = (address: BlockAddress) =>
+    ends.every((end) => end !== undefined && compareAddresses(address, end) <= 0);
+  const cursors = lists.map(({ id, stats }) => ({ id, stats, at: 0 }));
+  const items: InventoryItem[] = [];
+  for (
+    let first = findLowestAddress(cursors);
+    first !== undefined && isComplete(first.address);
+    first = findLowestAddress(cursors)
+  ) {
+    const { address, storedBytes } = first;
+    const holders: VolumeId[] = [];
+    let newestWriteMs = 0;
+    for (const cursor of cursors) {
+      const stat = cursor.stats[cursor.at];
+      if (stat === undefined || compareAddresses(stat.address, address) !== 0) continue;
+      holders.push(cursor.id);
+      newestWriteMs = Math.max(newestWriteMs, stat.writtenAtMs);
+      cursor.at += 1;
+    }
+    items.push({ address, holders, storedBytes, newestWriteMs });
+  }
+  return items;
+}
+
+function findLowestAddress(cursors: readonly { readonly stats: readonly BlockStat[]; readonly at: number }[]) {
+  let first: BlockStat | undefined;
+  for (const { stats, at } of cursors) {
+    const stat = stats[at];
+    if (stat !== undefined && (first === undefined || compareAddresses(stat.address, first.address) < 0)) first = stat;
+  }
+  return first;
+}

@@ -1,0 +1,22 @@
+/** Tells whether space is running out. Garbage collection then hurries, and optional work stops. */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { VolumeUsage } from '../volume/volume.ts';
+import { type VolumeRegistry, withVolumeTimeout } from './volume-registry.ts';
+
+/** A volume is nearly full if its free space is below either limit. */
+const minFreeFraction = 0.05;
+const minFreeBytes = 64 * 2 ** 20;
+
+type Volumes = { readonly registry: VolumeRegistry; readonly clock: Clock };
+
+export async function isAnyVolumeNearlyFull({ clock, registry }: Volumes, options: CallOptions) {
+  const usages = await Promise.allSettled(
+    registry.answering().map((volume) => withVolumeTimeout(clock, options, (call) => volume.usage(call))),
+  );
+  return usages.some((usage) => usage.status === 'fulfilled' && isNearlyFull(usage.value));
+}
+
+export function isNearlyFull({ usedBytes, freeBytes }: VolumeUsage): boolean {
+  return freeBytes < Math.max(minFreeBytes, minFreeFraction * (usedBytes + freeBytes));
+}

@@ -1,0 +1,32 @@
+import { partitionCount, partitionOf } from '../../base/block-name.ts';
+import { getOrCreate } from '../../base/memoize.ts';
+import type { BlockInventory, SampleOptions } from './inventory.ts';
+
+/** The size of one copy. */
+export type PartitionSize = { readonly blocks: number; readonly bytes: number };
+
+/** `isExact` is true if the partition was listed. */
+export type PartitionSizes = (classId: number, partition: number) => PartitionSize & { readonly isExact: boolean };
+
+const empty: PartitionSize = { blocks: 0, bytes: 0 };
+
+/** The sizes are exact for a small store. They include garbage, which moves like any other block. */
+export async function estimateSizes(inventory: BlockInventory, options: SampleOptions = {}): Promise<PartitionSizes> {
+  const found = new Map<string, { blocks: number; bytes: number }>();
+  const listed = await inventory.sample(
+    Array(partitionCount).keys(),
+    ({ address: { classId, name }, storedBytes }) => {
+      for (const key of [`${classId}`, `${classId} ${partitionOf(name)}`]) {
+        const size = getOrCreate(found, key, () => ({ ...empty }));
+        size.blocks += 1;
+        size.bytes += storedBytes;
+      }
+    },
+    options,
+  );
+  return (classId, partition) => {
+    if (listed.has(partition)) return { ...(found.get(`${classId} ${partition}`) ?? empty), isExact: true };
+    const { blocks, bytes } = found.get(`${classId}`) ?? empty;
+    return { blocks: blocks / listed.size, bytes: bytes / listed.size, isExact: false };
+  };
+}

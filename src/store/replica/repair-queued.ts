@@ -1,0 +1,118 @@
+/**
+ * Works through the repair queue. An entry belongs to the node of its first volume that lacks a copy and is available.
+ * Blocks that are down to one copy come first.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { eachBounded } from '../../base/async/promises.ts';
+import { isCopysetError } from '../../base/errors.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { RepairRecord } from '../catalog/records/repair-entry.ts';
+import { dequeueRepair, scanRepairQueue, updateRepair } from '../catalog/repair-queue.ts';
+import type { Stored } from '../catalog/stored.ts';
+import type { Kv } from '../kv/kv.ts';
+import { copysetOf, holdersOf } from '../layout/layout.ts';
+import { cannotRepairNow, type OnUnit, type RepairContext, repairBlock, repairBounds } from './repair-block.ts';
+
+export type RepairQueueContext = RepairContext & { readonly kv: Kv };
+
+export type QueueOptions = CallOptions & {
+  /** Whether this process fills the volume. By default, it fills all. */
+  readonly isOwn?: ((id: VolumeId) => boolean) | undefined;
+};
+
+export type RepairQueueReport = {
+  readonly repaired: number;
+  readonly left: number;
+  /** How many of the remaining blocks have no readable copy. They can be repaired only if a volume comes back. */
+  readonly unreadable: number;
+};
+
+type QueuedRepair = {
+  readonly entry: Stored<RepairRecord>;
+  readonly target: VolumeId | undefined;
+  /** Whether the block has at most one copy that is available. */
+  readonly isUrgent: boolean;
+};
+
+/** The entries of the queue that this process should repair now. */
+export async function* ownRepairs(context: RepairQueueContext, options: QueueOptions): AsyncGenerator<QueuedRepair> {
+  const { kv, layouts, registry } = context;
+  const { isOwn = () => true, signal } = options;
+  for await (const entry of scanRepairQueue(kv, { signal })) {
+    const { classId, name, volumes } = entry.record;
+    const copyset = copysetOf(await layouts.current(classId, { signal }), name);
+    const available = copyset.filter((id) => registry.isAvailable(id));
+    const lacking = available.filter((id) => volumes.includes(id));
+    // Trying would only read the good copies again, for every block that was written while a node was down.
+    const isForDownNode = (id: VolumeId) => copyset.includes(id) && registry.get(id)?.isOnOtherNode === true;
+    if (lacking.length === 0 && volumes.length > 0 && volumes.every(isForDownNode)) continue;
+    const target = lacking[0] ?? available[0];
+    if (target === undefined || isOwn(target))
+      yield { entry, target, isUrgent: available.length - lacking.length <= 1 };
+  }
+}
+
+/** Makes one pass over this process's entries. Blocks that cannot be repaired now stay in the queue. */
+export async function processRepairQueue(
+  context: RepairQueueContext,
+  onUnit: OnUnit,
+  options: QueueOptions = {},
+): Promise<RepairQueueReport> {
+  const { clock } = context.read;
+  const call = { signal: options.signal };
+  const report = { repaired: 0, left: 0, unreadable: 0 };
+  const repair = async ({ entry, target }: QueuedRepair) => {
+    const startedMs = clock.monotonicMs();
+    const bytes = await repairEntry(context, entry, call);
+    const ok = typeof bytes === 'number';
+    report[ok ? 'repaired' : 'left'] += 1;
+    if (bytes === 'unreadable') report.unreadable += 1;
+    await onUnit({
+      bytes: ok ? bytes : 0,
+      ok,
+      tookMs: clock.monotonicMs() - startedMs,
+      ...(target !== undefined && { volume: target }),
+      ...(bytes === 'unreadable' && { unreadable: entry.record }),
+    });
+  };
+  const urgentFirst = async function* () {
+    let hasOthers = false;
+    for await (const queued of ownRepairs(context, options)) {
+      if (queued.isUrgent) yield queued;
+      else hasOthers = true;
+    }
+    if (hasOthers) for await (const queued of ownRepairs(context, options)) if (!queued.isUrgent) yield queued;
+  };
+  const bytesOf = () => repairBounds.maxBytes / repairBounds.atOnce;
+  await eachBounded(urgentFirst(), { ...repairBounds, bytesOf }, repair, call);
+  return report;
+}
+
+/**
+ * Repairs one queued block and returns the number of bytes written. If the block stays in the queue, the result is
+ * 'unreadable' when it has no readable copy, and undefined otherwise.
+ */
+async function repairEntry(
+  context: RepairQueueContext,
+  entry: Stored<RepairRecord>,
+  options: CallOptions,
+): Promise<number | 'unreadable' | undefined> {
+  const address = { name: entry.record.name, classId: entry.record.classId, fragment: 0 };
+  try {
+    // The entry may be about a newer copyset than the cached one, and the move to it may have passed the block already.
+    const layout = await context.layouts.refresh(address.classId, options);
+    const { unrepaired, unchecked, bytes } = await repairBlock(context, address, { ...options, verify: true });
+    if (unrepaired.length === 0) return (await dequeueRepair(context.kv, entry, options)) ? bytes : undefined;
+    const copyset = copysetOf(layout, address.name);
+    const isLacking = (id: VolumeId) =>
+      copyset.includes(id) && !unchecked.includes(id) ? unrepaired.includes(id) : entry.record.volumes.includes(id);
+    // If the layout has changed during the repair, the result is about other volumes.
+    if (context.layouts.known(address.classId) === layout)
+      await updateRepair(context.kv, entry, holdersOf(layout, address.name).filter(isLacking), options);
+    return undefined;
+  } catch (error) {
+    if (isCopysetError(error, 'block.unavailable')) return 'unreadable';
+    if (cannotRepairNow(error)) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,220 @@
+/** The replicated block store. It finds each block's copyset in the layout, and writes and reads the copies. */
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { partitionOf } from '../../base/block-name.ts';
+import type { ByteRange } from '../../base/byte-range.ts';
+import { deadline } from '../../base/clock.ts';
+import { isCopysetError, throwIfBug } from '../../base/errors.ts';
+import type { NameHash } from '../../base/hash.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { BlockRef } from '../catalog/codec/fields.ts';
+import { type ClassLayout, type Copyset, copysetOf, copysetOfPartition, holdersOf } from '../layout/layout.ts';
+import type { DeleteToken } from '../volume/delete-fence.ts';
+import type { SharedFileRange } from '../volume/page-cache.ts';
+import { type SealedBlock, sealBlock, sealNamed } from '../volume/stored-form.ts';
+import type { PutOptions, Volume } from '../volume/volume.ts';
+import type {
+  BlockLocation,
+  BlockStore,
+  ConfirmOptions,
+  DeleteTokens,
+  GuardOptions,
+  WrittenBlock,
+} from './block-store.ts';
+import type { ReadContext } from './cached-copies.ts';
+import { readCopyNow, shareCopy, verifyCopyNow } from './cached-copies.ts';
+import type { Layouts } from './layouts.ts';
+import { leftInPageCache, type ReadRequest, readCopies } from './read-copies.ts';
+import { withVolumeTimeout } from './volume-registry.ts';
+import { type WriteContext, writeCopies } from './write-copies.ts';
+
+export type ReplicatedBlocksOptions = {
+  readonly layouts: Layouts;
+  readonly write: WriteContext;
+  readonly read: ReadContext;
+  /** The hash that names new blocks. */
+  readonly hash: NameHash;
+};
+
+type ReadOptions = CallOptions & Pick<ReadRequest, 'range' | 'prefersPageCache'>;
+
+/** After this long, reading and writing a block with a quorum is faster than waiting for a slow volume. */
+const keepTimeoutMs = 250;
+
+export class ReplicatedBlocks implements BlockStore {
+  readonly #layouts: Layouts;
+  readonly #write: WriteContext;
+  readonly #read: ReadContext;
+  readonly #hash: NameHash;
+  readonly #volumeCounts = new WeakMap<ClassLayout, number>();
+
+  constructor(options: ReplicatedBlocksOptions) {
+    this.#layouts = options.layouts;
+    this.#write = options.write;
+    this.#read = options.read;
+    this.#hash = options.hash;
+  }
+
+  seal(pieces: readonly Uint8Array[], classId: number): SealedBlock {
+    return sealBlock(pieces, classId, this.#hash);
+  }
+
+  /** Checks only one copyset of the class, because this method is called for every request. */
+  waitReason(classId: number): 'disks' | 'network' {
+    const layout = this.#layouts.known(classId);
+    const copyset = layout === undefined ? [] : copysetOfPartition(layout, 0);
+    return copyset.some((id) => this.#read.registry.volume(id)?.isInEngine) ? 'network' : 'disks';
+  }
+
+  volumeCount(classId: number): number {
+    const layout = this.#layouts.known(classId);
+    if (layout === undefined) return 1;
+    const count = this.#volumeCounts.get(layout) ?? Math.max(1, new Set(layout.copysets.flat()).size);
+    this.#volumeCounts.set(layout, count);
+    return count;
+  }
+
+  async write(block: SealedBlock, options: PutOptions & { readonly quorum: number }): Promise<WrittenBlock> {
+    const { name, classId } = block.address;
+    const layout = this.#layouts.known(classId) ?? (await this.#layouts.refresh(classId, options));
+    const copyset = copysetOf(layout, name);
+    const { outcome, buffersReleased } = writeCopies(this.#write, block, {
+      ...options,
+      targets: copyset,
+      // The bucket's number of replicas may have been raised above that of this class in the meantime.
+      quorum: Math.min(options.quorum, layout.copies),
+    });
+    const written = await outcome;
+    return { ...written, ref: { name, bytes: block.payloadBytes }, classId, copyset, buffersReleased };
+  }
+
+  read(block: BlockLocation, options: CallOptions & { readonly range?: ByteRange } = {}): Promise<Uint8Array> {
+    return this.#readAnyCopy(block, options);
+  }
+
+  async readOrShare(
+    block: BlockLocation,
+    range: ByteRange,
+    { signal }: CallOptions = {},
+  ): Promise<Uint8Array | SharedFileRange> {
+    const bytes = await this.#readAnyCopy(block, { signal, range, prefersPageCache: true });
+    if (bytes !== leftInPageCache) return bytes;
+    // Sharing fails if the file was written in the meantime, or if the layout does not list the volume.
+    return this.share(block, range) ?? (await this.#readAnyCopy(block, { signal, range }));
+  }
+
+  async #readAnyCopy(block: BlockLocation, options: ReadOptions): Promise<Uint8Array> {
+    const before = this.#layouts.known(block.classId) ?? (await this.#layouts.refresh(block.classId, options));
+    try {
+      return await this.#readBy(before, block, options);
+    } catch (error) {
+      if (!isCopysetError(error, 'block.unavailable')) throw error;
+      const after = await this.#layouts.refresh(block.classId, options);
+      return this.#readBy(after, block, { ...options, fromAny: true });
+    }
+  }
+
+  /**
+   * With `fromAny`, volumes outside the layout are tried too: a retired or lost volume may have the last readable copy.
+   */
+  #readBy(
+    layout: ClassLayout,
+    block: BlockLocation,
+    { signal, range, prefersPageCache, fromAny = false }: ReadOptions & { readonly fromAny?: boolean },
+  ): Promise<Uint8Array> {
+    const placed = holdersOf(layout, block.name);
+    const owedOn = layout.moving.has(partitionOf(block.name)) ? [] : placed;
+    const lastResort = fromAny ? this.#read.registry.others(placed) : [];
+    const holders = [...placed, ...lastResort];
+    const request = { signal, range, prefersPageCache, blockBytes: block.bytes, holders, lastResort, owedOn };
+    return readCopies(this.#read, addressOf(block), request);
+  }
+
+  share(block: BlockLocation, range: ByteRange, { verifies = false } = {}): SharedFileRange | undefined {
+    const layout = this.#layouts.known(block.classId);
+    if (layout === undefined) return undefined;
+    const [address, request] = [addressOf(block), { holders: holdersOf(layout, block.name), range }];
+    const share = () => shareCopy(this.#read, address, request);
+    return share() ?? (verifies && verifyCopyNow(this.#read, address, request) ? share() : undefined);
+  }
+
+  readNow(block: BlockLocation, range: ByteRange): Uint8Array | undefined {
+    const layout = this.#layouts.known(block.classId);
+    if (layout === undefined) return undefined;
+    return readCopyNow(this.#read, addressOf(block), { holders: holdersOf(layout, block.name), range });
+  }
+
+  async confirm(ref: BlockRef, options: ConfirmOptions): Promise<WrittenBlock> {
+    const layout = await this.#layouts.current(options.classId, options);
+    const holders = new Set([...holdersOf(layout, ref.name), ...(options.alsoOn ?? [])]);
+    const bytes = await readCopies(this.#read, addressOf({ name: ref.name, classId: options.classId }), {
+      signal: options.signal,
+      byName: true,
+      holders: [...holders],
+    });
+    const written = await this.write(sealNamed(ref.name, [bytes], options.classId), options);
+    return { ...written, ref };
+  }
+
+  async keep(ref: BlockRef, { classId, signal }: CallOptions & { readonly classId: number }) {
+    const { registry, clock } = this.#write;
+    const layout = await this.#layouts.current(classId, { signal });
+    const copyset = copysetOf(layout, ref.name);
+    // A volume that hangs would cost every block of the object the whole timeout.
+    const answersSoon = (id: VolumeId) => registry.isAvailable(id) && registry.get(id)?.isUnreliable === false;
+    if (copyset.length < layout.copies || !copyset.every(answersSoon)) return undefined;
+    using limit = deadline(clock, keepTimeoutMs, 'asking the volumes for a block', { signal });
+    const [address, call] = [addressOf({ name: ref.name, classId }), { signal: limit.signal, keep: true }];
+    const copies = await Promise.all(
+      copyset.map(async (id) => registry.volume(id)?.stat(address, call).catch(throwIfBug)),
+    );
+    throwIfAborted(signal);
+    if (copies.includes(undefined)) return undefined;
+    return { ref, classId, copyset, wasPresent: true, missing: () => [], buffersReleased: Promise.resolve(true) };
+  }
+
+  guard(classId: number, options: GuardOptions = {}): ReturnType<Layouts['guard']> {
+    return this.#layouts.guard(classId, options);
+  }
+
+  isPlaced(block: WrittenBlock): boolean {
+    const layout = this.#layouts.known(block.classId);
+    const now = layout && copysetOf(layout, block.ref.name);
+    return now === block.copyset || (now !== undefined && sameVolumes(now, block.copyset));
+  }
+
+  async deleteTokens(options: CallOptions = {}): Promise<DeleteTokens> {
+    const { registry, clock } = this.#write;
+    const tokens = new Map<Volume, DeleteToken>();
+    await tryOnEachVolume(registry.answering(), options, async (volume) => {
+      tokens.set(volume, await withVolumeTimeout(clock, options, (call) => volume.deleteToken(call)));
+    });
+    return tokens;
+  }
+
+  async purge(block: BlockLocation, tokens: DeleteTokens, options: CallOptions = {}): Promise<boolean> {
+    const { clock } = this.#write;
+    await tryOnEachVolume([...tokens], options, ([volume, token]) =>
+      withVolumeTimeout(clock, options, (call) => volume.delete(addressOf(block), { ...call, token })),
+    );
+    return true;
+  }
+}
+
+/** Runs `work` for every volume and ignores failures. The next garbage collection finds the skipped copies again. */
+async function tryOnEachVolume<T>(
+  volumes: readonly T[],
+  { signal }: CallOptions,
+  work: (volume: T) => Promise<unknown>,
+): Promise<void> {
+  await Promise.allSettled(volumes.map(work));
+  throwIfAborted(signal);
+}
+
+function addressOf(block: BlockLocation): BlockAddress {
+  return { name: block.name, classId: block.classId, fragment: 0 };
+}
+
+function sameVolumes(left: Copyset, right: Copyset): boolean {
+  return left.length === right.length && left.every((id) => right.includes(id));
+}

@@ -1,0 +1,208 @@
+import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { bodyOf, readAll } from '../../../test/support/bodies.ts';
+import { deleteBlock } from '../../../test/support/delete-block.ts';
+import { newFileVolume, readExtent } from '../../../test/support/file-volumes.ts';
+import { type MemoryStorage, startMemoryStorage } from '../../../test/support/memory-storage.ts';
+import { listBlocks } from '../../../test/support/replicated-blocks.ts';
+import { present } from '../../base/assert.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import { systemClock } from '../../base/clock.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { libc } from '../../base/libc.ts';
+import { seededRandom } from '../../base/random.ts';
+import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { FileRange, Piece, PooledBuffer } from '../object/store.ts';
+import { readWholeBlock } from '../volume/read-block.ts';
+import { sealNamed } from '../volume/stored-form.ts';
+import type { Volume } from '../volume/volume.ts';
+
+const content = seededRandom(7).bytes(200_000);
+
+async function restOf(fileRange: FileRange, sent: number): Promise<PooledBuffer> {
+  const [buffer] = await Array.fromAsync(fileRange.rest(sent));
+  return buffer as PooledBuffer;
+}
+
+async function segmentPaths(volume: string): Promise<string[]> {
+  const names = await readdir(join(volume, 'segments'));
+  return names.filter((name) => name.endsWith('.seg')).map((name) => join(volume, 'segments', name));
+}
+
+describe.runIf(libc !== undefined)('a copy is shared', () => {
+  let root: string;
+  let storage: MemoryStorage;
+  let nowMs: number;
+  let reads: number;
+
+  async function countingVolume(id: VolumeId, memory: ReadBufferPool): Promise<Volume> {
+    const volume = await newFileVolume(join(root, id), id, memory);
+    const read = volume.read.bind(volume);
+    volume.read = (...args) => {
+      reads += 1;
+      return read(...args);
+    };
+    const pageCache = present(volume.pageCache, 'a volume in files');
+    const readNow = pageCache.readNow.bind(pageCache);
+    pageCache.readNow = (...args) => {
+      reads += 1;
+      return readNow(...args);
+    };
+    return volume;
+  }
+
+  beforeEach(async () => {
+    root = await mkdtemp(join(tmpdir(), 'copyset-share-'));
+    nowMs = 0;
+    reads = 0;
+    const readMemory = new ReadBufferPool({ maxFreeBytes: 2 ** 20 });
+    storage = await startMemoryStorage({
+      volumes: 1,
+      clock: { ...systemClock, monotonicMs: () => nowMs },
+      readMemory,
+      openVolume: (id) => countingVolume(id, readMemory),
+      bucketDefaults: { copies: 1, writeQuorum: 1, blockBytes: 2 ** 20 },
+    });
+    await storage.store.createBucket('bucket');
+    await storage.store.put('bucket', 'key', { body: bodyOf(content), headers: { metadata: {} } });
+    await readAll(await storage.store.get('bucket', 'key')); // opens the segment: of a closed one nothing is known
+  });
+  afterEach(async () => {
+    await volume().close();
+    await rm(root, { recursive: true });
+  });
+
+  const volume = () => storage.registry.all()[0]?.volume as Volume;
+  const blockOf = async () => (await listBlocks(storage))[0] as BlockAddress;
+
+  async function piecesOf(range?: { first: number; last: number }): Promise<Piece[]> {
+    const asked = range === undefined ? {} : { range: { kind: 'from', ...range } as const };
+    const pieces: Piece[] = [];
+    for await (const piece of (await storage.store.get('bucket', 'key', asked)).pieces) pieces.push(piece);
+    return pieces;
+  }
+
+  /** The bytes of the one piece, if nothing was read for it. */
+  async function shared(range?: { first: number; last: number }): Promise<Uint8Array | undefined> {
+    const before = reads;
+    const [piece] = (await piecesOf(range)) as [Piece];
+    const bytes = 'span' in piece ? readExtent(piece) : Uint8Array.from(piece.bytes);
+    piece.release();
+    const { first = 0, last = content.byteLength - 1 } = range ?? {};
+    expect(bytes).toEqual(content.subarray(first, last + 1));
+    return reads === before ? bytes : undefined;
+  }
+
+  /** Reads and verifies the block, as for a client. */
+  const read = () => shared();
+
+  test('after it was read and verified, completely or in ranges', async () => {
+    expect(await shared()).toBeUndefined();
+    expect(await shared()).toEqual(content);
+    expect(await shared({ first: 1000, last: 190_999 })).toEqual(content.subarray(1000, 191_000));
+  });
+
+  test('but not if it is small, and without chunks that were not read', async () => {
+    expect(await shared({ first: 0, last: 99_999 })).toBeUndefined();
+    expect(await shared({ first: 0, last: 99_999 })).toEqual(content.subarray(0, 100_000));
+    expect(await shared({ first: 0, last: 150_000 })).toBeUndefined();
+    expect(await shared({ first: 0, last: 999 })).toBeUndefined();
+  });
+
+  test('until its verification expires', async () => {
+    await read();
+    nowMs += 60_000;
+    expect(await shared()).toEqual(content);
+    nowMs += 1;
+    expect(await shared()).toBeUndefined();
+    expect(await shared()).toEqual(content);
+  });
+
+  test('not after it was replaced, until the new copy was read', async () => {
+    await read();
+    const address = await blockOf();
+    const bytes = await readWholeBlock(volume(), address);
+    await volume().put(sealNamed(address.name, [bytes], address.classId), { replace: true });
+    expect(await shared()).toBeUndefined();
+    expect(await shared()).toEqual(content);
+  });
+
+  test('not after a write to its file, and never damaged', async () => {
+    await read();
+    expect(await shared()).toEqual(content);
+    const [path] = await segmentPaths(join(root, volume().id));
+    const file = await open(path as string, 'r+');
+    const { size } = await file.stat();
+    const all = Buffer.alloc(size);
+    await file.read(all, 0, size, 0);
+    const at = all.indexOf(content.subarray(100_000, 100_100));
+    await file.write(Buffer.of((all[at] as number) ^ 1), 0, 1, at);
+    await file.close();
+    await expect(piecesOf()).rejects.toMatchObject({ code: 'block.unavailable' });
+  });
+
+  test('and stays readable if its block is deleted', async () => {
+    await read();
+    const [piece] = (await piecesOf()) as [FileRange];
+    const address = await blockOf();
+    await deleteBlock(volume(), address);
+    expect([volume().pageCache?.placeOf(address), volume().pageCache?.share(address, { from: 0, to: 1 })]).toEqual([
+      undefined,
+      undefined,
+    ]);
+    expect(readExtent(piece)).toEqual(content);
+    piece.release();
+  });
+
+  test('and keeps its file open until it is released', async () => {
+    await read();
+    const [piece] = (await piecesOf()) as [FileRange];
+    const address = await blockOf();
+    const events: string[] = [];
+    const closing = volume()
+      .close()
+      .then(() => events.push('closed'));
+    await systemClock.sleep(50);
+    expect(readExtent(piece)).toEqual(content);
+    events.push('released');
+    piece.release();
+    await closing;
+    expect(events).toEqual(['released', 'closed']);
+    expect(volume().pageCache?.share(address, { from: 0, to: 1 })).toBeUndefined();
+  });
+
+  test('and reads use released memory, not abandoned memory', async () => {
+    const { readMemory } = storage.context;
+    const slabOf = async () => {
+      const [piece] = (await piecesOf()) as [FileRange];
+      piece.release();
+      return restOf(piece, 0);
+    };
+    await read();
+    const [first, second] = [await slabOf(), await slabOf()];
+    expect(first.bytes.buffer === second.bytes.buffer).toBe(false);
+    const free = readMemory.freeBytes;
+    first.abandon?.();
+    expect(readMemory.freeBytes).toBe(free);
+    second.release();
+    expect(readMemory.freeBytes).toBeGreaterThan(free + content.byteLength);
+    const third = await slabOf();
+    expect([third.bytes.buffer === second.bytes.buffer, readMemory.freeBytes]).toEqual([true, free]);
+    expect([third.bytes, first.bytes]).toEqual([content, content]);
+    third.release();
+    expect(storage.context.memory.inUse).toBe(0);
+  });
+
+  test('and is read and verified if it left the page cache before it was sent', async () => {
+    await read();
+    const [piece] = (await piecesOf()) as [FileRange];
+    const rest = await restOf(piece, 70_000);
+    expect(rest.bytes).toEqual(content.subarray(70_000));
+    expect(storage.context.memory.inUse).toBe(130_000);
+    rest.release();
+    piece.release();
+    expect(storage.context.memory.inUse).toBe(0);
+  });
+});

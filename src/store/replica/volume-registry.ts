@@ -1,0 +1,160 @@
+/**
+ * Tracks the volumes that this process knows. For each volume, the registry has the catalog entry, the observed health
+ * and, if the volume is open, the `Volume` object. A volume stays registered while it is not open.
+ */
+import type { CallOptions } from '../../base/async/abort.ts';
+import { type Clock, deadline } from '../../base/clock.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import { getOrCreate, memoize } from '../../base/memoize.ts';
+import { kindOf, type VolumeEntry } from '../catalog/records/volume-entry.ts';
+import type { Volume } from '../volume/volume.ts';
+import { NodeSpeed, VolumeSpeed } from './core/speed.ts';
+
+export type RegisteredVolume = {
+  entry: VolumeEntry;
+  volume: Volume | undefined;
+  /**
+   * Whether the volume belongs to another node. Calls to `volume` go there; it is undefined while that node is down.
+   */
+  isOnOtherNode: boolean;
+  /** In a site: the name of the node that has the volume open, or that has its disk. */
+  node?: string | undefined;
+  readonly speed: VolumeSpeed;
+  /**
+   * The number of unfinished writes to the volume. An unreliable volume gets only one write at a time as long as the
+   * other volumes can reach the quorum, so that a hung volume ties up little memory.
+   */
+  pendingWrites: number;
+  pendingWriteBytes: number;
+  /** The last call to the volume failed, hung or was too slow. The next successful call clears this flag. */
+  isUnreliable: boolean;
+  /** At the last check, the volume was missing (`gone`) or did not answer (`silent`). Background jobs skip it. */
+  isOffline: boolean;
+  /** How long the last check took. Only volumes in storage engines have it. */
+  checkMs?: number;
+  /** At the last check, the volume had no space for a full block. */
+  isFull: boolean;
+};
+
+export class VolumeRegistry {
+  readonly #registry = new Map<VolumeId, RegisteredVolume>();
+  /** By the node's failure domain and the kind of storage. */
+  readonly #nodeSpeeds = new Map<string, NodeSpeed>();
+  /** The failure domain `site/zone/rack/node` of a volume. Undefined unless the store is a site of nodes. */
+  readonly nodeOf: ((id: VolumeId) => string) | undefined;
+
+  constructor({ hasNodes = false }: { readonly hasNodes?: boolean } = {}) {
+    const nodeOf = (id: VolumeId) => {
+      const registered = this.#registry.get(id);
+      return registered === undefined ? id : nodeText(registered.entry.domain);
+    };
+    this.nodeOf = hasNodes ? nodeOf : undefined;
+  }
+
+  set(entry: VolumeEntry, volume: Volume | undefined): RegisteredVolume {
+    const known = this.#registry.get(entry.id);
+    if (known !== undefined) {
+      known.entry = entry;
+      known.volume = volume ?? known.volume;
+      known.isOnOtherNode &&= volume === undefined;
+      known.speed.node = this.#nodeSpeedOf(entry);
+      return known;
+    }
+    const registered: RegisteredVolume = {
+      entry,
+      volume,
+      isOnOtherNode: false,
+      speed: new VolumeSpeed(entry.id),
+      pendingWrites: 0,
+      pendingWriteBytes: 0,
+      isUnreliable: false,
+      isOffline: false,
+      isFull: false,
+    };
+    registered.speed.node = this.#nodeSpeedOf(entry);
+    this.#registry.set(entry.id, registered);
+    return registered;
+  }
+
+  #nodeSpeedOf(entry: VolumeEntry): NodeSpeed | undefined {
+    if (this.nodeOf === undefined) return undefined;
+    return getOrCreate(this.#nodeSpeeds, `${nodeText(entry.domain)} ${kindOf(entry)}`, () => new NodeSpeed());
+  }
+
+  delete(id: VolumeId): void {
+    this.#registry.delete(id);
+  }
+
+  get(id: VolumeId): RegisteredVolume | undefined {
+    return this.#registry.get(id);
+  }
+
+  /** The open volume, if there is one. */
+  volume(id: VolumeId): Volume | undefined {
+    return this.#registry.get(id)?.volume;
+  }
+
+  all(): RegisteredVolume[] {
+    return [...this.#registry.values()];
+  }
+
+  /** Returns the ids of all volumes that are not in `ids`. */
+  others(ids: readonly VolumeId[]): VolumeId[] {
+    return [...this.#registry.keys()].filter((id) => !ids.includes(id));
+  }
+
+  /** The volumes that this process has open and whose copies count as replicas. */
+  local(): Volume[] {
+    return this.holding().flatMap(({ volume, isOnOtherNode }) => (volume === undefined || isOnOtherNode ? [] : volume));
+  }
+
+  /** Open volumes that are expected to answer. */
+  answering(): Volume[] {
+    return this.all().flatMap(({ volume, isOffline }) => (volume === undefined || isOffline ? [] : volume));
+  }
+
+  /** Whether the volume is open and expected to answer. */
+  isAvailable(id: VolumeId): boolean {
+    return this.volume(id) !== undefined && !this.isOffline(id);
+  }
+
+  isOffline(id: VolumeId): boolean {
+    return this.#registry.get(id)?.isOffline ?? false;
+  }
+
+  /**
+   * Returns the volumes whose copies count as replicas. Copies on lost or retired volumes never count, even if
+   * readable.
+   */
+  holding(): RegisteredVolume[] {
+    return this.all().filter(({ entry }) => entry.state === 'active' || entry.state === 'draining');
+  }
+
+  /**
+   * Returns the volume's failure domain as `site/zone/rack/node/disk`. Copies in the same domain count as one copy for
+   * the write quorum.
+   */
+  domainOf(id: VolumeId): string {
+    const registered = this.#registry.get(id);
+    return registered === undefined ? id : domainText(registered.entry.domain);
+  }
+}
+
+const nodeText = memoize((domain: readonly string[]) => domain.slice(0, -1).join('/'));
+const domainText = memoize((domain: readonly string[]) => domain.join('/'));
+
+/** The timeout for a call to a volume. It is much longer than even a heavily loaded disk needs. */
+export const volumeTimeoutMs = 30_000;
+
+/**
+ * Runs one call to a volume with a timeout, because the call can hang in the kernel forever. Rejects with `timeout` if
+ * the volume does not answer; the call may still take effect later.
+ */
+export async function withVolumeTimeout<T>(
+  clock: Clock,
+  options: CallOptions,
+  call: (options: CallOptions) => Promise<T>,
+): Promise<T> {
+  using limit = deadline(clock, volumeTimeoutMs, 'a call of a volume', options);
+  return await call(limit);
+}

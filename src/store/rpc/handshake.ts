@@ -1,0 +1,99 @@
+/**
+ * How two nodes authenticate each other and agree on a version. Both derive a pre-shared key for TLS 1.3 from the
+ * site's secret (RFC 8446, section 2.2), so no certificates are needed. The caller then sends `Hello` and gets
+ * `Welcome`.
+ */
+import { hkdfSync } from 'node:crypto';
+import type { Socket } from 'node:net';
+import { connect, createSecureContext, TLSSocket, type TLSSocketOptions } from 'node:tls';
+import { CopysetError } from '../../base/errors.ts';
+import { violation } from './frames.ts';
+
+export type VersionRange = { readonly min: number; readonly max: number };
+
+/** The protocol versions of this release. The range must include the highest version of the previous release. */
+export const protocolVersions: VersionRange = { min: 1, max: 1 };
+
+export const maxBlockConnections = 8;
+export const ticketBytes = 16;
+/** The first byte that a TLS client sends (RFC 8446, section 5.1). */
+export const tlsHandshakeByte = 22;
+
+export type Hello = {
+  readonly versions: VersionRange;
+  readonly caller: string;
+  readonly callee: string;
+  readonly blockConnections: number;
+  readonly encryptsBlocks: boolean;
+};
+
+export type Welcome = {
+  readonly version: number;
+  /** One ticket in hex for each block connection. */
+  readonly tickets: readonly string[];
+  /** True if either side asks for it. */
+  readonly encryptsBlocks: boolean;
+};
+
+export function parseHello(value: Record<string, unknown>): Hello {
+  const { versions, caller, callee, blockConnections } = value as Partial<Hello>;
+  const hasNumbers = [versions?.min, versions?.max, blockConnections].every(Number.isSafeInteger);
+  if (!hasNumbers || typeof caller !== 'string' || typeof callee !== 'string') throw violation('an invalid hello');
+  return value as Hello;
+}
+
+export function parseWelcome(value: Record<string, unknown>, { versions, blockConnections }: Hello): Welcome {
+  const { version = Number.NaN, tickets } = value as Partial<Welcome>;
+  const hasTickets =
+    Array.isArray(tickets) &&
+    tickets.length <= blockConnections &&
+    tickets.every((ticket) => typeof ticket === 'string' && ticket.length === 2 * ticketBytes);
+  if (!hasTickets || !(versions.min <= version && version <= versions.max)) throw violation('an invalid welcome');
+  return value as Welcome;
+}
+
+/** Returns the highest version that both sides speak. Throws `unsupported` if there is none. */
+export function commonVersion(caller: VersionRange, callee: VersionRange): number {
+  const version = Math.min(caller.max, callee.max);
+  if (version >= Math.max(caller.min, callee.min)) return version;
+  const ranges = `${callee.min} to ${callee.max}, and the caller ${caller.min} to ${caller.max}`;
+  throw new CopysetError('unsupported', `it speaks the protocol versions ${ranges}; upgrade one release at a time`);
+}
+
+const identity = 'copyset-node';
+/** OpenSSL uses SHA-256 for pre-shared keys that come from Node.js, so the cipher suite must use it too. */
+const tlsSettings = { minVersion: 'TLSv1.3', ciphers: 'TLS_AES_128_GCM_SHA256', ca: [] as string[] } as const;
+
+function keyOf(secret: Uint8Array): Buffer {
+  if (secret.byteLength < 16) throw new CopysetError('request.invalid', 'the secret of a site needs 16 bytes or more');
+  return Buffer.from(hkdfSync('sha256', secret, '', 'copyset node protocol', 32));
+}
+
+/**
+ * Returns a function that starts TLS on a socket. `onSecure` learns whether the server has the secret. A server without
+ * it can still complete the handshake with a certificate; only `isSessionReused` tells the two cases apart.
+ */
+export function tlsClient(secret: Uint8Array): (socket: Socket, onSecure: (hasSecret: boolean) => void) => TLSSocket {
+  const psk = keyOf(secret);
+  const secureContext = createSecureContext(tlsSettings);
+  return (socket, onSecure) => {
+    const options = { socket, secureContext, rejectUnauthorized: false, pskCallback: () => ({ psk, identity }) };
+    const secure = connect(options, () => onSecure(secure.isSessionReused()));
+    return secure;
+  };
+}
+
+/**
+ * Returns a function that starts TLS on an accepted socket. The server has no certificate, so the handshake succeeds
+ * and `onSecure` is called only for a client with the secret.
+ */
+export function tlsServer(secret: Uint8Array): (socket: Socket, onSecure: (secure: TLSSocket) => void) => void {
+  const psk = keyOf(secret);
+  const secureContext = createSecureContext(tlsSettings);
+  const pskCallback = (_: unknown, name: string) => (name === identity ? psk : null);
+  return (socket, onSecure) => {
+    const secure = new TLSSocket(socket, { isServer: true, secureContext, pskCallback } as TLSSocketOptions);
+    secure.on('error', () => secure.destroy());
+    secure.once('secure', () => (secure.isSessionReused() ? onSecure(secure) : secure.destroy()));
+  };
+}

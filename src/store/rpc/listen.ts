@@ -1,0 +1,226 @@
+/**
+ * The callee's end of rpc.ts over sockets. The first byte of a connection shows whether it uses TLS. A TLS connection
+ * starts a session with `hello` or joins one with a ticket; a plain connection can only join. Until then a connection
+ * gets no data, has a time limit, and is closed when a newer one needs its place.
+ */
+import { once } from 'node:events';
+import { chmod } from 'node:fs/promises';
+import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import type { TLSSocket } from 'node:tls';
+import { assert } from '../../base/assert.ts';
+import { type CallOptions, raceAbort } from '../../base/async/abort.ts';
+import { hex } from '../../base/bytes.ts';
+import { type Clock, settlesWithin, systemClock } from '../../base/clock.ts';
+import { CopysetError, toCopysetError } from '../../base/errors.ts';
+import { type Log, silentLog } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
+import { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import { MiB } from '../../base/units.ts';
+import { CallBudget } from './call-budget.ts';
+import type { RpcAddress } from './client-session.ts';
+import { errorFrame, frameKinds, jsonSink, violation } from './frames.ts';
+import {
+  commonVersion,
+  type Hello,
+  maxBlockConnections,
+  parseHello,
+  protocolVersions,
+  ticketBytes,
+  tlsHandshakeByte,
+  tlsServer,
+  type VersionRange,
+  type Welcome,
+} from './handshake.ts';
+import { defaultSilenceMs, Link, type LinkTiming } from './link.ts';
+import { type Newcomer, Newcomers } from './newcomers.ts';
+import { encodeJson, type RpcHandlers } from './rpc.ts';
+import { ServerSession } from './server-session.ts';
+
+export type ListenOptions = {
+  /** Port 0 selects a free port. Only the owner of the process can use a Unix socket. */
+  readonly listen: RpcAddress;
+  /** The id of this process. Callers that want another process are refused. */
+  readonly callee: string;
+  /** Whether large blocks are encrypted, too. They are if either side sets this. */
+  readonly encryptsBlocks?: boolean;
+  /** The memory for requests and responses; see call-budget.ts. The default is 128 MiB. */
+  readonly budgetBytes?: number;
+  /** The pool for large incoming blocks. Without one, each block gets new memory. */
+  readonly memory?: ReadBufferPool | undefined;
+  /** After this long without any data from a caller, its calls are cancelled. The default is 4 s. */
+  readonly silenceMs?: number;
+  readonly clock?: Clock;
+  readonly log?: Log;
+  readonly versions?: VersionRange;
+};
+
+export type RpcService = {
+  /** The secret of the site, at least 16 bytes. */
+  readonly secret: Uint8Array;
+  readonly handlers: RpcHandlers;
+  /** Decides whether a process that has the secret may connect. It is asked for each new session. */
+  readonly mayConnect: (caller: string, options: CallOptions) => Promise<boolean>;
+};
+
+export type RpcListener = {
+  /** The bound port, or 0 for a Unix socket. */
+  readonly port: number;
+  /** The calls that are running or waiting, and the memory that they have reserved. */
+  readonly load: { readonly calls: number; readonly usedBytes: number };
+  /** Starts to accept connections. Until then, each connection is closed at once. */
+  serve(service: RpcService): void;
+  /** Refuses new calls, gives running calls a second to finish, and then aborts them and closes all connections. */
+  close(): Promise<void>;
+};
+
+const defaultBudgetBytes = 128 * MiB;
+const drainMs = 1000;
+const maxSessions = 2048;
+
+/** Binds the address. Rejects with `already_exists` if it is in use, and with `request.invalid` for other failures. */
+export async function listenRpc(options: ListenOptions): Promise<RpcListener> {
+  const { listen } = options;
+  const server = createServer({ noDelay: true });
+  const listener = new SocketListener(server, options);
+  try {
+    await once(server.listen(listen), 'listening');
+    if ('path' in listen) await chmod(listen.path, 0o600);
+    return listener;
+  } catch (cause) {
+    server.close();
+    const { code, message } = cause as NodeJS.ErrnoException;
+    const known = code === 'EADDRINUSE' ? 'already_exists' : 'request.invalid';
+    throw new CopysetError(known, `cannot open the port for other nodes: ${message}`, { cause });
+  }
+}
+
+type Ticket = { readonly session: ServerSession; readonly needsTls: boolean };
+
+class SocketListener implements RpcListener {
+  readonly #server: Server;
+  readonly #options: ListenOptions;
+  readonly #timing: LinkTiming;
+  readonly #log: Log;
+  readonly #budget: CallBudget;
+  readonly #memory: ReadBufferPool;
+  readonly #newcomers: Newcomers;
+  /** The sessions, each with a promise for its end. */
+  readonly #sessions = new Map<ServerSession, Promise<void>>();
+  readonly #tickets = new Map<string, Ticket>();
+  #service: (RpcService & { readonly startTls: ReturnType<typeof tlsServer> }) | undefined;
+  #closing: Promise<void> | undefined;
+
+  constructor(server: Server, options: ListenOptions) {
+    const { clock = systemClock, silenceMs = defaultSilenceMs, budgetBytes = defaultBudgetBytes } = options;
+    this.#server = server;
+    this.#options = options;
+    this.#timing = { clock, silenceMs };
+    this.#log = options.log ?? silentLog;
+    this.#budget = new CallBudget(budgetBytes, clock);
+    this.#memory = options.memory ?? new ReadBufferPool({ maxFreeBytes: 0 });
+    this.#newcomers = new Newcomers(this.#timing);
+    server.on('connection', (socket) => this.#accept(socket));
+    server.once('listening', () => server.on('error', (error) => this.#log.warn('cannot accept a node', { error })));
+  }
+
+  get port(): number {
+    return (this.#server.address() as Partial<AddressInfo> | null)?.port ?? 0;
+  }
+
+  get load(): RpcListener['load'] {
+    return { calls: this.#budget.calls, usedBytes: this.#budget.usedBytes };
+  }
+
+  serve(service: RpcService): void {
+    assert(this.#service === undefined, 'a listener has one service');
+    this.#service = { ...service, startTls: tlsServer(service.secret) };
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#server.close();
+    this.#newcomers.closeAll();
+    for (const session of this.#sessions.keys()) session.drain();
+    await settlesWithin(Promise.all(this.#sessions.values()), drainMs, this.#timing);
+    for (const session of this.#sessions.keys()) session.close(new CopysetError('closed', 'the node has stopped'));
+  }
+
+  #accept(socket: Socket): void {
+    const service = this.#service;
+    // Errors need no handling here, because a `close` event follows each one.
+    socket.on('error', () => undefined);
+    if (service === undefined || this.#closing !== undefined) return void socket.destroy();
+    const newcomer = this.#newcomers.add(socket);
+    socket.once('data', (first: Buffer) => {
+      if (first[0] !== tlsHandshakeByte) return this.#greet(Link.accepted(socket), newcomer, undefined).receive(first);
+      socket.pause().unshift(first);
+      service.startTls(socket, (secure: TLSSocket) => this.#greet(Link.encrypted(secure), newcomer, service));
+    });
+  }
+
+  /** Waits for the first frame. `service` is undefined unless the peer has proved that it has the secret. */
+  #greet(link: Link, newcomer: Newcomer, service: RpcService | undefined): Link {
+    newcomer.becomes(link, service !== undefined);
+    link.onFrame = (head) => {
+      link.onFrame = () => {
+        throw violation('a frame arrived before the welcome');
+      };
+      if (head.kind === frameKinds.hello && service !== undefined) {
+        return jsonSink(head, (hello) => void this.#welcome({ link, newcomer, service }, parseHello(hello)));
+      }
+      const key = hex(head.fields);
+      const ticket = head.kind === frameKinds.attach ? this.#tickets.get(key) : undefined;
+      if (ticket === undefined || (ticket.needsTls && service === undefined)) throw violation('an invalid ticket');
+      this.#tickets.delete(key);
+      newcomer.admit();
+      ticket.session.attach(link);
+      return undefined;
+    };
+    return link;
+  }
+
+  async #welcome({ link, newcomer, service }: Greeting, hello: Hello): Promise<void> {
+    const { callee, versions = protocolVersions } = this.#options;
+    const { signal } = newcomer;
+    try {
+      const version = commonVersion(hello.versions, versions);
+      if (hello.callee !== callee) throw new CopysetError('not_found', 'another process has taken that address');
+      if (!(await raceAbort(service.mayConnect(hello.caller, { signal }), signal))) {
+        throw new CopysetError('access.denied', 'it does not count this process as a member of its site');
+      }
+      if (this.#sessions.size >= maxSessions) throw new CopysetError('busy', 'it has too many connections');
+      signal.throwIfAborted();
+      newcomer.admit();
+      const welcome: Welcome = { version, ...this.#startSession(link, service, hello) };
+      link.send({ kind: frameKinds.welcome, body: [encodeJson(welcome)] });
+    } catch (thrown) {
+      const error = toCopysetError(thrown);
+      if (error.kind === 'bug') this.#log.error('cannot check a node', { caller: hello.caller, error });
+      // The caller closes the connection when it has read the reason. Otherwise the time limit does.
+      link.send(errorFrame(0, error));
+    }
+  }
+
+  #startSession(link: Link, { handlers }: RpcService, hello: Hello): Omit<Welcome, 'version'> {
+    const needsTls = hello.encryptsBlocks === true || this.#options.encryptsBlocks === true;
+    const length = Math.min(hello.blockConnections, maxBlockConnections);
+    const tickets = Array.from({ length }, () => hex(systemRandom.bytes(ticketBytes)));
+    const ended = Promise.withResolvers<void>();
+    const onEnd = () => {
+      for (const ticket of tickets) this.#tickets.delete(ticket);
+      this.#sessions.delete(session);
+      ended.resolve();
+    };
+    const shared = { ...this.#timing, budget: this.#budget, memory: this.#memory, log: this.#log };
+    const session = new ServerSession(link, { ...shared, caller: hello.caller, handlers, onEnd });
+    this.#sessions.set(session, ended.promise);
+    for (const ticket of tickets) this.#tickets.set(ticket, { session, needsTls });
+    return { tickets, encryptsBlocks: needsTls };
+  }
+}
+
+type Greeting = { readonly link: Link; readonly newcomer: Newcomer; readonly service: RpcService };

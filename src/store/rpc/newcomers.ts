@@ -1,0 +1,73 @@
+/**
+ * The connections that have not joined a session yet. Anyone can open them, so their number and their time are limited.
+ * When there are too many, an old one is closed rather than the new one refused; otherwise idle connections could lock
+ * out the nodes.
+ */
+import type { Socket } from 'node:net';
+import { CopysetError } from '../../base/errors.ts';
+import { handshakeTimeoutMs, type Link, type LinkTiming } from './link.ts';
+
+export const maxNewcomers = 512;
+
+export type Newcomer = {
+  /** Aborts when the connection is closed before it has been admitted. */
+  readonly signal: AbortSignal;
+  /** Reports that a link has taken over the socket, and whether the peer has proved that it has the secret. */
+  becomes(link: Link, hasSecret: boolean): void;
+  /** Ends the limits for this connection. */
+  admit(): void;
+};
+
+type Entry = { readonly address: string; hasSecret: boolean; readonly close: () => void };
+
+export class Newcomers {
+  readonly #timing: LinkTiming;
+  /** In the order of their arrival. */
+  readonly #entries = new Set<Entry>();
+
+  constructor(timing: LinkTiming) {
+    this.#timing = timing;
+  }
+
+  add(socket: Socket): Newcomer {
+    if (this.#entries.size >= maxNewcomers) this.#leastPromising()?.close();
+    const abort = new AbortController();
+    let link: Link | undefined;
+    const admit = () => {
+      this.#entries.delete(entry);
+      stopTimer();
+    };
+    const close = () => {
+      admit();
+      abort.abort();
+      if (link === undefined) socket.destroy();
+      else link.close(new CopysetError('closed', 'the handshake was not completed'));
+    };
+    const entry: Entry = { address: socket.remoteAddress ?? '', hasSecret: false, close };
+    const stopTimer = this.#timing.clock.timer(handshakeTimeoutMs(this.#timing), close);
+    this.#entries.add(entry);
+    socket.once('close', close);
+    const becomes = (successor: Link, hasSecret: boolean) => {
+      socket.off('close', close);
+      link = successor;
+      link.onClose = close;
+      entry.hasSecret = hasSecret;
+      if (abort.signal.aborted) close();
+    };
+    return { signal: abort.signal, becomes, admit };
+  }
+
+  closeAll(): void {
+    for (const { close } of this.#entries) close();
+  }
+
+  /** Among the connections without the secret, the oldest one from the address that has the most. */
+  #leastPromising(): Entry | undefined {
+    const strangers = this.#entries.values().filter(({ hasSecret }) => !hasSecret);
+    let most: Entry[] = [];
+    for (const group of Map.groupBy(strangers, ({ address }) => address).values()) {
+      if (group.length > most.length) most = group;
+    }
+    return most[0] ?? this.#entries.values().next().value;
+  }
+}

@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest';
+import { systemClock } from '../../base/clock.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { openCacheTiers } from './cache-tiers.ts';
+
+test.each(['redis://cache1?unknown=1', 'memcached://cache1?mode=cluster'])(
+  '%s has an unknown parameter',
+  async (url) => {
+    const opening = openCacheTiers([url], { clock: systemClock, log: silentLog, secret: 'secret' });
+    await expect(opening).rejects.toMatchObject({ code: 'request.invalid' });
+  },
+);
+
+test('a client certificate that is invalid is refused at the start, not at the first connection', async () => {
+  const url = `memcached://cache1?ca=${import.meta.filename}&certificate=${import.meta.filename}`;
+  const opening = openCacheTiers([url], { clock: systemClock, log: silentLog, secret: 'secret' });
+  await expect(opening).rejects.toMatchObject({ code: 'request.invalid' });
+});

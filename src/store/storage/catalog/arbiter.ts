@@ -1,0 +1,108 @@
+/**
+ * The connection to the arbiter: an etcd or PostgreSQL in a third place, which decides automatic failovers between
+ * sites (docs/operating/failover.md). All nodes of all sites use it at the same time. Unlike the catalog, it may be
+ * down at any time, including at the start, so this file connects on demand and never makes the server wait.
+ */
+
+import { type CallOptions, raceAbort } from '../../../base/async/abort.ts';
+import { type Clock, deadline } from '../../../base/clock.ts';
+import { CopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { BackgroundJob } from '../../../base/jobs/background-job.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import type { ArbiterStatus } from '../../../clients/admin/replication-status.ts';
+import type { Commit, CommitResult, Entry, Kv, Revision } from '../../kv/kv.ts';
+import { openCatalogAt, withoutSecrets } from './catalog-url.ts';
+
+export type ArbiterOptions = {
+  readonly url: string;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** The time between two checks of the connection. */
+  readonly checkMs?: number;
+  /** The history of heartbeats is kept for this long at least, and for twice as long at most. */
+  readonly keepHistoryMs?: number;
+};
+
+const defaultCheckMs = 5_000;
+/**
+ * Copyset never reads the arbiter's history. It keeps some anyway, because trimming compacts all of etcd, and other
+ * programs may need their recent changes.
+ */
+const defaultKeepHistoryMs = 30 * 60_000;
+const maxClosingMs = 1_000;
+
+/** Opens the arbiter's keys. They are apart from those of a catalog, even if that has the same URL. */
+export function openArbiterAt(url: string): Promise<Kv> {
+  return openCatalogAt(url, 'arbiter');
+}
+
+export class Arbiter implements Pick<Kv, 'get' | 'commit'> {
+  readonly #options: ArbiterOptions;
+  readonly #job: BackgroundJob;
+  #opening: Promise<Kv> | undefined;
+  #isClosed = false;
+  #failure: string | undefined;
+  /** The revision to which the next trim goes, and the time at which it was the newest. */
+  #mark: { readonly revision: Revision; readonly atMs: number } | undefined;
+
+  constructor(options: ArbiterOptions) {
+    this.#options = options;
+    const { clock, log, checkMs = defaultCheckMs } = options;
+    const round = (signal: AbortSignal) => this.#check({ signal });
+    this.#job = new BackgroundJob({ name: 'arbiter', clock, log, pauseMs: checkMs, round });
+  }
+
+  /** Returns the result of the last check. */
+  status(): ArbiterStatus {
+    return { url: withoutSecrets(this.#options.url), failure: this.#failure };
+  }
+
+  async get(key: Uint8Array, options: CallOptions = {}): Promise<Entry | undefined> {
+    return (await this.#connected(options)).get(key, options);
+  }
+
+  async commit(commit: Commit, options: CallOptions = {}): Promise<CommitResult> {
+    return (await this.#connected(options)).commit(commit, options);
+  }
+
+  /** Does not wait long for an arbiter that hangs. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#job.stop();
+    using limit = deadline(this.#options.clock, maxClosingMs, 'closing the arbiter');
+    const closing = this.#opening?.then((kv) => kv.close()) ?? Promise.resolve();
+    await raceAbort(closing, limit.signal).catch(throwIfBug);
+  }
+
+  /** All callers wait for the same attempt. Once one has succeeded, the driver reconnects by itself. */
+  #connected({ signal }: CallOptions): Promise<Kv> {
+    if (this.#isClosed) return Promise.reject(new CopysetError('closed', 'the arbiter was closed'));
+    this.#opening ??= openArbiterAt(this.#options.url).catch((cause: unknown) => {
+      this.#opening = undefined;
+      // A certificate file that cannot be read is no bug either.
+      throw new CopysetError('kv.unreachable', toCopysetError(cause).message, { cause });
+    });
+    return raceAbort(this.#opening, signal);
+  }
+
+  async #check(call: CallOptions): Promise<void> {
+    const { clock, keepHistoryMs = defaultKeepHistoryMs } = this.#options;
+    const revision = await this.#readRevision(call);
+    const [mark, nowMs] = [this.#mark, clock.monotonicMs()];
+    if (mark !== undefined && nowMs - mark.atMs < keepHistoryMs) return;
+    this.#mark = { revision, atMs: nowMs };
+    // The revision is lower than the mark if the arbiter was rebuilt.
+    if (mark !== undefined && mark.revision <= revision) await (await this.#connected(call)).trim(mark.revision, call);
+  }
+
+  async #readRevision(call: CallOptions): Promise<Revision> {
+    try {
+      const { revision } = await (await this.#connected(call)).status(call);
+      this.#failure = undefined;
+      return revision;
+    } catch (error) {
+      this.#failure = toCopysetError(error).message;
+      throw error;
+    }
+  }
+}

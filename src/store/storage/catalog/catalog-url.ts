@@ -1,0 +1,93 @@
+/** Opens the database that the option `catalog` names. Without that option, the catalog is in local SQLite. */
+import { readFile } from 'node:fs/promises';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { utf8 } from '../../../base/bytes.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { socketAddress } from '../../../clients/admin/socket-address.ts';
+import type { EtcdKvOptions } from '../../kv/etcd/etcd-kv.ts';
+import type { SpaceUsage } from '../../kv/etcd/space.ts';
+import type { Kv } from '../../kv/kv.ts';
+import type { DatabaseMembers } from '../../kv/members.ts';
+
+/**
+ * When etcd's leader dies, the calls that were sent to it hang. This timeout is half of the catalog's lease
+ * (catalog/lease.ts), which leaves enough time to renew the lease through the next leader.
+ */
+const etcdTimeoutMs = 2_000;
+
+/** A database that several servers can use. */
+export type SharedKv = Kv & {
+  /** Reports how full the database is, if it has a quota. */
+  space?(options: CallOptions): Promise<SpaceUsage | undefined>;
+  /** Asks the database's servers for their state, which takes as long as a call's timeout if one of them hangs. */
+  members?(options: CallOptions): Promise<DatabaseMembers>;
+};
+
+/**
+ * Precedes the path of the socket on which `copyset dev --nodes` serves the catalog to its nodes. The option `catalog`
+ * does not accept such a URL, because that catalog has only one copy.
+ */
+export const socketScheme = 'socket:';
+
+/**
+ * Opens the database at `url`. Drivers are imported on demand, because loading their libraries delays the start. The
+ * arbiter has its own schema or prefix, so that it can share a database with a catalog.
+ */
+export async function openCatalogAt(url: string, use: 'catalog' | 'arbiter' = 'catalog'): Promise<SharedKv> {
+  if (/^postgres(ql)?:\/\//.test(url)) {
+    const { openPostgresKv } = await import('../../kv/postgres/postgres-kv.ts');
+    return openPostgresKv({ url, ...(use === 'arbiter' && { schema: 'copyset_arbiter' }) });
+  }
+  if (url.startsWith('etcd://')) {
+    const { openEtcdKv } = await import('../../kv/etcd/etcd-kv.ts');
+    return openEtcdKv(await etcdOptions(url, use === 'arbiter' ? '-arbiter' : ''));
+  }
+  if (url.startsWith(socketScheme)) return openSocket(url.slice(socketScheme.length));
+  throw new CopysetError('request.invalid', `${withoutSecrets(url)}: the catalog is at postgres://… or etcd://…`);
+}
+
+async function openSocket(path: string): Promise<Kv> {
+  const { openSocketKv } = await import('../../kv/socket/socket-kv.ts');
+  const address = socketAddress(path);
+  try {
+    const kv = await openSocketKv(address.path);
+    return { ...kv, close: () => kv.close().finally(() => address.release()) };
+  } catch (error) {
+    address.release();
+    throw error;
+  }
+}
+
+/** Removes the user, the password and the parameters from a URL, so that it can appear in messages and files. */
+export function withoutSecrets(url: string): string {
+  return url.replace(/^([a-z]+:\/\/)[^/]*@/, '$1').replace(/\?.*$/, '');
+}
+
+/** Parses `etcd://USER:PASSWORD@HOST:PORT,HOST:PORT/PREFIX?ca=FILE&certificate=FILE&key=FILE`. */
+async function etcdOptions(url: string, suffix: string): Promise<EtcdKvOptions> {
+  const parts = /^etcd:\/\/(?:([^:@/]*):([^@/]*)@)?([^/?]*)\/?([^?]*)\??(.*)$/.exec(url) ?? [];
+  const [, name, password = '', hosts = '', prefix = '', query = ''] = parts;
+  const parameters = new URLSearchParams(query);
+  const files = { ca: parameters.get('ca'), certificate: parameters.get('certificate'), key: parameters.get('key') };
+  if (files.ca === null && (files.certificate ?? files.key) !== null) {
+    throw new CopysetError('request.invalid', 'the URL of etcd has a client certificate but no ca=FILE');
+  }
+  const pem = async (file: string) => new Uint8Array(await readFile(file));
+  const tls =
+    files.ca === null
+      ? undefined
+      : {
+          ca: await pem(files.ca),
+          ...(files.certificate === null ? {} : { certificate: await pem(files.certificate) }),
+          ...(files.key === null ? {} : { key: await pem(files.key) }),
+        };
+  const user =
+    name === undefined ? undefined : { name: decodeURIComponent(name), password: decodeURIComponent(password) };
+  return {
+    endpoints: hosts.split(','),
+    prefix: utf8(`${(suffix === '' ? prefix : prefix.replace(/\/+$/, '')) || 'copyset'}${suffix}/`),
+    callTimeoutMs: etcdTimeoutMs,
+    tls,
+    user,
+  };
+}

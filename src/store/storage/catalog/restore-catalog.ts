@@ -1,0 +1,130 @@
+/**
+ * Loads a copy of the catalog into an empty database, or into SQLite in a new data directory. As in a migration, the
+ * new catalog cannot be used before it is complete, and an interrupted restore is simply repeated.
+ *
+ * The records stay as they are, with two exceptions. Fencing tokens jump, because the copy has no leases. And the
+ * catalog counts as old, because it may lack the last changes; so nothing is deleted until the operator accepts it.
+ */
+
+import { join } from 'node:path';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { systemClock as clock, deadline } from '../../../base/clock.ts';
+import { isUrl } from '../../../base/config/volume-location.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { newId, type StoreId } from '../../../base/ids.ts';
+import { Jobs } from '../../../base/jobs/jobs.ts';
+import { silentLog as log } from '../../../base/observe/log.ts';
+import { systemRandom as random } from '../../../base/random.ts';
+import { copyCatalog } from '../../catalog/copy-catalog.ts';
+import { readStore, refuseNewerLevel } from '../../catalog/format-level.ts';
+import { missingMark } from '../../catalog/history.ts';
+import { defaultLeaseMs } from '../../catalog/lease.ts';
+import { raiseTokens } from '../../catalog/lock-tokens.ts';
+import { storeCodec, storeKey } from '../../catalog/records/store-entry.ts';
+import { allVolumes, volumeCodec } from '../../catalog/records/volume-entry.ts';
+import { collectRecords, readRecord } from '../../catalog/stored.ts';
+import { openOsDisk } from '../../disk/os/os-disk.ts';
+import type { Entry, Kv, Put } from '../../kv/kv.ts';
+import { makeDirectory } from '../directory/make-directory.ts';
+import { joinStore, unfinishedRestore } from '../directory/open-directory.ts';
+import { readStoreFile } from '../directory/store-file.ts';
+import { openCatalog } from './open-catalog.ts';
+import { type ExclusiveCatalog, openExclusively } from './shared-catalog.ts';
+
+export type CatalogRestore = CallOptions & {
+  readonly storeId: string;
+  /** The time of the copy. */
+  readonly atMs: number;
+  /** In key order. */
+  readonly records: AsyncIterable<Put>;
+  readonly directory: string;
+  /** The URL of the database, as in the option `catalog`; undefined for SQLite. */
+  readonly catalog: string | undefined;
+  readonly onProgress: (records: number) => void;
+};
+
+/** `lostDisks` are the store's volumes outside storage engines. `newDisk` is the volume with SQLite's new journal. */
+export type RestoredCatalog = { readonly lostDisks: readonly string[]; readonly newDisk?: string };
+
+/** Rejects with `already_exists` if the database or the data directory has a store. */
+export async function restoreCatalog(restore: CatalogRestore): Promise<RestoredCatalog> {
+  await makeDirectory(restore.directory);
+  const lock = await openOsDisk(restore.directory).lock('lock');
+  try {
+    return await (restore.catalog === undefined ? intoSqlite(restore) : intoDatabase(restore, restore.catalog));
+  } finally {
+    await lock.release();
+  }
+}
+
+async function intoDatabase(restore: CatalogRestore, url: string): Promise<RestoredCatalog> {
+  const open = async (mark: { readonly copyOf: string } | { readonly movingTo: string }) => {
+    using limit = deadline(clock, 4 * defaultLeaseMs, 'waiting until no server uses the database', restore);
+    const endpoint = '`copyset catalog restore`';
+    return await openExclusively({ url, directory: restore.directory, endpoint, ...mark }, limit);
+  };
+  const target = await open({ copyOf: unfinishedRestore });
+  const { disks } = await loadAndClose(target, restore);
+  await (await open({ movingTo: unfinishedRestore })).close();
+  return { lostDisks: disks };
+}
+
+async function intoSqlite(restore: CatalogRestore): Promise<RestoredCatalog> {
+  const { directory: path } = restore;
+  const home = openOsDisk(path);
+  const file = await readStoreFile(home);
+  if (file !== undefined && file.catalog !== unfinishedRestore)
+    throw new CopysetError('already_exists', `${path} has a store already; choose an empty data directory`);
+  const directory = await joinStore({ home, path, initialVolumes: 0, clock, random, log }, restore.storeId as StoreId);
+  await directory.recordCatalog(unfinishedRestore);
+  // The journal needs a disk. Its path must differ from those of the lost volumes, which the catalog still lists.
+  const newDisk = directory.local[0] ?? (await directory.make(join(path, 'volumes', `restored-${newId(random)}`)));
+  const parts = { directory, folder: join(path, 'catalog'), jobs: new Jobs(clock), clock, random, log };
+  const catalog = await openCatalog({ ...parts, waitsForJournals: false });
+  await directory.markInitialised();
+  const { disks, engines } = await loadAndClose(catalog, restore);
+  for (const { id, path } of engines) await directory.remember({ id, path });
+  await directory.recordCatalog(undefined);
+  return { lostDisks: disks, newDisk: newDisk.path };
+}
+
+async function loadAndClose(catalog: ExclusiveCatalog, restore: CatalogRestore) {
+  try {
+    return await load(catalog.kv, restore);
+  } finally {
+    await catalog.close();
+  }
+}
+
+async function load(kv: Kv, { storeId, atMs, records, onProgress, signal }: CatalogRestore) {
+  const call = { signal };
+  const other = (await readRecord(kv, storeCodec, storeKey, call))?.record.id ?? storeId;
+  if (other !== storeId)
+    throw new CopysetError('already_exists', `the database has the catalog of store ${other}; choose another one`);
+  await copyCatalog(asPages(records), kv, { signal, onProgress });
+  refuseNewerLevel((await readStore(kv, call)).record);
+  await raiseTokens(kv, { jump: 'oldCatalog', wallMs: clock.wallMs() }, call);
+  const missing = missingMark({ writer: newId<string>(random), count: 1, atMs });
+  await kv.commit({ put: [missing] }, call);
+  const volumes = await collectRecords(kv, volumeCodec, allVolumes, call);
+  return {
+    disks: volumes.filter(({ path }) => !isUrl(path)).map(({ id }) => id),
+    engines: volumes.filter(({ path, state }) => isUrl(path) && state !== 'lost'),
+  };
+}
+
+/** `copyCatalog` reads its source once from beginning to end, so each call returns the next page. */
+function asPages(records: AsyncIterable<Put>): Pick<Kv, 'range'> {
+  const iterator = records[Symbol.asyncIterator]();
+  return {
+    range: async ({ limit }) => {
+      const entries: Entry[] = [];
+      while (entries.length < limit) {
+        const next = await iterator.next();
+        if (next.done === true) break;
+        entries.push({ ...next.value, revision: 0 });
+      }
+      return { entries, revision: 0, more: entries.length === limit };
+    },
+  };
+}

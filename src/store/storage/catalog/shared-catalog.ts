@@ -1,0 +1,153 @@
+/** The catalog in PostgreSQL or etcd, which the nodes of a site share. */
+
+import { join } from 'node:path';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { systemClock } from '../../../base/clock.ts';
+import { CopysetError } from '../../../base/errors.ts';
+import { newId, type ProcessId } from '../../../base/ids.ts';
+import type { Log } from '../../../base/observe/log.ts';
+import { systemRandom } from '../../../base/random.ts';
+import { shellWord } from '../../../base/shell-word.ts';
+import { type Issue, issue } from '../../../clients/admin/issues.ts';
+import { type LockOptions, lockCatalog } from '../../catalog/catalog-lock.ts';
+import { defaultLeaseMs } from '../../catalog/lease.ts';
+import { LeasedKv } from '../../catalog/leased-kv.ts';
+import { findRunningNodes } from '../../catalog/nodes.ts';
+import type { SpaceUsage } from '../../kv/etcd/space.ts';
+import type { Kv } from '../../kv/kv.ts';
+import { openCatalogAt, type SharedKv } from './catalog-url.ts';
+import { startLocalPostgres } from './local-postgres.ts';
+import type { OpenCatalog } from './open-catalog.ts';
+
+const checkSpaceEveryMs = 60_000;
+/** An operator who has freed space waits for the problem to end. */
+const recheckSpaceMs = 5_000;
+const warnAt = 0.8;
+const fullAt = 0.99;
+
+/** An open database. `close` also stops the local PostgreSQL server, if one was started for the database. */
+export type Database = { readonly kv: SharedKv; readonly close: () => Promise<void> };
+
+/**
+ * `url` is the URL of PostgreSQL or etcd, or the word `postgres` to start a PostgreSQL server in the data directory.
+ */
+export async function openDatabase(url: string, directory: string): Promise<Database> {
+  await using stack = new AsyncDisposableStack();
+  const server = url === 'postgres' ? await startLocalPostgres({ directory: join(directory, 'postgres') }) : undefined;
+  stack.defer(async () => server?.stop());
+  const kv = await openCatalogAt(server?.url ?? url);
+  stack.defer(() => kv.close());
+  const opened = stack.move();
+  return { kv, close: () => opened.disposeAsync() };
+}
+
+/** A catalog that no other process can use. */
+export type ExclusiveCatalog = {
+  readonly kv: Kv;
+  /** Unlocks and closes the catalog. With `movedTo`, it is marked as moved there, and no node can use it any more. */
+  close(movedTo?: string): Promise<void>;
+};
+
+export type ExclusiveOptions = Pick<LockOptions, 'endpoint' | 'copyOf' | 'movingTo'> & {
+  readonly url: string;
+  readonly directory: string;
+};
+
+/** Locks the catalog, so that no node can join. Rejects with `precondition_failed` if a node is running. */
+export async function openExclusively(
+  { url, directory, ...options }: ExclusiveOptions,
+  call: CallOptions,
+): Promise<ExclusiveCatalog> {
+  await using stack = new AsyncDisposableStack();
+  const { kv, close } = await openDatabase(url, directory);
+  stack.defer(close);
+  const holder = { kv, clock: systemClock, process: newId<ProcessId>(systemRandom), durationMs: defaultLeaseMs };
+  const lock = await lockCatalog({ ...holder, ...options }, call);
+  let mark: { readonly movedTo?: string } = {};
+  stack.defer(() => lock.release(mark));
+  const running = (await findRunningNodes(holder, call)).map(({ name }) => name);
+  if (running.length > 0)
+    throw new CopysetError('precondition_failed', `Stop all nodes first. These are running: ${running.join(', ')}`);
+  const opened = stack.move();
+  const unlock = (movedTo?: string) => {
+    mark = movedTo === undefined ? {} : { movedTo };
+    return opened.disposeAsync();
+  };
+  return { kv: new LeasedKv(kv, lock), close: unlock };
+}
+
+type NodeCatalog = Pick<OpenCatalog, 'kv' | 'failed'> & { readonly database: SharedKv; readonly log: Log };
+
+/** The catalog of a node. The database replicates it, so there are no journals on volumes. The caller closes it. */
+export function withoutJournals({ kv, failed, database, log }: NodeCatalog): OpenCatalog {
+  const space = new CatalogSpace(async (call) => database.space?.(call), log);
+  const refuse = () => {
+    throw new CopysetError('unsupported', 'the catalog is in a database: verify and restore it with its own tools');
+  };
+  return {
+    kv,
+    hasJournals: false,
+    status: async () => {
+      const { revision, incarnation } = await kv.status();
+      return { revision, incarnation, journals: [], ...(space.usage === undefined ? {} : { space: space.usage }) };
+    },
+    readOnlyReason: () => undefined,
+    readOnlyIssue: () => undefined,
+    isFull: () => space.isFull,
+    checkSpace: (call) => space.check(call),
+    journalVolumes: () => [],
+    journals: () => [],
+    scrubJournals: async () => [],
+    moveJournals: async () => undefined,
+    verifyCatalog: refuse,
+    rebuildCatalog: refuse,
+    failed,
+    close: async () => undefined,
+  };
+}
+
+/** Watches how full a catalog with a quota is, and warns long before writes are refused. */
+export class CatalogSpace {
+  readonly #read: (options: CallOptions) => Promise<SpaceUsage | undefined>;
+  readonly #log: Log;
+  #nextCheckMs = 0;
+  #problem: string | undefined;
+  /** The last known space usage. Undefined if the database has no quota or has not reported its usage yet. */
+  usage: SpaceUsage | undefined;
+
+  constructor(read: (options: CallOptions) => Promise<SpaceUsage | undefined>, log: Log) {
+    this.#read = read;
+    this.#log = log;
+  }
+
+  /** Updates `usage`, but queries the database only once a minute while it has space. */
+  async check(options: CallOptions): Promise<void> {
+    if (systemClock.monotonicMs() < this.#nextCheckMs) return;
+    this.#nextCheckMs = systemClock.monotonicMs() + checkSpaceEveryMs;
+    this.usage = await this.#read(options);
+    const problem = spaceProblem(this.usage)?.message;
+    if (problem !== undefined && this.#problem === undefined) this.#log.warn(problem, { ...this.usage });
+    this.#problem = problem;
+    if (problem !== undefined) this.#nextCheckMs = systemClock.monotonicMs() + recheckSpaceMs;
+  }
+
+  get isFull(): boolean {
+    return this.usage !== undefined && this.usage.fileBytes >= fullAt * this.usage.quotaBytes;
+  }
+}
+
+/** Returns a warning with advice if the database is nearly full. */
+export function spaceProblem(usage: SpaceUsage | undefined): Issue | undefined {
+  if (usage === undefined || usage.fileBytes < warnAt * usage.quotaBytes) return undefined;
+  const percent = (bytes: number) => `${Math.floor((100 * bytes) / usage.quotaBytes)}%`;
+  const reached = `The catalog has reached ${percent(usage.fileBytes)} of etcd's quota.`;
+  const problem = `${reached} When it is full, only deletes are accepted.`;
+  const etcdctl = usage.member === undefined ? 'etcdctl' : `etcdctl --endpoints ${shellWord(usage.member)}`;
+  return issue('catalog.quota', {}, (offer) =>
+    usage.usedBytes < warnAt * usage.fileBytes
+      ? `${problem} Only ${percent(usage.usedBytes)} are in use: run ${offer(`${etcdctl} defrag --cluster`)}, then ` +
+        `${offer(`${etcdctl} alarm disarm`)}.`
+      : `${problem} Raise \`--quota-backend-bytes\` of etcd, or move the catalog to PostgreSQL with ` +
+        '`copyset catalog migrate`.',
+  );
+}

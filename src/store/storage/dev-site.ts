@@ -1,0 +1,103 @@
+/**
+ * Opens the directory of a development site for the parent process of `copyset dev --nodes`. The parent owns what the
+ * nodes share: the root key, and by default a catalog in SQLite, which it serves on a Unix socket.
+ */
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { CopysetError } from '../../base/errors.ts';
+import { silentLog } from '../../base/observe/log.ts';
+import { systemRandom } from '../../base/random.ts';
+import { countDevNodes, countDevSites, devNodeDirectory, devNodeNames } from '../../clients/admin/dev-site.ts';
+import { socketAddress } from '../../clients/admin/socket-address.ts';
+import type { AccessKey } from '../access/credentials.ts';
+import { openOsDisk } from '../disk/os/os-disk.ts';
+import { serveKv } from '../kv/socket/serve-kv.ts';
+import { openSqliteKv } from '../kv/sqlite/sqlite-kv.ts';
+import { socketScheme } from './catalog/catalog-url.ts';
+import { startLocalPostgres } from './catalog/local-postgres.ts';
+import { makeDirectory } from './directory/make-directory.ts';
+import { readOwnFile } from './directory/open-directory.ts';
+import { loadRootKey } from './directory/root-key.ts';
+
+export type DevSiteOptions = {
+  /** An absolute path. */
+  readonly directory: string;
+  readonly nodeCount: number;
+  /** As in the option `catalog`. */
+  readonly catalog: string | undefined;
+  /** By default, the key in the directory, which is created at the first start. */
+  readonly rootKey?: AccessKey | undefined;
+};
+
+/** What every node must be started with. */
+export type DevSite = { readonly catalog: string; readonly rootKey: AccessKey };
+
+/** Locks the directory and creates the folders of the nodes. Everything that was opened is closed by `stack`. */
+export async function openDevSite(stack: AsyncDisposableStack, options: DevSiteOptions): Promise<DevSite> {
+  const { directory, nodeCount } = options;
+  refuseOtherContent(options);
+  await makeDirectory(directory);
+  const home = openOsDisk(directory);
+  const lock = await home.lock('lock');
+  stack.defer(() => lock.release());
+  await refuseOtherCatalog(options);
+  const catalog = await openCatalog(stack, options);
+  for (const name of devNodeNames(nodeCount)) await makeDirectory(devNodeDirectory(directory, name));
+  const rootKey = options.rootKey ?? (await loadRootKey({ home, volumes: [], random: systemRandom, log: silentLog }));
+  return { catalog, rootKey };
+}
+
+function refuseOtherContent({ directory, nodeCount }: DevSiteOptions): void {
+  if (countDevSites(directory) > 0)
+    throw new CopysetError(
+      'request.invalid',
+      `${directory} has several sites. Leave out --nodes, or choose another --dir`,
+    );
+  const existing = countDevNodes(directory);
+  if (existing > nodeCount) {
+    const advice = `Leave out --nodes to start all ${existing}, or choose another --dir`;
+    throw new CopysetError('request.invalid', `the site in ${directory} has ${existing} nodes. ${advice}`);
+  }
+  if (existing === 0 && ['store.json', 'volumes'].some((name) => existsSync(join(directory, name)))) {
+    throw new CopysetError(
+      'request.invalid',
+      `${directory} has the store of a single server. To try several nodes, choose another --dir. To keep this ` +
+        'store\'s data, follow "Grow one machine into a site" in docs/operating/nodes.md',
+    );
+  }
+}
+
+/** Without this check, the nodes would be given a new, empty catalog. */
+async function refuseOtherCatalog({ directory, nodeCount, catalog }: DevSiteOptions): Promise<void> {
+  for (const name of devNodeNames(nodeCount)) {
+    const recorded = (await readOwnFile(openOsDisk(devNodeDirectory(directory, name)), silentLog))?.catalog;
+    if (recorded === undefined || recorded.startsWith(socketScheme) === (catalog === undefined)) continue;
+    const url = existsSync(join(directory, 'postgres')) ? 'postgres' : recorded;
+    const advice =
+      catalog === undefined ? `is at ${url}; start it with --catalog` : 'is in SQLite; leave out --catalog';
+    throw new CopysetError('precondition_failed', `the catalog of ${directory} ${advice}`);
+  }
+}
+
+/** Returns the URL at which the nodes reach the catalog. */
+async function openCatalog(stack: AsyncDisposableStack, { directory, catalog }: DevSiteOptions): Promise<string> {
+  if (catalog === undefined) return serveSqlite(stack, directory);
+  if (catalog !== 'postgres') return catalog;
+  const server = await startLocalPostgres({ directory: join(directory, 'postgres') });
+  stack.defer(() => server.stop());
+  return server.url;
+}
+
+/** No journals protect this database, so every commit is synced. */
+async function serveSqlite(stack: AsyncDisposableStack, directory: string): Promise<string> {
+  const kv = await openSqliteKv({ path: join(directory, 'site.sqlite'), random: systemRandom, synchronous: 'full' });
+  stack.defer(() => kv.close());
+  const path = join(directory, 'catalog.sock');
+  const address = socketAddress(path);
+  stack.defer(() => address.release());
+  await rm(path, { force: true }); // The directory is locked, so a socket can only be that of a killed process.
+  const server = await serveKv(kv, address.path);
+  stack.defer(() => server.close());
+  return socketScheme + path;
+}

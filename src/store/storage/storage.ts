@@ -1,0 +1,185 @@
+/** Creates and connects the parts of the storage layer: volumes, layouts, blocks, objects and repair. */
+
+import { MemoryBudget } from '../../base/async/memory-budget.ts';
+import { newTurns } from '../../base/async/turns.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { DigestThreads } from '../../base/digests/digest-threads.ts';
+import type { CopysetError } from '../../base/errors.ts';
+import type { NameHash } from '../../base/hash.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
+import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import type { CacheTier } from '../cache/cache-tier.ts';
+import type { MemoryCache } from '../cache/memory-cache.ts';
+import { enqueueRepairs } from '../catalog/repair-queue.ts';
+import type { Stamps } from '../catalog/stamps.ts';
+import type { Kv } from '../kv/kv.ts';
+import { Collector, type HistoryGuard } from '../object/collect/collector.ts';
+import { CachedBlocks, type CountRead } from '../object/content/cached-blocks.ts';
+import { ManifestNodes } from '../object/content/manifest.ts';
+import { defaultObjectLimits, type ObjectContext, type ObjectLimits } from '../object/context.ts';
+import { ReadAhead, type ReadAheadOptions } from '../object/read-ahead/read-ahead.ts';
+import { type RaiseBarrier, RunningWrites } from '../object/running-writes.ts';
+import type { BucketOptions } from '../object/store.ts';
+import type { ReadContext } from '../replica/cached-copies.ts';
+import { VerifiedPlaces } from '../replica/cached-copies.ts';
+import { BlockInventory } from '../replica/inventory.ts';
+import { Layouts } from '../replica/layouts.ts';
+import { isAnyVolumeNearlyFull } from '../replica/nearly-full.ts';
+import type { ScrubContext } from '../replica/scrub.ts';
+import { VolumeRegistry } from '../replica/volume-registry.ts';
+import { RecentChecksums, ResidentReader } from '../volume/read-block.ts';
+
+/** How long a commit with an unknown outcome may still take effect. */
+const unknownCommitMs = 60_000;
+
+export type StorageOptions = {
+  readonly kv: Kv;
+  /** A monotonic clock, which determines the age of blocks. */
+  readonly clock: Clock;
+  /** Timestamps from the system clock. */
+  readonly stamps: Stamps;
+  readonly random: Random;
+  readonly cache: MemoryCache;
+  /** Cache tiers on other servers, in the order in which they are asked. */
+  readonly tiers?: readonly CacheTier[];
+  readonly countRead?: CountRead;
+  readonly onCut?: ObjectContext['onCut'];
+  readonly memoryBytes: number;
+  /** The buffers that volumes read into. */
+  readonly readMemory: ReadBufferPool;
+  readonly digestThreads?: DigestThreads;
+  readonly keys?: ObjectContext['keys'];
+  /** The hash function for the names of new blocks. */
+  readonly hash: NameHash;
+  readonly bucketDefaults: BucketOptions;
+  /** How long verified data is sent from the page cache without another check; 0 verifies every read. */
+  readonly verifiedForMs: number;
+  /** Enables read-ahead and provides the registry for its metrics. If this is undefined, read-ahead is off. */
+  readonly readAhead?: Pick<ReadAheadOptions, 'metrics'> | undefined;
+  readonly webhooks?: ObjectContext['webhooks'];
+  readonly limits?: ObjectLimits;
+  /** How long deleted data stays readable for downloads that have begun. By default, twice the limit of a request. */
+  readonly keepDeletedMs?: number | undefined;
+  /** Only in a site of nodes: raises a barrier for the writes of all nodes. */
+  readonly raiseBarrier?: RaiseBarrier | undefined;
+  readonly history?: HistoryGuard | undefined;
+  /** Called when a corrupt copy was found. */
+  readonly onBadCopy: (id: VolumeId, address: BlockAddress, error: CopysetError) => void;
+  /** Called when a call to a volume has failed, so that the volume's health can be checked. */
+  readonly onFailure: (id: VolumeId, error: CopysetError) => void;
+};
+
+export type Storage = {
+  readonly registry: VolumeRegistry;
+  readonly layouts: Layouts;
+  readonly context: ObjectContext;
+  readonly repair: ScrubContext;
+  readonly collector: Collector;
+  readonly history?: Pick<HistoryGuard, 'isOld'> | undefined;
+  /**
+   * The blocks for which the last repair found no intact copy, on this node and on the others. Each entry is a class
+   * id, a space and a block name.
+   */
+  readonly unreadable: { own: ReadonlySet<string>; elsewhere: ReadonlySet<string> };
+  /** What this process has repaired or moved since it started. */
+  readonly repaired: { blocks: number; bytes: number };
+};
+
+/** The maximum size of small bodies and blocks. */
+const smallBytes = 2 ** 20;
+/** Fractions of the memory that are reserved for small and for large bodies. */
+const fractionForSmall = 1 / 8;
+const fractionForLarge = 1 / 2;
+/** A request that would wait longer for memory is rejected with `busy`. */
+const maxWaitMs = 5_000;
+/**
+ * Limits concurrent transfers of large blocks. The capacity is twice the memory of one body. That is enough to keep one
+ * core busy, because a block of 8 MiB is processed in a few milliseconds. A transfer that waits for a storage engine
+ * uses no CPU, so it stops counting toward the limit almost at once.
+ */
+const turnLimits = {
+  capacityBytes: 32 * 2 ** 20,
+  minBytes: 256 * 1024,
+  timeoutMs: { client: 50, disks: 2_000, network: 10 },
+};
+const hedge = { minMs: 20, maxMs: 500 };
+const stragglerMs = 250;
+
+export function assembleStorage(options: StorageOptions): Storage {
+  const { kv, clock, random, onFailure, raiseBarrier, history, limits = defaultObjectLimits } = options;
+  const hasNodes = raiseBarrier !== undefined;
+  const registry = new VolumeRegistry({ hasNodes });
+  const layouts = new Layouts(kv);
+  const verified = new VerifiedPlaces({ clock, lifetimeMs: options.verifiedForMs });
+  const resident = new ResidentReader(options.readMemory);
+  const checksums = new RecentChecksums();
+  const { onBadCopy } = options;
+  const read: ReadContext = { registry, clock, random, hedge, verified, resident, checksums, onFailure, onBadCopy };
+  const write = { registry, clock, stragglerMs, onFailure };
+  const { cache, readMemory, readAhead, tiers = [], countRead = () => undefined } = options;
+  const blocks = new CachedBlocks({ layouts, read, write, hash: options.hash, tiers, countRead });
+  const memory = memoryFor(options);
+  const { keepDeletedMs: graceMs = 2 * limits.requestDeadlineMs } = options;
+  // A node need not wait for commits with an unknown outcome, because its lease stops them.
+  const unknownMs = hasNodes ? 0 : Math.min(unknownCommitMs, 2 * limits.requestDeadlineMs);
+  const writes = new RunningWrites({ clock, unknownMs });
+  const context: ObjectContext = {
+    kv: writes.track(kv),
+    writes,
+    blocks,
+    clock,
+    stamps: options.stamps,
+    random,
+    cache,
+    countRead,
+    onCut: options.onCut,
+    isNearlyFull: (call) => isAnyVolumeNearlyFull({ registry, clock }, call),
+    memory,
+    turns: newTurns(turnLimits, clock),
+    readMemory,
+    digestThreads: options.digestThreads,
+    keys: options.keys,
+    nodes: new ManifestNodes(),
+    webhooks: options.webhooks,
+    readAhead: readAhead && new ReadAhead({ blocks, cache, memory, readMemory, ...readAhead }),
+    limits,
+    bucketDefaults: options.bucketDefaults,
+  };
+  const repair = { kv, layouts, registry, read, clock, graceMs, inventory: new BlockInventory(registry, clock) };
+  return {
+    registry,
+    layouts,
+    context,
+    repair,
+    collector: new Collector({ ...repair, blocks, writes, raiseBarrier, history }),
+    history,
+    unreadable: { own: new Set(), elsewhere: new Set() },
+    repaired: { blocks: 0, bytes: 0 },
+  };
+}
+
+function memoryFor({ memoryBytes, clock }: StorageOptions): MemoryBudget {
+  const reservedForSmallBytes = Math.floor(memoryBytes * fractionForSmall);
+  const reservedForLargeBytes = Math.floor(memoryBytes * fractionForLarge);
+  return new MemoryBudget({
+    capacityBytes: memoryBytes,
+    smallBytes,
+    reservedForSmallBytes,
+    reservedForLargeBytes,
+    clock,
+    maxWaitMs,
+  });
+}
+
+/** Whether bodies are being received or sent. */
+export function usersAreServed({ context }: Pick<Storage, 'context'>): boolean {
+  return context.memory.inUse > 0;
+}
+
+/** Adds the copy to the repair queue. If that fails, the next read or scrub finds the copy again. */
+export async function enqueueBadCopy(storage: Storage, id: VolumeId, address: BlockAddress): Promise<void> {
+  const { name, classId } = address;
+  await enqueueRepairs(storage.repair.kv, [{ name, classId, volumes: [id] }], storage.repair.clock.wallMs());
+}

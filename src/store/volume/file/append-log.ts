@@ -1,0 +1,399 @@
+/**
+ * Appends all writes of a volume to its newest segment with group commit: one write and one sync cover all jobs that
+ * arrived during the previous group. A job is done when its frame and the segment's name are durable and the segment's
+ * path still leads to the same file. A failed group is truncated away and leaves nothing behind.
+ *
+ * The methods take no abort signal. If a caller stops waiting, its job continues, as the volume contract allows.
+ */
+
+import type { Gather } from '../../../base/async/gather.ts';
+import { addressKey, type BlockAddress } from '../../../base/block-address.ts';
+import { alignUp } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { Disk, DiskFile } from '../../disk/disk.ts';
+import type { VolumeIdentity } from '../identity.ts';
+import { type Frame, RecordList, segmentHeaderBytes, segmentSeed } from '../segment/format.ts';
+import type { Ledger } from '../segment/ledger.ts';
+import type { SealedBlock } from '../stored-form.ts';
+import {
+  admitJobs,
+  encodeGroup,
+  FreeSpace,
+  groupBytes,
+  type Job,
+  type JobContent,
+  largeFrameBytes,
+  newJob,
+  placeGroup,
+  type ReserveLimits,
+  takeGroup,
+} from './group.ts';
+import type { GroupWriter } from './group-writer.ts';
+import { type VolumeGuard, volumeGone } from './guard.ts';
+import { segmentPath, segmentsPath } from './paths.ts';
+import { writeSidecar } from './read-frames.ts';
+import { beginSegment, type SpareSegments } from './segment-files.ts';
+
+export type AppendLimits = ReserveLimits & {
+  /** Maximum size of a segment, except if a single block is larger. */
+  readonly segmentBytes: number;
+  readonly maxGroupBytes: number;
+  /** The sidecar is rewritten whenever this many bytes were appended, so that little is scanned after a crash. */
+  readonly checkpointBytes: number;
+  readonly maxQueuedJobs: number;
+  readonly maxQueuedBytes: number;
+};
+
+/** The segment that is being written. It was either created by this process or left by the previous process. */
+export type ActiveSegment = {
+  readonly segment: number;
+  /** The initial value of the segment's checksums. */
+  readonly seed: number;
+  readonly file: DiskFile;
+  readonly records: RecordList;
+  /** The offset at which the last durable group ends and the next group starts. */
+  end: number;
+  /** The offset up to which the sidecar lists the frames. */
+  listedEnd: number;
+  /** The allocated size of the file. The bytes after `end` are meaningless. */
+  preparedBytes: number;
+  nameIsDurable: boolean;
+};
+
+export type AppendLogParts = {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly identity: VolumeIdentity;
+  readonly ledger: Ledger;
+  readonly guard: VolumeGuard;
+  readonly writer: GroupWriter;
+  readonly spares: SpareSegments;
+  readonly limits: AppendLimits;
+  readonly active: ActiveSegment | undefined;
+  readonly nextSegment: number;
+  readonly nextSequence: number;
+  /** Called after each group with the space that is left for puts, if that is known. */
+  readonly onGroup: (roomBytes: number | undefined) => void;
+  readonly gather: Gather | undefined;
+};
+
+/**
+ * With this much free space beyond the reserve, an estimate is safe: no device fills it before the estimate expires.
+ */
+const plentyBytes = 16 * 1024 ** 3;
+const spaceMaxAgeMs = 1000;
+
+export class AppendLog {
+  readonly #parts: AppendLogParts;
+  readonly #queue: Job[] = [];
+  /** The last unfinished put or delete of each address. */
+  readonly #pending = new Map<string, Job>();
+  readonly #firstEnd: number;
+  readonly #space: FreeSpace;
+  #queuedBytes = 0;
+  #active: ActiveSegment | undefined;
+  #nextSegment: number;
+  #nextSequence: number;
+  #position: number;
+  #lastTask: Promise<void> = Promise.resolve();
+  /** The sidecar that is being written while further groups are appended. */
+  #sidecarWrite: Promise<void> | undefined;
+  #scheduled = false;
+  #closed = false;
+
+  constructor(parts: AppendLogParts) {
+    this.#parts = parts;
+    this.#firstEnd = alignUp(segmentHeaderBytes, parts.writer.alignBytes);
+    const { disk, clock, limits } = parts;
+    this.#space = new FreeSpace({
+      disk,
+      clock,
+      plentyBytes: limits.reserveBytes + plentyBytes,
+      maxAgeMs: spaceMaxAgeMs,
+    });
+    this.#active = parts.active;
+    this.#nextSegment = parts.nextSegment;
+    this.#nextSequence = parts.nextSequence;
+    this.#position = parts.nextSequence - 1;
+  }
+
+  /** The sequence number of the last durable put or delete. */
+  get position(): number {
+    return this.#position;
+  }
+
+  /** Allocated but unused space of the current segment. */
+  get preparedBytes(): number {
+    return this.#active === undefined ? 0 : Math.max(0, this.#active.preparedBytes - this.#active.end);
+  }
+
+  /** The last unfinished put or delete of this address. */
+  pendingOf(address: BlockAddress): { readonly kind: JobContent['kind']; readonly done: Promise<void> } | undefined {
+    const job = this.#pending.get(addressKey(address));
+    return job === undefined ? undefined : { kind: job.content.kind, done: job.done.promise };
+  }
+
+  /** Throws `busy` if too many writes are waiting. */
+  put(block: SealedBlock): Promise<void> {
+    return this.#write(block.address, this.#admit(newJob({ kind: 'put', block })));
+  }
+
+  /** Rejects with `busy` if too many writes are waiting. */
+  async delete(address: BlockAddress): Promise<void> {
+    await this.#write(address, this.#admit(newJob({ kind: 'delete', address })));
+  }
+
+  /** Deletes a block on behalf of a compaction. Unlike `delete`, it never rejects with `busy`. */
+  async leaveOut(address: BlockAddress): Promise<void> {
+    await this.#write(address, newJob({ kind: 'delete', address }));
+  }
+
+  /** Copies a frame to the end of the log, unless it is no longer needed by then. */
+  async move(from: Frame, stored: Uint8Array): Promise<void> {
+    const job = newJob({ kind: 'move', from, stored });
+    this.#enqueue(job);
+    await job.done.promise;
+  }
+
+  /** Seals the segment if it is the active segment. */
+  seal(segment: number): Promise<void> {
+    return this.#runExclusive(async () => {
+      if (this.#active?.segment === segment) await this.#seal(this.#active);
+    });
+  }
+
+  /** Call this if a segment was deleted by another program. Its content is lost. */
+  segmentLost(segment: number): Promise<void> {
+    return this.#runExclusive(() => this.#lose(segment));
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    while (this.#queue.length > 0) await this.#lastTask;
+    await this.#runExclusive(async () => {
+      const active = this.#active;
+      if (active === undefined) return;
+      // If truncating fails, the next start scans the unused end of the file.
+      await Promise.allSettled([this.#sidecarWrite, this.#cutUnused(active)]);
+      await this.#writeSidecar(active);
+      await active.file.close();
+      this.#active = undefined;
+    });
+  }
+
+  #admit(job: Job): Job {
+    const { maxQueuedJobs, maxQueuedBytes } = this.#parts.limits;
+    const fits = this.#queue.length < maxQueuedJobs && this.#queuedBytes + job.frameBytes <= maxQueuedBytes;
+    if (fits || this.#queue.length === 0) return job;
+    throw new CopysetError('busy', `${this.#parts.disk.root}: too many writes are waiting`);
+  }
+
+  async #write(address: BlockAddress, job: Job): Promise<void> {
+    this.#enqueue(job);
+    const key = addressKey(address);
+    this.#pending.set(key, job);
+    try {
+      await job.done.promise;
+    } finally {
+      if (this.#pending.get(key) === job) this.#pending.delete(key);
+    }
+  }
+
+  #enqueue(job: Job): void {
+    if (this.#closed) throw new CopysetError('closed', `${this.#parts.disk.root}: the volume is closed`);
+    this.#queue.push(job);
+    this.#queuedBytes += job.frameBytes;
+    if (!this.#scheduled) this.#schedule();
+  }
+
+  /** Writes one group after the other; other work can run between them. */
+  #schedule(): void {
+    this.#scheduled = true;
+    void this.#runExclusive(async () => {
+      const { gather } = this.#parts;
+      if (gather !== undefined && this.#queuedBytes < largeFrameBytes) await gather(() => this.#queue.length);
+      this.#scheduled = false;
+      await this.#appendGroup(this.#nextGroup());
+      if (this.#queue.length > 0 && !this.#scheduled) this.#schedule();
+    });
+  }
+
+  #runExclusive(work: () => Promise<void>): Promise<void> {
+    const done = this.#lastTask.then(work);
+    this.#lastTask = done.catch(() => undefined); // The caller gets the error through `done`.
+    return done;
+  }
+
+  /** Takes the jobs that the next write and sync will cover. */
+  #nextGroup(): Job[] {
+    const { limits, writer } = this.#parts;
+    const { alignBytes } = writer;
+    const wholeBytes = limits.segmentBytes - (limits.segmentBytes % alignBytes);
+    const group = takeGroup(this.#queue, {
+      leftBytes: wholeBytes - (this.#active?.end ?? this.#firstEnd),
+      emptyBytes: wholeBytes - this.#firstEnd,
+      maxGroupBytes: limits.maxGroupBytes,
+      alignBytes,
+    });
+    for (const { frameBytes } of group) this.#queuedBytes -= frameBytes;
+    return group;
+  }
+
+  async #appendGroup(jobs: readonly Job[]): Promise<void> {
+    const { guard, disk, limits, onGroup } = this.#parts;
+    let roomBytes: number | undefined;
+    try {
+      if (guard.retired !== undefined) throw guard.retired;
+      const admitted = admitJobs(jobs, this.#space.estimatedBytes ?? (await this.#askFreeBytes()), limits);
+      if (admitted.written.length > 0) await this.#append(admitted.written);
+      for (const { done } of admitted.written) done.resolve();
+      roomBytes = admitted.roomBytes;
+      if (admitted.surplus.length > 0) this.#refuse(admitted.surplus, full(disk));
+      this.#writeSidecarIfDue();
+    } catch (error) {
+      this.#space.forget();
+      if (isCopysetError(error, 'disk.full')) roomBytes = 0;
+      this.#refuse(jobs, isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error);
+    }
+    onGroup(roomBytes);
+  }
+
+  /** Returns the free space of the disk, after deleting spare segments if space is low. */
+  async #askFreeBytes(): Promise<number> {
+    const freeBytes = await this.#space.ask();
+    return (await this.#parts.spares.fit(freeBytes)) ? this.#space.ask() : freeBytes;
+  }
+
+  /** Fails the jobs. On a full disk, deletes succeed instead, but only in memory and thus only until the next start. */
+  #refuse(jobs: readonly Job[], error: unknown): void {
+    for (const { content, address, done } of jobs) {
+      if (content.kind === 'delete' && isCopysetError(error, 'disk.full')) {
+        this.#parts.ledger.dropped(address);
+        done.resolve();
+      } else done.reject(error);
+    }
+  }
+
+  async #append(jobs: readonly Job[]): Promise<void> {
+    const { clock, identity, ledger, writer } = this.#parts;
+    const { alignBytes } = writer;
+    const active = this.#segmentFor(groupBytes(jobs, alignBytes)) ?? (await this.#newSegment());
+    const { segment, seed, end: position } = active;
+    const at = { segment, position, sequence: this.#nextSequence, writtenAtMs: Math.floor(clock.wallMs()) };
+    const frames = placeGroup(jobs, at, alignBytes);
+    this.#nextSequence += jobs.length;
+    try {
+      await this.#writeDurably(active, encodeGroup(jobs, frames, { seed, volumeId: identity.volumeId }));
+    } catch (error) {
+      await this.#cutOff(active);
+      throw error;
+    }
+    const last = frames.at(-1) as Frame;
+    active.end = alignUp(last.position + (jobs.at(-1) as Job).frameBytes, alignBytes);
+    for (const [index, frame] of frames.entries()) this.#account(jobs[index] as Job, frame, active);
+    ledger.segmentPadded(segment, active.end);
+    this.#space.wrote(active.end - position);
+  }
+
+  #account({ content }: Job, frame: Frame, { records }: ActiveSegment): void {
+    records.add(frame);
+    if (content.kind === 'move') this.#parts.ledger.moved(content.from, frame);
+    else {
+      this.#parts.ledger.appended(frame);
+      this.#position = frame.sequence;
+    }
+  }
+
+  async #writeDurably(active: ActiveSegment, pieces: readonly Uint8Array[]): Promise<void> {
+    const { disk, guard, writer } = this.#parts;
+    await writer.write(active.file, pieces, active.end);
+    await active.file.sync().catch(guard.syncFailed);
+    if (!active.nameIsDurable) await disk.syncDirectory(segmentsPath).catch(guard.syncFailed);
+    active.nameIsDurable = true;
+    if (await guard.leadsTo(active.segment, disk)) return;
+    await this.#lose(active.segment);
+    throw new CopysetError('disk.io', `${disk.root}/${segmentPath(active.segment)} was removed or replaced`);
+  }
+
+  /** Truncates a failed group, because its frames, especially tombstones, must not reappear at the next start. */
+  async #cutOff(active: ActiveSegment): Promise<void> {
+    if (this.#parts.guard.retired !== undefined || this.#active !== active) return;
+    try {
+      await active.file.truncate(active.end);
+      active.preparedBytes = active.end;
+      await active.file.sync();
+    } catch (error) {
+      throw await this.#parts.guard.retire(error);
+    }
+  }
+
+  /** Returns the active segment if the group fits into it. An empty segment accepts a group of any size. */
+  #segmentFor(bytes: number): ActiveSegment | undefined {
+    const end = this.#active?.end ?? 0;
+    return end + bytes <= this.#parts.limits.segmentBytes || end === this.#firstEnd ? this.#active : undefined;
+  }
+
+  async #newSegment(): Promise<ActiveSegment> {
+    if (this.#active !== undefined) await this.#seal(this.#active);
+    const { identity, ledger } = this.#parts;
+    const segment = this.#nextSegment++;
+    const begun = await beginSegment(this.#parts, segment);
+    ledger.segmentOpened(segment);
+    ledger.segmentPadded(segment, this.#firstEnd);
+    const seed = segmentSeed(identity.incarnation, segment);
+    const [end, listedEnd] = [this.#firstEnd, this.#firstEnd];
+    this.#active = { ...begun, segment, seed, records: new RecordList(), end, listedEnd };
+    return this.#active;
+  }
+
+  async #seal(active: ActiveSegment): Promise<void> {
+    this.#active = undefined;
+    await Promise.allSettled([this.#sidecarWrite, this.#cutUnused(active)]);
+    await Promise.allSettled([active.file.close()]); // Errors do not matter, because all data is durable.
+    await this.#writeSidecar(active);
+    this.#parts.ledger.segmentSealed(active.segment);
+  }
+
+  /** Truncates the file after its last group, so that its sidecar describes it completely. */
+  async #cutUnused(active: ActiveSegment): Promise<void> {
+    if (active.preparedBytes <= active.end || this.#parts.guard.retired !== undefined) return;
+    await active.file.truncate(active.end);
+    active.preparedBytes = active.end;
+  }
+
+  /** Starts writing the sidecar if it is due. The next group does not wait for it, because the device would be idle. */
+  #writeSidecarIfDue(): void {
+    const active = this.#active;
+    if (active === undefined || active.end - active.listedEnd < this.#parts.limits.checkpointBytes) return;
+    this.#sidecarWrite ??= this.#writeSidecar(active).finally(() => {
+      this.#sidecarWrite = undefined;
+    });
+  }
+
+  /** Writes the sidecar of a segment. A missing sidecar loses no data; it only makes the next start slower. */
+  async #writeSidecar(active: ActiveSegment): Promise<void> {
+    const { disk, identity, ledger, guard } = this.#parts;
+    const { segment, end, listedEnd } = active;
+    const records = active.records.bytes; // This is a snapshot; later groups add more records.
+    if (end === listedEnd || guard.retired !== undefined) return;
+    const [isOurs] = await Promise.allSettled([guard.leadsTo(segment, disk)]);
+    if (isOurs.status === 'rejected' || !isOurs.value) return;
+    const sidecarBytes = await writeSidecar(disk, identity, { segment, segmentBytes: end, records });
+    ledger.sidecarWritten(segment, sidecarBytes);
+    active.listedEnd = end;
+  }
+
+  async #lose(segment: number): Promise<void> {
+    await this.#sidecarWrite;
+    if (this.#parts.ledger.segment(segment) === undefined) return;
+    this.#parts.ledger.segmentLost(segment);
+    if (this.#active?.segment !== segment) return;
+    await Promise.allSettled([this.#active.file.close()]); // The file has already been unlinked.
+    this.#active = undefined;
+  }
+}
+
+function full({ root }: Disk): CopysetError {
+  return new CopysetError('disk.full', `${root}: the disk is full except for the reserved space`);
+}

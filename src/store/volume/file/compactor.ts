@@ -1,0 +1,315 @@
+/**
+ * Reclaims space. The live frames of the segment with the most garbage are verified and appended to the log, and the
+ * segment is deleted only when these copies are durable. After a crash, a frame may exist in both segments; the next
+ * start uses one of the two.
+ *
+ * A frame that fails verification is not copied. Its block is reported and counts as missing from then on, so that
+ * repair restores it. If a frame is unreadable, its segment stays until repair has replaced the block.
+ */
+import { assert } from '../../../base/assert.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { type BlockAddress, decodeAddress } from '../../../base/block-address.ts';
+import { emptyBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError, toCopysetError } from '../../../base/errors.ts';
+import type { Disk, DiskFile } from '../../disk/disk.ts';
+import type { VolumeIdentity } from '../identity.ts';
+import {
+  alignBytes,
+  type Frame,
+  frameBytesOf,
+  frameHeaderBytes,
+  recordBytes,
+  recordsIn,
+  sequenceAt,
+} from '../segment/format.ts';
+import { garbageBytesOf, type Ledger, type SegmentAccount } from '../segment/ledger.ts';
+import { findDamage } from '../stored-form.ts';
+import type { AppendLog } from './append-log.ts';
+import type { GroupWriter } from './group-writer.ts';
+import type { VolumeGuard } from './guard.ts';
+import type { OpenSegments } from './open-segments.ts';
+import { segmentPath, segmentsPath, sidecarPath, sparePath } from './paths.ts';
+import { readSealed } from './read-frames.ts';
+import type { SpareSegments } from './segment-files.ts';
+import { writePosition } from './start.ts';
+
+export type CompactionLimits = CompactionBounds & {
+  /** How many bytes are copied between two pauses. */
+  readonly batchBytes: number;
+  /** If less than this is left for puts, segments with little garbage are compacted too. */
+  readonly tightBytes: number;
+  /** The extra space that a compaction needs for the sidecars of the segments that are sealed while it runs. */
+  readonly spareBytes: number;
+  /** Maximum copy rate. */
+  readonly bytesPerSecond: number;
+};
+
+export type CompactorParts = {
+  readonly disk: Disk;
+  readonly clock: Clock;
+  readonly identity: VolumeIdentity;
+  readonly ledger: Ledger;
+  readonly guard: VolumeGuard;
+  readonly segments: OpenSegments;
+  readonly spares: SpareSegments;
+  readonly log: AppendLog;
+  readonly writer: GroupWriter;
+  readonly limits: CompactionLimits;
+  readonly onDamage: (address: BlockAddress) => void;
+  readonly onProblem: (error: CopysetError) => void;
+};
+
+/** The maximum number of frames in a batch. It matters for tombstones, which are too small to reach `batchBytes`. */
+const maxBatchFrames = 2048;
+
+export class Compactor {
+  readonly #parts: CompactorParts;
+  readonly #closing = new AbortController();
+  /** The segments whose compaction failed, with their live bytes at the time of the failure. */
+  readonly #failed = new Map<number, number>();
+  #isTight = false;
+  #running: Promise<void> | undefined;
+
+  constructor(parts: CompactorParts) {
+    this.#parts = parts;
+  }
+
+  /**
+   * Starts a background compaction if needed, and returns quickly. `roomBytes` is the space left for puts, if known.
+   */
+  wake(roomBytes?: number): void {
+    if (roomBytes !== undefined) this.#isTight = roomBytes < this.#parts.limits.tightBytes;
+    if (this.#running !== undefined || this.#closing.signal.aborted || !this.#isNeeded()) return;
+    this.#running = this.#run().finally(() => {
+      this.#running = undefined;
+    });
+  }
+
+  /** Resolves when no compaction is necessary. */
+  async settle(options: CallOptions = {}): Promise<void> {
+    this.wake();
+    await raceAbort(this.#running ?? Promise.resolve(), options.signal);
+  }
+
+  /** Stops after the current frame. */
+  async close(): Promise<void> {
+    this.#closing.abort(new CopysetError('closed', `${this.#parts.disk.root}: the volume is closed`));
+    await this.#running;
+  }
+
+  #isNeeded(): boolean {
+    const { guard, ledger, limits } = this.#parts;
+    return guard.retired === undefined && (this.#isTight || needsCompaction(ledger, limits));
+  }
+
+  /** Compacts segments until none is worth compacting. A bug stops the compactor for good, because it would recur. */
+  async #run(): Promise<void> {
+    try {
+      for (let victim = await this.#victim(); victim !== undefined; victim = await this.#victim()) {
+        await this.#tryRewrite(victim.segment);
+      }
+    } catch (cause) {
+      const error = toCopysetError(cause);
+      if (error.kind === 'bug') this.#closing.abort(error);
+      if (error.kind === 'bug' || !this.#mustStop(error)) this.#parts.onProblem(error);
+    }
+  }
+
+  async #tryRewrite(segment: number): Promise<void> {
+    try {
+      await this.#rewrite(segment);
+    } catch (cause) {
+      const error = toCopysetError(cause);
+      if (error.kind === 'bug' || this.#mustStop(error)) throw error;
+      this.#failed.set(segment, this.#parts.ledger.segment(segment)?.liveBytes ?? 0);
+      this.#parts.onProblem(error);
+    }
+  }
+
+  /** Whether the error means that compaction must stop. Such errors are reported elsewhere. */
+  #mustStop(error: CopysetError): boolean {
+    return this.#closing.signal.aborted || isCopysetError(error, 'volume.gone', 'volume.retired', 'closed');
+  }
+
+  /**
+   * Chooses the next segment to compact. A segment whose compaction failed is skipped until its live data changes. A
+   * segment is also skipped while there is no space to copy its live data.
+   */
+  async #victim(): Promise<SegmentAccount | undefined> {
+    const { disk, ledger, limits, writer } = this.#parts;
+    if (this.#closing.signal.aborted || !this.#isNeeded()) return undefined;
+    const { freeBytes } = await disk.space();
+    const avoided = ({ segment, liveBytes }: SegmentAccount) =>
+      this.#failed.get(segment) === liveBytes || (liveBytes > 0 && liveBytes + limits.spareBytes > freeBytes);
+    const minShare = needsCompaction(ledger, limits) ? 0 : minShareWhenTight;
+    const groupBytes = Math.min(limits.batchBytes, maxBatchFrames * alignBytes);
+    const paddingOf = paddingOfRewrite({ groupBytes, maxPaddingBytes: writer.alignBytes - alignBytes });
+    return pickVictim(ledger.segments, { minShare, avoided, paddingOf });
+  }
+
+  async #rewrite(segment: number): Promise<void> {
+    const { disk, identity, ledger, log } = this.#parts;
+    await log.seal(segment);
+    const segmentBytes = ledger.segment(segment)?.bytes ?? 0;
+    const { records } = await readSealed(disk, identity, { segment, segmentBytes });
+    await this.#copyNeeded(segment, recordsIn(records));
+    const unlisted = ledger.segment(segment)?.liveBytes === 0 ? [] : ledger.neededIn(segment);
+    if (unlisted.length > 0) await this.#copyNeeded(segment, unlisted);
+    if (ledger.segment(segment) === undefined) return; // The segment was lost in the meantime.
+    assert(ledger.segment(segment)?.liveBytes === 0, `segment ${segment} is not needed`);
+    if (holdsSequence(records, log.position)) await writePosition(disk, log.position);
+    await this.#remove(segment);
+    ledger.segmentRemoved(segment, recordsIn(records));
+  }
+
+  async #copyNeeded(segment: number, frames: Iterable<Frame>): Promise<void> {
+    const file = await this.#parts.disk.open(segmentPath(segment), 'read');
+    try {
+      for (const batch of this.#batches(frames)) {
+        throwIfAborted(this.#closing.signal);
+        await this.#copyBatch(file, batch);
+        await this.#pause(totalFrameBytes(batch));
+      }
+    } finally {
+      await file.close();
+    }
+  }
+
+  *#batches(frames: Iterable<Frame>): Iterable<readonly Frame[]> {
+    let [batch, bytes]: [Frame[], number] = [[], 0];
+    for (const frame of frames) {
+      if (!this.#parts.ledger.isNeeded(frame)) continue;
+      batch.push(frame);
+      bytes += frameBytesOf(frame);
+      if (batch.length < maxBatchFrames && bytes < this.#parts.limits.batchBytes) continue;
+      yield batch;
+      [batch, bytes] = [[], 0];
+    }
+    if (batch.length > 0) yield batch;
+  }
+
+  /** Reads everything before appending, so that the copies form one group with little padding. */
+  async #copyBatch(file: DiskFile, batch: readonly Frame[]): Promise<void> {
+    const reads = await Promise.allSettled(batch.map((frame) => this.#read(file, frame)));
+    const copies = batch.map((frame, at) => {
+      const read = reads[at];
+      return read?.status === 'fulfilled' ? this.#copy(frame, read.value) : Promise.reject(read?.reason);
+    });
+    for (const copy of await Promise.allSettled(copies)) if (copy.status === 'rejected') throw copy.reason;
+  }
+
+  async #copy(frame: Frame, stored: Uint8Array): Promise<void> {
+    const address = decodeAddress(frame.address);
+    const expected = { address, volumeId: this.#parts.identity.volumeId };
+    const isWhole = frame.kind === 'tombstone' || findDamage(stored, expected) === undefined;
+    if (isWhole) await this.#parts.log.move(frame, stored);
+    else await this.#leaveOut(frame, address);
+  }
+
+  async #read(file: DiskFile, frame: Frame): Promise<Uint8Array> {
+    if (frame.kind === 'tombstone') return emptyBytes;
+    const stored = new Uint8Array(frame.storedBytes);
+    try {
+      return stored.subarray(0, await file.read(stored, frame.position + frameHeaderBytes));
+    } catch (error) {
+      this.#parts.onDamage(decodeAddress(frame.address));
+      throw error;
+    }
+  }
+
+  /** Reports a damaged block and deletes it, unless the block has been replaced or deleted in the meantime. */
+  async #leaveOut(frame: Frame, address: BlockAddress): Promise<void> {
+    const { log, ledger, onDamage } = this.#parts;
+    for (let other = log.pendingOf(address); other !== undefined; other = log.pendingOf(address)) {
+      await Promise.allSettled([other.done]);
+    }
+    if (!ledger.isNeeded(frame)) return;
+    onDamage(address);
+    await log.leaveOut(address);
+  }
+
+  /**
+   * Deletes a segment or turns it into a spare file. The sidecar goes first, because a crash in between is then
+   * harmless: a segment without a sidecar is simply scanned at the next start.
+   */
+  async #remove(segment: number): Promise<void> {
+    const { disk, ledger, guard, segments, spares } = this.#parts;
+    const spare = { path: sparePath(segment), bytes: ledger.segment(segment)?.bytes ?? 0 };
+    const isKept = spares.keeps(spare.bytes, ledger.neededBytes);
+    await guard.check(disk);
+    await disk.remove(sidecarPath(segment));
+    if (isKept) await disk.rename(segmentPath(segment), spare.path);
+    else await disk.remove(segmentPath(segment));
+    await disk.syncDirectory(segmentsPath).catch(guard.syncFailed);
+    segments.drop(segment);
+    guard.forget(segment);
+    if (isKept) spares.add(spare, segments.unread(segment));
+    else await spares.trim(ledger.neededBytes);
+  }
+
+  async #pause(bytes: number): Promise<void> {
+    const ms = (bytes / this.#parts.limits.bytesPerSecond) * 1000;
+    if (ms > 0) await this.#parts.clock.sleep(ms, { signal: this.#closing.signal });
+  }
+}
+
+function holdsSequence(records: Buffer, sequence: number): boolean {
+  for (let at = 0; at < records.byteLength; at += recordBytes) if (sequenceAt(records, at) === sequence) return true;
+  return false;
+}
+
+function totalFrameBytes(frames: readonly Frame[]): number {
+  return frames.reduce((sum, frame) => sum + frameBytesOf(frame), 0);
+}
+
+export type CompactionBounds = {
+  /** Compaction starts when garbage exceeds both this fraction of the live data and `minGarbageBytes`. */
+  readonly maxGarbageShare: number;
+  /** Less garbage than this is ignored, so that a small volume is not compacted all the time. */
+  readonly minGarbageBytes: number;
+};
+
+export type CompactionNeed = {
+  /** Segments in which garbage makes up less than this fraction are skipped. */
+  readonly minShare: number;
+  /** Whether a segment cannot be compacted now. */
+  readonly avoided: (account: SegmentAccount) => boolean;
+  /** The padding that copying this much live data would add. A segment with less garbage is not worth compacting. */
+  readonly paddingOf: (liveBytes: number) => number;
+};
+
+/**
+ * Returns a function that estimates the padding that a compaction adds. Every group is padded. Three more paddings
+ * allow for a short last group, a group that is split at the end of a segment, and the header of a new segment.
+ */
+export function paddingOfRewrite(group: { readonly groupBytes: number; readonly maxPaddingBytes: number }) {
+  return (liveBytes: number): number =>
+    liveBytes === 0 ? 0 : group.maxPaddingBytes * (3 + Math.ceil(liveBytes / group.groupBytes));
+}
+
+/** When space is low, a segment is compacted if at least this fraction of it is garbage. */
+const minShareWhenTight = 1 / 16;
+
+/** Whether compaction is necessary. This check must be fast, because it runs after every group. */
+export function needsCompaction(
+  bytes: { garbageBytes: number; neededBytes: number },
+  bounds: CompactionBounds,
+): boolean {
+  return bytes.garbageBytes > Math.max(bounds.minGarbageBytes, bytes.neededBytes * bounds.maxGarbageShare);
+}
+
+/** Returns the segment with the most garbage among those that are worth compacting. */
+export function pickVictim(segments: readonly SegmentAccount[], need: CompactionNeed): SegmentAccount | undefined {
+  return segments
+    .filter((account) => isWorthIt(account, need) && !need.avoided(account))
+    .reduce<SegmentAccount | undefined>(withMoreGarbage, undefined);
+}
+
+function isWorthIt(account: SegmentAccount, { minShare, paddingOf }: CompactionNeed): boolean {
+  return garbageBytesOf(account) > Math.max(account.bytes * minShare, paddingOf(account.liveBytes));
+}
+
+function withMoreGarbage(best: SegmentAccount | undefined, next: SegmentAccount): SegmentAccount {
+  return best === undefined || garbageBytesOf(next) > garbageBytesOf(best) ? next : best;
+}

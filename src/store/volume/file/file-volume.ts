@@ -1,0 +1,329 @@
+/**
+ * A volume that stores blocks in append-only segment files in a directory. It implements volume.ts by combining the
+ * ledger (current state), the append log (writes), the open segments (reads) and the compactor (reclaiming space).
+ */
+import { assert } from '../../../base/assert.ts';
+import { type CallOptions, raceAbort, throwIfAborted } from '../../../base/async/abort.ts';
+import { type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
+import { equalBytes } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import type { LimitedDisk } from '../../disk/calls.ts';
+import type { DiskFile, DiskLock, DiskSpace } from '../../disk/disk.ts';
+import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
+import type { VolumeIdentity } from '../identity.ts';
+import type { BlockPlace, PageCache, SharedFileRange } from '../page-cache.ts';
+import { decodeFrameHeader, type Frame, frameHeaderBytes, segmentSeed } from '../segment/format.ts';
+import type { Ledger } from '../segment/ledger.ts';
+import type { SealedBlock, StoredRange } from '../stored-form.ts';
+import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import type { AppendLog } from './append-log.ts';
+import type { Compactor } from './compactor.ts';
+import { type VolumeGuard, volumeGone } from './guard.ts';
+import type { OpenSegments } from './open-segments.ts';
+import type { SpareSegments } from './segment-files.ts';
+
+export type FileVolumeParts = {
+  /** The disk for reads and checks. The log and the compactor use the same device with their own concurrency limits. */
+  readonly disk: LimitedDisk;
+  readonly identity: VolumeIdentity;
+  readonly ledger: Ledger;
+  readonly guard: VolumeGuard;
+  readonly segments: OpenSegments;
+  readonly spares: SpareSegments;
+  readonly log: AppendLog;
+  readonly compactor: Compactor;
+  readonly memory: ReadBufferPool;
+  readonly lock: DiskLock;
+  readonly reserveBytes: number;
+};
+
+export class FileVolume implements Volume, PageCache {
+  readonly pageCache: PageCache = this;
+  readonly identity: VolumeIdentity;
+  readonly #parts: FileVolumeParts;
+  readonly #fence = new DeleteFence();
+  #closing: Promise<void> | undefined;
+
+  constructor(parts: FileVolumeParts) {
+    this.#parts = parts;
+    this.identity = parts.identity;
+  }
+
+  get id(): VolumeId {
+    return this.identity.volumeId;
+  }
+
+  get blocks(): number {
+    return this.#parts.ledger.blocks;
+  }
+
+  get position(): number {
+    return this.#parts.log.position;
+  }
+
+  /** Whether the volume has the block, according to the index in memory. */
+  has(address: BlockAddress): boolean {
+    return this.#find(address) !== undefined;
+  }
+
+  async put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
+    this.#admit(options);
+    const { ledger, log, guard, disk } = this.#parts;
+    const { address } = block;
+    if (guard.retired !== undefined) throw guard.retired;
+    this.#fence.recordPut(address);
+    for (;;) {
+      const pending = options.replace === true ? undefined : log.pendingOf(address);
+      if (pending?.kind === 'put') {
+        await raceAbort(pending.done, options.signal);
+        return 'present';
+      }
+      const isWritten = options.replace === true || pending !== undefined;
+      const frame = isWritten ? undefined : ledger.find(block.encodedAddress);
+      if (frame === undefined) {
+        await raceAbort(log.put(block), options.signal);
+        return 'stored';
+      }
+      if (await guard.leadsTo(frame.segment, disk, options)) return 'present';
+      await this.#lose(frame, options);
+    }
+  }
+
+  async read(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<Uint8Array> {
+    this.#admit(options);
+    assert(range === undefined || (0 <= range.from && range.from <= range.to), 'a range from its start to its end');
+    for (;;) {
+      const frame = this.#find(address);
+      if (frame === undefined) {
+        throw new CopysetError('block.missing', `block ${address.name} is not on volume ${this.id}`);
+      }
+      const read = await this.#readFrame(frame, range, options);
+      if (read !== undefined) return read;
+    }
+  }
+
+  placeOf(address: BlockAddress): BlockPlace | undefined {
+    const frame = this.#find(address);
+    return frame === undefined ? undefined : this.#placeOf(frame);
+  }
+
+  async load(address: BlockAddress, { from, to }: StoredRange, options: CallOptions = {}): Promise<boolean> {
+    this.#admit(options);
+    const frame = this.#find(address);
+    if (frame === undefined || to > frame.storedBytes) return false;
+    const position = frame.position + frameHeaderBytes + from;
+    const load = async (file: DiskFile) => (await file.load?.(position, to - from, options)) === true;
+    try {
+      return await this.#parts.segments.use(frame.segment, load, options);
+    } catch (error) {
+      if (isCopysetError(error, 'disk.not_found', 'disk.io')) return false;
+      throw error;
+    }
+  }
+
+  share(address: BlockAddress, { from, to }: StoredRange): SharedFileRange | undefined {
+    const frame = this.#closing === undefined ? this.#find(address) : undefined;
+    if (frame === undefined || to > frame.storedBytes) return undefined;
+    return this.#parts.segments.share(frame.segment, frame.position + frameHeaderBytes + from, to - from);
+  }
+
+  readNow(address: BlockAddress, from: number, into: Uint8Array): boolean {
+    const frame = this.#closing === undefined ? this.#find(address) : undefined;
+    if (frame === undefined || from + into.byteLength > frame.storedBytes) return false;
+    return this.#parts.segments.readNow(frame.segment, into, frame.position + frameHeaderBytes + from);
+  }
+
+  async stat(address: BlockAddress, options: StatOptions = {}): Promise<BlockStat | undefined> {
+    this.#admit(options);
+    const { guard, disk } = this.#parts;
+    if (options.keep === true) await this.#keep(address, options);
+    for (let frame = this.#find(address); frame !== undefined; frame = this.#find(address)) {
+      if (await guard.leadsTo(frame.segment, disk, options)) return statOf(frame);
+      await this.#lose(frame, options);
+    }
+    await guard.check(disk, options);
+    return undefined;
+  }
+
+  /**
+   * Fences later deletes and waits for the writes of the block that are queued, so that the ledger shows their result.
+   */
+  async #keep(address: BlockAddress, { signal }: CallOptions): Promise<void> {
+    const { log, guard } = this.#parts;
+    this.#fence.recordPut(address);
+    const pending = log.pendingOf(address);
+    if (pending !== undefined) await raceAbort(Promise.allSettled([pending.done]), signal);
+    if (guard.retired !== undefined) throw guard.retired;
+  }
+
+  async deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
+    this.#admit(options);
+    return this.#fence.issueToken();
+  }
+
+  /** On a retired volume nothing is written: the block is only removed from memory until the next start. */
+  async delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
+    this.#admit(options);
+    const { log, ledger, guard } = this.#parts;
+    const pending = log.pendingOf(address);
+    if (pending?.kind === 'delete') await raceAbort(pending.done, options.signal);
+    const isThere = pending === undefined ? this.#find(address) !== undefined : pending.kind === 'put';
+    if (!isThere || !this.#fence.allowsDelete(address, options.token)) return false;
+    if (guard.retired === undefined) await raceAbort(log.delete(address), options.signal);
+    else ledger.dropped(encodeAddress(address));
+    return true;
+  }
+
+  async list(query: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
+    this.#admit(options);
+    await this.#parts.guard.check(this.#parts.disk, options);
+    const found: BlockStat[] = [];
+    const after = query.after === undefined ? undefined : encodeAddress(query.after);
+    for (const record of this.#parts.ledger.ascending({ after, partition: query.partition })) {
+      if (found.length >= query.limit) break;
+      found.push(statOf(record));
+    }
+    return found;
+  }
+
+  async usage(options: CallOptions = {}): Promise<VolumeUsage> {
+    this.#admit(options);
+    const { guard, disk, ledger, log, spares, reserveBytes } = this.#parts;
+    await guard.check(disk.urgent, options);
+    const { freeBytes, totalBytes, device } = await this.#space(options);
+    // This space is already allocated, and puts use it before they take free space.
+    const preparedBytes = spares.bytes + log.preparedBytes;
+    return {
+      blocks: ledger.blocks,
+      liveBytes: ledger.storedBytes,
+      usedBytes: ledger.usedBytes,
+      freeBytes: Math.max(0, freeBytes + preparedBytes - reserveBytes),
+      device,
+      totalBytes,
+    };
+  }
+
+  /** Reads the disk's free space. The root directory may have disappeared since it was last checked. */
+  async #space(options: CallOptions): Promise<DiskSpace> {
+    const { disk } = this.#parts;
+    try {
+      return await disk.urgent.space(options);
+    } catch (error) {
+      throw isCopysetError(error, 'disk.not_found') ? volumeGone(disk.root, error) : error;
+    }
+  }
+
+  async check(options: CallOptions = {}): Promise<void> {
+    this.#admit(options);
+    const { guard, disk } = this.#parts;
+    // A disk with a long queue of reads is busy, and must not count as offline.
+    await guard.check(disk.urgent, options);
+    if (guard.retired !== undefined) throw guard.retired;
+  }
+
+  /** Compacts until the garbage is within the limits. */
+  async compact(options: CallOptions = {}): Promise<void> {
+    this.#admit(options);
+    await this.#parts.compactor.settle(options);
+  }
+
+  close(options: CallOptions = {}): Promise<void> {
+    this.#closing ??= this.#close();
+    return raceAbort(this.#closing, options.signal);
+  }
+
+  async #close(): Promise<void> {
+    const { compactor, log, segments, lock } = this.#parts;
+    await compactor.close();
+    await log.close();
+    await segments.close();
+    await lock.release();
+  }
+
+  /**
+   * Identifies the stored bytes of a frame. The result changes when the block is written again, because every write has
+   * a unique sequence number. It also changes on any write to the segment file, even by another program.
+   */
+  #placeOf({ segment, position, sequence }: Frame): BlockPlace | undefined {
+    const change = this.#parts.segments.changeOf(segment);
+    return change === undefined ? undefined : `${sequence}:${segment}:${position}:${change}`;
+  }
+
+  #admit({ signal }: CallOptions): void {
+    throwIfAborted(signal);
+    if (this.#closing !== undefined) throw new CopysetError('closed', `volume ${this.id} is closed`);
+  }
+
+  #find(address: BlockAddress): Frame | undefined {
+    return this.#parts.ledger.find(encodeAddress(address));
+  }
+
+  /**
+   * Returns undefined if the segment is gone, because its content was moved or lost. A frame that the disk cannot read
+   * counts as damaged, so that repair writes the block again.
+   */
+  async #readFrame(
+    frame: Frame,
+    range: StoredRange | undefined,
+    options: CallOptions,
+  ): Promise<Uint8Array | undefined> {
+    const { segments, guard, disk, memory } = this.#parts;
+    const read = (file: DiskFile) =>
+      range === undefined
+        ? this.#readWhole(file, frame, options)
+        : readSpan(file, frame, { range, memory, ...options });
+    try {
+      return await segments.use(frame.segment, read, options);
+    } catch (error) {
+      if (!isCopysetError(error, 'disk.not_found', 'disk.io')) throw error;
+      await guard.check(disk, options);
+      if (error.code === 'disk.io') throw new CopysetError('block.damaged', error.message, { cause: error });
+      await this.#lose(frame, options);
+      return undefined;
+    }
+  }
+
+  /**
+   * Reads a whole block and also verifies its frame header. With a damaged header, this process could still find the
+   * block, but the next start could not.
+   */
+  async #readWhole(file: DiskFile, frame: Frame, { signal }: CallOptions): Promise<Uint8Array> {
+    const bytes = this.#parts.memory.take(frameHeaderBytes + frame.storedBytes);
+    const read = await file.read(bytes, frame.position, { signal });
+    const seed = segmentSeed(this.identity.incarnation, frame.segment);
+    const found = decodeFrameHeader(bytes.subarray(0, read), { ...frame, seed });
+    if (found === undefined || !isSameFrame(found, frame))
+      throw new CopysetError('block.damaged', `the frame at ${frame.position} of segment ${frame.segment} is damaged`);
+    return new Uint8Array(bytes.buffer, frameHeaderBytes, read - frameHeaderBytes);
+  }
+
+  /** Marks the segment of a frame as lost, unless a compaction moved the frame meanwhile. */
+  async #lose(frame: Frame, { signal }: CallOptions): Promise<void> {
+    const { ledger, log, segments, guard } = this.#parts;
+    if (!ledger.isNeeded(frame)) return;
+    await raceAbort(log.segmentLost(frame.segment), signal);
+    segments.drop(frame.segment);
+    guard.forget(frame.segment);
+  }
+}
+
+function isSameFrame(one: Frame, other: Frame): boolean {
+  const isSameWrite = one.sequence === other.sequence && one.storedBytes === other.storedBytes;
+  return isSameWrite && equalBytes(one.address, other.address);
+}
+
+type Span = CallOptions & { readonly range: StoredRange; readonly memory: ReadBufferPool };
+
+async function readSpan(file: DiskFile, frame: Frame, { range, memory, signal }: Span): Promise<Uint8Array> {
+  const from = Math.min(range.from, frame.storedBytes);
+  const to = Math.min(range.to, frame.storedBytes);
+  const bytes = memory.take(to - from);
+  const read = await file.read(bytes, frame.position + frameHeaderBytes + from, { signal });
+  return new Uint8Array(bytes.buffer, 0, read);
+}
+
+function statOf({ address, storedBytes, writtenAtMs }: Frame): BlockStat {
+  return { address: decodeAddress(address), storedBytes, writtenAtMs };
+}

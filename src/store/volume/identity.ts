@@ -1,0 +1,118 @@
+/**
+ * The identity file marks a directory or an S3 prefix as a volume. A location without this file counts as a missing
+ * volume, for example an unmounted disk or a wrong path. It is never treated as a new, empty volume.
+ */
+import { asBuffer, utf8 } from '../../base/bytes.ts';
+import type { Clock } from '../../base/clock.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { crc32c } from '../../base/hash.ts';
+import { type Branded, newId, type StoreId, type VolumeId } from '../../base/ids.ts';
+import type { Random } from '../../base/random.ts';
+
+export type Incarnation = Branded<string, 'Incarnation'>;
+
+export type VolumeIdentity = {
+  readonly storeId: StoreId;
+  readonly volumeId: VolumeId;
+  /**
+   * A random id that is chosen whenever the volume is created. It differs even if a volume is emptied and created again
+   * with the same store id and volume id. The checksums of frames include it.
+   */
+  readonly incarnation: Incarnation;
+  readonly createdAtMs: number;
+  /** Version of the volume's format. */
+  readonly version: number;
+};
+
+export type NewIdentity = {
+  readonly storeId: StoreId;
+  /** The id of the new volume. The default is a random id. */
+  readonly volumeId?: VolumeId;
+  readonly clock: Clock;
+  readonly random: Random;
+};
+
+export function newIdentity({ storeId, volumeId, clock, random }: NewIdentity, version = 1): VolumeIdentity {
+  return {
+    storeId,
+    volumeId: volumeId ?? newId(random),
+    incarnation: newId(random),
+    createdAtMs: Math.floor(clock.wallMs()),
+    version,
+  };
+}
+
+/** Throws `volume.foreign` if the volume belongs to another store, or is not the expected one. */
+export function assertIdentity(
+  found: VolumeIdentity,
+  { storeId, volumeId }: { readonly storeId: StoreId; readonly volumeId?: VolumeId | undefined },
+  where: string,
+): void {
+  if (found.storeId !== storeId) {
+    throw new CopysetError('volume.foreign', `${where} belongs to store ${found.storeId}`);
+  }
+  if (volumeId !== undefined && found.volumeId !== volumeId) {
+    throw new CopysetError('volume.foreign', `${where} is volume ${found.volumeId}, not ${volumeId}`);
+  }
+}
+
+/**
+ * The newest format version of each kind of volume. The names are stored in identity files, so they must not change.
+ */
+const newest = { 'copyset-volume': 1, 'copyset-volume-s3': 2, 'copyset-volume-hdfs': 1 } as const;
+export type IdentityFormat = keyof typeof newest;
+
+export function encodeIdentity(identity: VolumeIdentity, format: IdentityFormat): Uint8Array {
+  const { storeId, volumeId, incarnation, createdAtMs, version } = identity;
+  return encodeLine({ format, version }, { storeId, volumeId, incarnation, createdAtMs });
+}
+
+/** Decodes an identity, or throws `format.damaged` or `format.unknown_version`. `where` is used in error messages. */
+export function decodeIdentity(bytes: Uint8Array, format: IdentityFormat, where: string): VolumeIdentity {
+  const fields = decodeLine(bytes, { format, version: newest[format] }, `${where}: the identity of the volume`);
+  const { storeId, volumeId, incarnation, createdAtMs, version } = fields as unknown as VolumeIdentity;
+  return { storeId, volumeId, incarnation, createdAtMs, version };
+}
+
+export type Fields = Readonly<Record<string, string | number>>;
+export type LineKind = { readonly format: string; readonly version: number };
+
+/**
+ * Encodes a record as one line of JSON. The last member is always `crc32c`, the checksum of the JSON without that
+ * member and without the newline.
+ */
+export function encodeLine({ format, version }: LineKind, fields: Fields): Uint8Array {
+  const body = { format, version, ...fields };
+  return utf8(`${JSON.stringify({ ...body, crc32c: checksum(body) })}\n`);
+}
+
+/**
+ * Decodes a line that `encodeLine` wrote with this or an older version. Throws `format.damaged` or
+ * `format.unknown_version`. `where` is used in error messages.
+ */
+export function decodeLine(bytes: Uint8Array, { format, version }: LineKind, where: string): Fields {
+  const { crc32c: expected, ...body } = parse(bytes);
+  if (body.format !== format || checksum(body) !== expected) {
+    throw new CopysetError('format.damaged', `${where} is damaged`);
+  }
+  if (!(Number(body.version) >= 1 && Number(body.version) <= version)) {
+    throw new CopysetError('format.unknown_version', `${where} has format ${body.version}`);
+  }
+  return body;
+}
+
+function checksum(body: object): string {
+  return crc32c(utf8(JSON.stringify(body)))
+    .toString(16)
+    .padStart(8, '0');
+}
+
+function parse(bytes: Uint8Array): Fields {
+  try {
+    const parsed: unknown = JSON.parse(asBuffer(bytes).toString('utf8'));
+    return typeof parsed === 'object' && parsed !== null ? (parsed as Fields) : {};
+  } catch {
+    // Only damaged data fails to parse, and the caller's checksum test reports it.
+    return {};
+  }
+}

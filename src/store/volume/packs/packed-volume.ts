@@ -1,0 +1,292 @@
+/**
+ * A volume that stores many blocks in each file, called a pack (packs.ts). An index in memory has the location of every
+ * block. Implements volume.ts.
+ */
+import { assert } from '../../../base/assert.ts';
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { addressKey, type BlockAddress, decodeAddress, encodeAddress } from '../../../base/block-address.ts';
+import { emptyBytes } from '../../../base/bytes.ts';
+import type { Clock } from '../../../base/clock.ts';
+import { CopysetError, isCopysetError } from '../../../base/errors.ts';
+import type { VolumeId } from '../../../base/ids.ts';
+import type { ReadBufferPool } from '../../../base/read-buffer-pool.ts';
+import { AddressLanes } from '../address-lanes.ts';
+import type { Capacity } from '../capacity.ts';
+import { DeleteFence, type DeleteToken } from '../delete-fence.ts';
+import type { EngineLocation } from '../direct-reader.ts';
+import type { VolumeIdentity } from '../identity.ts';
+import { EngineCalls } from '../remote-calls.ts';
+import { frameHeaderBytes, type IndexRecord, recordBytes, sequenceAt } from '../segment/format.ts';
+import { Ledger } from '../segment/ledger.ts';
+import type { StoredRange } from '../stored-form.ts';
+import { type SealedBlock, storedBytesOf, toStoredForm } from '../stored-form.ts';
+import type { BlockStat, DeleteOptions, ListQuery, PutOptions, StatOptions, Volume, VolumeUsage } from '../volume.ts';
+import { Merger } from './merger.ts';
+import type { PackFiles } from './pack-files.ts';
+import { PackWriter } from './pack-writer.ts';
+import { type LoadedPack, Packs } from './packs.ts';
+
+export type OpenPackedVolume = {
+  readonly files: PackFiles;
+  readonly identity: VolumeIdentity;
+  /** Names the volume in messages. */
+  readonly where: string;
+  /** Once another process has taken over the volume, `lost` is set, and all calls reject with it. */
+  readonly owner: { readonly lost: CopysetError | undefined };
+  readonly capacity: Capacity;
+  /** Rejects with `volume.gone` or `volume.locked` if the whole volume is missing. */
+  readonly assertThere: (options: CallOptions) => Promise<void>;
+  /** Rejects with `volume.locked` if another process may have become the owner without this one noticing. */
+  readonly assertOwner: () => Promise<void>;
+  /** Called at the end of `close`. */
+  readonly release: () => Promise<void>;
+  /** The delete fence to use, if other parts of the same volume must use the same fence. */
+  readonly fence?: DeleteFence;
+  /** Maximum number of running calls; more are rejected with `busy`. */
+  readonly maxCalls: number;
+  readonly clock: Clock;
+  /** The pool of read buffers. */
+  readonly memory?: ReadBufferPool | undefined;
+  readonly onDamage?: ((address: BlockAddress) => void) | undefined;
+  readonly onProblem?: ((error: CopysetError) => void) | undefined;
+};
+
+type Parts = OpenPackedVolume & {
+  readonly ledger: Ledger;
+  readonly packs: Packs;
+  readonly writer: PackWriter;
+  readonly merger: Merger;
+  readonly packMissing: (segment: number, options: CallOptions) => Promise<void>;
+  readonly nextSequence: number;
+};
+
+const maxUnreadable = 100_000;
+
+type UnnumberedFrame = Pick<IndexRecord, 'kind' | 'storedBytes'> & { readonly address: BlockAddress };
+
+/** Opens the volume by reading the index of every pack. The caller must already be the volume's owner. */
+export async function openPackedVolume(open: OpenPackedVolume, options: CallOptions = {}): Promise<PackedVolume> {
+  const { onDamage = () => undefined, onProblem = () => undefined } = open;
+  const packs = new Packs(open);
+  const loaded = await packs.load(options);
+  const ledger = new Ledger(loaded);
+  /** Handles a pack whose file is gone. Its blocks count as missing from then on, so that repair restores them. */
+  const packMissing = async (segment: number, call: CallOptions) => {
+    await open.assertThere(call);
+    if (ledger.segment(segment) !== undefined) ledger.segmentLost(segment);
+  };
+  const merger = new Merger({ ...open, packs, ledger, packMissing, onDamage, onProblem });
+  const writer = new PackWriter(packs, ledger, () => merger.wake());
+  const nextSequence = 1 + highestSequence(loaded);
+  return new PackedVolume({ ...open, packs, ledger, packMissing, merger, writer, nextSequence });
+}
+
+function highestSequence(packs: readonly LoadedPack[]): number {
+  let highest = 0;
+  for (const { records } of packs) {
+    for (let at = 0; at < records.byteLength; at += recordBytes) highest = Math.max(highest, sequenceAt(records, at));
+  }
+  return highest;
+}
+
+export class PackedVolume implements Volume {
+  readonly isInEngine = true;
+  readonly identity: VolumeIdentity;
+  readonly #parts: Parts;
+  readonly #lanes = new AddressLanes();
+  readonly #fence: DeleteFence;
+  readonly #calls: EngineCalls;
+  /**
+   * The copies that the engine could not read. They are remembered because HDFS takes many seconds to report such a
+   * failure, and repair would trigger it again.
+   */
+  readonly #unreadable = new Set<string>();
+  #nextSequence: number;
+
+  constructor(parts: Parts) {
+    this.#parts = parts;
+    this.identity = parts.identity;
+    this.#fence = parts.fence ?? new DeleteFence();
+    this.#calls = new EngineCalls(parts);
+    this.#nextSequence = parts.nextSequence;
+    parts.capacity.include(() => parts.ledger.usedBytes);
+  }
+
+  get id(): VolumeId {
+    return this.identity.volumeId;
+  }
+
+  get blocks(): number {
+    return this.#parts.ledger.blocks;
+  }
+
+  /** Changes the maximum size. The new size may be less than the amount that is already stored. */
+  setCapacity(bytes: number): void {
+    this.#parts.capacity.setLimit(bytes);
+  }
+
+  /** Whether the volume has the block, according to the index in memory. */
+  has(address: BlockAddress): boolean {
+    return this.#find(address) !== undefined;
+  }
+
+  put(block: SealedBlock, options: PutOptions = {}): Promise<'stored' | 'present'> {
+    const { address } = block;
+    return this.#calls.run(options, () =>
+      this.#lanes.run(addressKey(address), async () => {
+        this.#fence.recordPut(address);
+        if (options.replace !== true && (await this.#confirm(address)) !== undefined) return 'present';
+        const storedBytes = storedBytesOf(block.payloadBytes);
+        await this.#parts.capacity.write(storedBytes, () =>
+          this.#append({ kind: 'put', address, storedBytes }, toStoredForm(block, this.id)),
+        );
+        return 'stored';
+      }),
+    );
+  }
+
+  read(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<Uint8Array> {
+    assert(range === undefined || (0 <= range.from && range.from <= range.to), 'a range from its start to its end');
+    return this.#calls.run(options, () => this.#read(address, range, options));
+  }
+
+  locate(address: BlockAddress, range?: StoredRange, options: CallOptions = {}): Promise<EngineLocation | undefined> {
+    return this.#calls.run(options, async () => {
+      this.#parts.merger.recordCall();
+      const record = this.#find(address);
+      if (record === undefined || this.#unreadable.has(placeOf(record))) return undefined;
+      const inPack = rangeInPack(record, range);
+      return inPack && { file: this.#parts.packs.pathOf(record.segment), range: inPack };
+    });
+  }
+
+  stat(address: BlockAddress, options: StatOptions = {}): Promise<BlockStat | undefined> {
+    return this.#calls.run(options, async () => {
+      const record = options.keep === true ? await this.#keep(address) : this.#find(address);
+      return record && statOf(record);
+    });
+  }
+
+  deleteToken(options: CallOptions = {}): Promise<DeleteToken> {
+    return this.#calls.run(options, async () => this.#fence.issueToken());
+  }
+
+  delete(address: BlockAddress, options: DeleteOptions): Promise<boolean> {
+    return this.#calls.run(options, () =>
+      this.#lanes.run(addressKey(address), async () => {
+        if (!this.#fence.allowsDelete(address, options.token) || this.#find(address) === undefined) return false;
+        await this.#append({ kind: 'tombstone', address, storedBytes: 0 }, []);
+        return true;
+      }),
+    );
+  }
+
+  list({ after, partition, limit }: ListQuery, options: CallOptions = {}): Promise<readonly BlockStat[]> {
+    return this.#calls.run(options, async () => {
+      const query = { after: after && encodeAddress(after), partition };
+      return Iterator.from(this.#parts.ledger.ascending(query)).take(Math.max(0, limit)).map(statOf).toArray();
+    });
+  }
+
+  usage(options: CallOptions = {}): Promise<VolumeUsage> {
+    return this.#calls.run(options, async () => {
+      const { ledger, capacity } = this.#parts;
+      return {
+        blocks: ledger.blocks,
+        liveBytes: ledger.storedBytes,
+        usedBytes: ledger.usedBytes,
+        freeBytes: await capacity.measure(options),
+      };
+    });
+  }
+
+  check(options: CallOptions = {}): Promise<void> {
+    return this.#calls.run(options, () => this.#parts.assertThere(options));
+  }
+
+  close(options: CallOptions = {}): Promise<void> {
+    return this.#calls.close(options, async () => {
+      const { merger, writer, release } = this.#parts;
+      await merger.close();
+      await writer.settled();
+      await release();
+    });
+  }
+
+  #find(address: BlockAddress): IndexRecord | undefined {
+    return this.#parts.ledger.find(encodeAddress(address));
+  }
+
+  #keep(address: BlockAddress): Promise<IndexRecord | undefined> {
+    return this.#lanes.run(addressKey(address), () => {
+      this.#fence.recordPut(address);
+      return this.#confirm(address);
+    });
+  }
+
+  /**
+   * Finds a copy that a writer may rely on. A later owner could delete it, because its fence has not seen the writer.
+   */
+  async #confirm(address: BlockAddress): Promise<IndexRecord | undefined> {
+    if (this.#find(address) === undefined) return undefined;
+    await this.#parts.assertOwner();
+    return this.#find(address);
+  }
+
+  async #append(frame: UnnumberedFrame, stored: readonly Uint8Array[]): Promise<void> {
+    const { writer, merger, clock } = this.#parts;
+    merger.recordCall();
+    const times = { sequence: this.#nextSequence++, writtenAtMs: Math.floor(clock.wallMs()) };
+    try {
+      await writer.append({ ...frame, address: encodeAddress(frame.address), ...times }, stored);
+    } catch (error) {
+      if (isCopysetError(error, 'not_found')) await this.#parts.assertThere({});
+      throw error;
+    }
+  }
+
+  /** Reads a block. If a merge deletes the pack during the read, the read is retried at the block's new location. */
+  async #read(address: BlockAddress, range: StoredRange | undefined, options: CallOptions): Promise<Uint8Array> {
+    this.#parts.merger.recordCall();
+    for (let record = this.#find(address); record !== undefined; ) {
+      const inPack = rangeInPack(record, range);
+      if (inPack === undefined) return emptyBytes.slice();
+      const place = placeOf(record);
+      if (this.#unreadable.has(place)) throw damaged(address);
+      try {
+        return await this.#parts.packs.read(record.segment, inPack, options);
+      } catch (error) {
+        const now = this.#find(address);
+        const hasMoved = now?.segment !== record.segment || now.position !== record.position;
+        if (!hasMoved && isCopysetError(error, 'not_found')) await this.#parts.packMissing(record.segment, options);
+        else if (!hasMoved) {
+          if (!isCopysetError(error, 'disk.io')) throw error;
+          if (this.#unreadable.size < maxUnreadable) this.#unreadable.add(place);
+          throw damaged(address, error);
+        }
+        record = this.#find(address);
+      }
+    }
+    throw new CopysetError('block.missing', `block ${address.name} is not on ${this.#parts.where}`);
+  }
+}
+
+/** Reports an unreadable copy as damaged, so that repair writes the block again into another pack. */
+function damaged({ name }: BlockAddress, cause?: CopysetError): CopysetError {
+  return new CopysetError('block.damaged', `the storage engine has no readable copy of block ${name}`, { cause });
+}
+
+/** The position of a range of the block within its pack. Returns undefined if the range is empty. */
+function rangeInPack({ position, storedBytes }: IndexRecord, range: StoredRange | undefined): StoredRange | undefined {
+  const start = position + frameHeaderBytes;
+  const [from, to] = [range?.from ?? 0, Math.min(range?.to ?? storedBytes, storedBytes)];
+  return from < to ? { from: start + from, to: start + to } : undefined;
+}
+
+function placeOf({ segment, position }: IndexRecord): string {
+  return `${segment}:${position}`;
+}
+
+function statOf({ address, storedBytes, writtenAtMs }: IndexRecord): BlockStat {
+  return { address: decodeAddress(address), storedBytes, writtenAtMs };
+}

@@ -1,0 +1,33 @@
+/** The optional interface for serving downloads from the page cache (docs/decisions/sendfile.md). */
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import type { FileSpan } from '../../base/libc.ts';
+import type { StoredRange } from './stored-form.ts';
+
+/** A range of a stored block in its file. The file stays open and unchanged until `release` is called, exactly once. */
+export type SharedFileRange = { readonly span: FileSpan; release(): void };
+
+/**
+ * Identifies a stored copy and the state of its file. The value changes when the copy is moved or rewritten, and when
+ * the file is written to. It is meaningful only for one volume in one process.
+ */
+export type BlockPlace = string;
+
+/** Reads that only a volume in local files can offer. Only `load` waits. Callers can always fall back to `read`. */
+export type PageCache = {
+  /**
+   * Reads stored bytes from the disk into the page cache, without copying or verifying them. Resolves with false if
+   * that did not work; `read` then gets the bytes or reports the problem.
+   */
+  load?(address: BlockAddress, range: StoredRange, options?: CallOptions): Promise<boolean>;
+  /** Returns the copy's current location, or undefined if the block is missing or the location is not known at once. */
+  placeOf(address: BlockAddress): BlockPlace | undefined;
+  /**
+   * Returns an unverified file range that the kernel can send, or undefined if it is probably not in the page cache.
+   */
+  share(address: BlockAddress, range: StoredRange): SharedFileRange | undefined;
+  /**
+   * Fills `into` with unverified stored bytes, starting at offset `from`. Returns false unless all of them are cached.
+   */
+  readNow(address: BlockAddress, from: number, into: Uint8Array): boolean;
+};

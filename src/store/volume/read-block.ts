@@ -1,0 +1,256 @@
+/**
+ * Reads and verifies blocks. Data for users is checked against chunk checksums. Blocks for repair, scrubs and copies
+ * are also checked against their name.
+ */
+import { type CallOptions, throwIfAborted } from '../../base/async/abort.ts';
+import { addressKey, type BlockAddress } from '../../base/block-address.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { digestBytes } from '../../base/hash.ts';
+import type { ReadBufferPool } from '../../base/read-buffer-pool.ts';
+import {
+  type BlockChecksums,
+  chunkBytes,
+  chunkSpan,
+  chunksMatch,
+  decodeHeader,
+  findChunkDamage,
+  findDamage,
+  findMisplacement,
+  isProven,
+  payloadOf,
+  type StoredHeader,
+  storedBytesOf,
+  storedHeaderBytes,
+} from './stored-form.ts';
+import type { Volume } from './volume.ts';
+
+/** The part of a volume that reading needs. */
+export type BlockSource = Pick<Volume, 'id' | 'read' | 'reportDamage' | 'pageCache'>;
+
+/** Reports the damage to the volume, and returns the error for the reader. */
+function damaged(volume: BlockSource, address: BlockAddress, why: string): CopysetError {
+  volume.reportDamage?.(address);
+  return new CopysetError('block.damaged', `block ${address.name} on volume ${volume.id}: ${why}`);
+}
+
+/** Returns the payload of a whole block, verified against its name. Rejects with `block.missing` or `block.damaged`. */
+export function readWholeBlock(
+  volume: BlockSource,
+  address: BlockAddress,
+  options: CallOptions = {},
+): Promise<Uint8Array> {
+  return readWhole(volume, address, { ...options, findWrong: findDamage });
+}
+
+/**
+ * Returns the payload of a whole block, verified by chunk checksums. Rejects with `block.missing` or `block.damaged`.
+ */
+export function readBlockChunks(
+  volume: BlockSource,
+  address: BlockAddress,
+  options: CallOptions = {},
+): Promise<Uint8Array> {
+  return readWhole(volume, address, { ...options, findWrong: findChunkDamage });
+}
+
+async function readWhole(
+  volume: BlockSource,
+  address: BlockAddress,
+  { findWrong, ...options }: CallOptions & { readonly findWrong: typeof findDamage },
+): Promise<Uint8Array> {
+  const stored = await volume.read(address, undefined, options);
+  const damage = findWrong(stored, { address, volumeId: volume.id });
+  if (damage !== undefined) throw damaged(volume, address, damage);
+  return payloadOf(stored);
+}
+
+export type RangeOptions = CallOptions & {
+  /** The size of the whole block, according to its reference. */
+  readonly payloadBytes: number;
+  readonly checksums?: RecentChecksums;
+};
+
+/** Returns payload bytes [from, to), verified by chunk checksums. Rejects with `block.missing` or `block.damaged`. */
+export async function readBlockRange(
+  volume: BlockSource,
+  address: BlockAddress,
+  range: { readonly from: number; readonly to: number },
+  options: RangeOptions,
+): Promise<Uint8Array> {
+  const { payloadBytes, checksums = new RecentChecksums() } = options;
+  const span = chunkSpan(payloadBytes, range.from, range.to);
+  const [{ header: head, table: wholeTable }, data] = await Promise.all([
+    checksums.read(volume, address, options),
+    volume.read(address, span.data, options),
+  ]);
+  throwIfAborted(options.signal);
+  const tableAt = storedHeaderBytes + payloadBytes;
+  const table = wholeTable.subarray(span.table.from - tableAt, span.table.to - tableAt);
+  return verifiedRange({ head, data, table }, { volume, address, range, payloadBytes, span });
+}
+
+/** How many copies are remembered. With 8 MiB blocks, their checksums take 2 MiB of memory. */
+const maxRecent = 2048;
+
+/**
+ * Remembers the checksums of copies that were read recently. Reading another range of such a copy takes one request to
+ * the volume instead of three.
+ */
+export class RecentChecksums {
+  /** The checksums by volume and address, with the most recently used entry last. */
+  readonly #copies = new Map<string, BlockChecksums>();
+
+  async read(
+    volume: BlockSource,
+    address: BlockAddress,
+    { payloadBytes, signal }: RangeOptions,
+  ): Promise<BlockChecksums> {
+    const key = volume.id + addressKey(address);
+    const known = this.#copies.get(key);
+    if (known !== undefined) {
+      this.#keep(key, known);
+      return known;
+    }
+    const [header, end] = await Promise.all([
+      volume.read(address, { from: 0, to: storedHeaderBytes }, { signal }),
+      volume.read(address, { from: storedHeaderBytes + payloadBytes, to: storedBytesOf(payloadBytes) }, { signal }),
+    ]);
+    const read = { header, table: end.subarray(0, -digestBytes) };
+    if (isProven(read, end.subarray(-digestBytes), address.name)) this.#keep(key, read);
+    return read;
+  }
+
+  #keep(key: string, checksums: BlockChecksums): void {
+    this.#copies.delete(key);
+    this.#copies.set(key, checksums);
+    const [oldest] = this.#copies.keys();
+    if (this.#copies.size > maxRecent && oldest !== undefined) this.#copies.delete(oldest);
+  }
+}
+
+/** The parts that are read for a range: header, chunks and their checksums. */
+type RangeParts = { readonly head: Uint8Array; readonly data: Uint8Array; readonly table: Uint8Array };
+
+type ExpectedRange = {
+  readonly volume: BlockSource;
+  readonly address: BlockAddress;
+  readonly range: { readonly from: number; readonly to: number };
+  readonly payloadBytes: number;
+  readonly span: ReturnType<typeof chunkSpan>;
+};
+
+/** Returns the range within `data`. Throws `block.damaged` unless everything matches, or `format.unknown_version`. */
+function verifiedRange({ head, data, table }: RangeParts, expected: ExpectedRange): Uint8Array {
+  const { volume, address, range, span } = expected;
+  const header = verifiedHeader(head, expected);
+  if (data.byteLength !== span.data.to - span.data.from || !chunksMatch(data, table, header.checksum)) {
+    throw damaged(volume, address, `chunks from ${span.firstChunk} do not match their checksums`);
+  }
+  const start = range.from - span.firstChunk * chunkBytes;
+  return data.subarray(start, start + range.to - range.from);
+}
+
+function verifiedHeader(
+  head: Uint8Array,
+  { volume, address, payloadBytes }: Pick<ExpectedRange, 'volume' | 'address' | 'payloadBytes'>,
+): StoredHeader {
+  const header = decodeHeader(head);
+  if (header === undefined) throw damaged(volume, address, 'its header is damaged');
+  const misplaced = findMisplacement(header, { address, volumeId: volume.id });
+  if (misplaced !== undefined) throw damaged(volume, address, misplaced);
+  if (header.payloadBytes !== payloadBytes)
+    throw damaged(volume, address, `it holds ${header.payloadBytes} bytes, not ${payloadBytes}`);
+  return header;
+}
+
+/** Bytes [from, to) of a block of `of` bytes. */
+type Range = { readonly from: number; readonly to: number; readonly of: number };
+
+/**
+ * Loads a range into the page cache, with the header and the checksums that are needed to verify it. Resolves with
+ * false if the volume cannot do that.
+ */
+export async function loadBlockRange(
+  { pageCache }: BlockSource,
+  address: BlockAddress,
+  range: Range,
+  options: CallOptions = {},
+): Promise<boolean> {
+  const load = pageCache?.load?.bind(pageCache);
+  if (load === undefined) return false;
+  const { data, table } = chunkSpan(range.of, range.from, range.to);
+  const [hasStart, hasEnd] = [data.from === storedHeaderBytes, data.to === storedHeaderBytes + range.of];
+  const spans = [
+    ...(hasStart ? [] : [{ from: 0, to: storedHeaderBytes }]),
+    ...(hasEnd ? [] : [table]),
+    { from: hasStart ? 0 : data.from, to: hasEnd ? table.to : data.to },
+  ];
+  return (await Promise.all(spans.map((span) => load(address, span, options)))).every(Boolean);
+}
+
+/** `verify` copies this many bytes at a time. They stay in the CPU's second-level cache until they are checked. */
+const stepBytes = 8 * chunkBytes;
+
+/** The maximum number of chunks in one synchronous read, which blocks the event loop. */
+const maxChunks = 64;
+
+/**
+ * Reads and verifies data from the page cache synchronously, without using the thread pool. The pieces are small enough
+ * to stay in the CPU cache until they are sent.
+ */
+export class ResidentReader {
+  readonly #memory: ReadBufferPool;
+  /** These buffers are reused by every read. They are allocated outside the heap, because the kernel writes to them. */
+  readonly #head = Buffer.allocUnsafeSlow(storedHeaderBytes);
+  readonly #table = Buffer.allocUnsafeSlow(maxChunks * 4);
+  readonly #step = Buffer.allocUnsafeSlow(stepBytes);
+
+  constructor(memory: ReadBufferPool) {
+    this.#memory = memory;
+  }
+
+  /**
+   * Verifies a range without keeping its bytes, which blocks the thread for about 1 ms per 8 MiB. Returns false if the
+   * range is not in the page cache. Throws `block.damaged` or `format.unknown_version`.
+   */
+  verify(volume: BlockSource, address: BlockAddress, range: Range): boolean {
+    const { pageCache } = volume;
+    // The range's last byte is checked first, so that nothing is verified in vain while the range is still arriving.
+    if (!pageCache?.readNow(address, storedHeaderBytes + range.to - 1, this.#step.subarray(0, 1))) return false;
+    if (!pageCache.readNow(address, 0, this.#head)) return false;
+    const { checksum } = verifiedHeader(this.#head, { volume, address, payloadBytes: range.of });
+    const span = chunkSpan(range.of, range.from, range.to);
+    const table = Buffer.allocUnsafeSlow(span.table.to - span.table.from);
+    if (!pageCache.readNow(address, span.table.from, table)) return false;
+    for (let from = span.data.from; from < span.data.to; from += stepBytes) {
+      const data = this.#step.subarray(0, span.data.to - from);
+      if (!pageCache.readNow(address, from, data)) return false;
+      const first = (from - span.data.from) / chunkBytes;
+      if (!chunksMatch(data, table.subarray(4 * first, 4 * (first + stepBytes / chunkBytes)), checksum))
+        throw damaged(volume, address, `chunks from ${span.firstChunk + first} do not match their checksums`);
+    }
+    return true;
+  }
+
+  /**
+   * Returns verified bytes in a pooled buffer; undefined if they are not in the page cache. Throws `block.damaged` or
+   * `format.unknown_version`.
+   */
+  read(volume: BlockSource, address: BlockAddress, range: Range): Uint8Array | undefined {
+    const span = chunkSpan(range.of, range.from, range.to);
+    const tableBytes = span.table.to - span.table.from;
+    if (tableBytes > this.#table.byteLength || !volume.pageCache?.readNow(address, 0, this.#head)) return undefined;
+    const table = this.#table.subarray(0, tableBytes);
+    if (!volume.pageCache.readNow(address, span.table.from, table)) return undefined;
+    const data = this.#memory.take(span.data.to - span.data.from);
+    let verified: Uint8Array | undefined;
+    try {
+      const expected = { volume, address, range, payloadBytes: range.of, span };
+      if (volume.pageCache.readNow(address, span.data.from, data))
+        verified = verifiedRange({ head: this.#head, data, table }, expected);
+    } finally {
+      if (verified === undefined) this.#memory.give(data);
+    }
+    return verified;
+  }
+}

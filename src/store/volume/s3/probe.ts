@@ -1,0 +1,154 @@
+/**
+ * Tests whether an S3 endpoint supports what a volume needs, before any data depends on it, and names missing features.
+ * Optional features are returned as capabilities. Independent requests are sent together, because every opening of a
+ * volume waits for the test.
+ */
+import type { CallOptions } from '../../../base/async/abort.ts';
+import { allDone } from '../../../base/async/promises.ts';
+import { equalBytes, utf8 } from '../../../base/bytes.ts';
+import { CopysetError, isCopysetError, throwIfBug, toCopysetError } from '../../../base/errors.ts';
+import { newId } from '../../../base/ids.ts';
+import type { Random } from '../../../base/random.ts';
+import type { S3ListedObject, S3PutOptions } from '../../../clients/s3/client.ts';
+import { pathIn, placeText, probeFolder, type VolumePlace } from './place.ts';
+
+/** The features in which S3 endpoints differ. */
+export type TargetCapabilities = {
+  /** Whether puts support If-None-Match and If-Match, so that only one of two competing owners can succeed. */
+  readonly conditionalPut: boolean;
+  /** Whether the ETag in If-Match must be sent without quotes, as Ceph requires. */
+  readonly unquotedEtags: boolean;
+  /** Modification times are rounded down to this step. */
+  readonly timeStepMs: 1 | 1000;
+};
+
+type Probe = CallOptions & { readonly place: VolumePlace; readonly folder: string };
+
+/**
+ * The keys of the test objects, in byte order. No key is also a folder of another key, because MinIO would list only
+ * one of the two. Volumes never have such keys either.
+ */
+const names = ['B', 'a', 'b/a', 'ba'];
+const content = utf8('0123456789');
+
+/**
+ * Returns the capabilities. Rejects with `unsupported` for a missing feature, and with other errors for a failed
+ * request.
+ */
+export async function probeTarget(
+  place: VolumePlace,
+  random: Random,
+  options: CallOptions = {},
+): Promise<TargetCapabilities> {
+  const probe: Probe = { ...options, place, folder: `${probeFolder}${newId(random)}/` };
+  try {
+    await step(probe, 'writing', writeAll);
+    const [, , timeStepMs] = await allDone([
+      step(probe, 'reading', readBack),
+      step(probe, 'reading ranges', readRange),
+      step(probe, 'listing in order', listInOrder),
+    ]);
+    const conditions = await step(probe, 'conditional writing', testConditions);
+    await step(probe, 'deleting', deleteAll);
+    return { ...conditions, timeStepMs };
+  } catch (error) {
+    // Errors of the cleanup are ignored, so that the original failure is reported.
+    await deleteAll(probe).catch(throwIfBug);
+    throw error;
+  }
+}
+
+async function step<T>(probe: Probe, what: string, work: (probe: Probe) => Promise<T>): Promise<T> {
+  try {
+    return await work(probe);
+  } catch (thrown) {
+    const error = toCopysetError(thrown);
+    if (error.kind === 'bug') throw error;
+    const message = `${placeText(probe.place)} cannot hold a volume: ${what} failed: ${error.message}`;
+    throw new CopysetError(error.code, message, { cause: error, details: error.details });
+  }
+}
+
+function pathOf({ place, folder }: Probe, name: string) {
+  return pathIn(place, folder + name);
+}
+
+async function writeAll(probe: Probe): Promise<void> {
+  await allDone(names.toReversed().map((name) => probe.place.client.put(pathOf(probe, name), content, probe)));
+}
+
+async function readBack(probe: Probe): Promise<void> {
+  const { client } = probe.place;
+  const reads = await allDone(names.map((name) => client.getBytes(pathOf(probe, name), { ...probe, maxBytes: 1024 })));
+  for (const read of reads) expect(equalBytes(read, content), 'what was written does not come back');
+  const { bytes } = await client.head(pathOf(probe, 'a'), probe);
+  expect(bytes === content.byteLength, 'HEAD reports the wrong size');
+}
+
+async function readRange(probe: Probe): Promise<void> {
+  const range = { from: 3, to: 7 };
+  const read = await probe.place.client.getBytes(pathOf(probe, 'a'), { ...probe, range, maxBytes: 1024 });
+  expect(equalBytes(read, content.subarray(3, 7)), 'the wrong bytes were returned');
+}
+
+async function listInOrder(probe: Probe): Promise<TargetCapabilities['timeStepMs']> {
+  const [all, rest] = await allDone([listed(probe, undefined), listed(probe, names[1])]);
+  expect(namesOf(probe, all).join(' ') === names.join(' '), 'keys are missing or not in byte order');
+  expect(namesOf(probe, rest).join(' ') === names.slice(2).join(' '), 'a listing does not begin where it should');
+  return all.every(({ modifiedAtMs }) => modifiedAtMs % 1000 === 0) ? 1000 : 1;
+}
+
+async function listed(probe: Probe, after: string | undefined): Promise<S3ListedObject[]> {
+  const { place } = probe;
+  const { key: prefix } = pathOf(probe, '');
+  const query = { prefix, pageKeys: 2, ...(after !== undefined && { after: prefix + after }) };
+  const pages = await Array.fromAsync(place.client.list(place.bucket, query, probe));
+  return pages.flatMap(({ objects }) => objects);
+}
+
+function namesOf(probe: Probe, objects: readonly S3ListedObject[]): string[] {
+  return objects.map(({ key }) => key.slice(pathOf(probe, '').key.length));
+}
+
+type Conditions = Pick<TargetCapabilities, 'conditionalPut' | 'unquotedEtags'>;
+
+/** Tests conditional writes, which an endpoint may support, ignore or reject. */
+async function testConditions(probe: Probe): Promise<Conditions> {
+  const allows = (condition: S3PutOptions) => allowsPut(probe, condition);
+  const [{ etag }, overwrites] = await allDone([
+    probe.place.client.head(pathOf(probe, 'a'), probe),
+    allows({ ifNoneMatch: '*' }),
+  ]);
+  if (!overwrites) {
+    for (const unquotedEtags of [false, true]) {
+      const refusesOther = !(await allows({ ifMatch: 'no-tag-of-any-object', unquotedEtags }));
+      if (refusesOther && (await allows({ ifMatch: etag, unquotedEtags })))
+        return { conditionalPut: true, unquotedEtags };
+    }
+  }
+  return { conditionalPut: false, unquotedEtags: false };
+}
+
+/**
+ * Whether the endpoint overwrites the existing object `a` under this condition. An endpoint that rejects the condition
+ * as unsupported counts as allowing the write, because it cannot enforce conditions.
+ */
+async function allowsPut(probe: Probe, condition: S3PutOptions): Promise<boolean> {
+  try {
+    await probe.place.client.put(pathOf(probe, 'a'), content, { ...probe, ...condition });
+    return true;
+  } catch (error) {
+    if (isCopysetError(error, 'unsupported', 'request.invalid')) return true;
+    if (!isCopysetError(error, 'precondition_failed')) throw error;
+    return false;
+  }
+}
+
+async function deleteAll(probe: Probe): Promise<void> {
+  await allDone(names.map((name) => probe.place.client.delete(pathOf(probe, name), probe)));
+  expect((await listed(probe, undefined)).length === 0, 'deleted objects are still listed');
+}
+
+function expect(holds: boolean, otherwise: string): void {
+  if (!holds) throw new CopysetError('unsupported', otherwise);
+}

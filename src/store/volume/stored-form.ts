@@ -1,0 +1,321 @@
+/**
+ * The "stored form" is the format in which every kind of volume stores a block. It is self-describing, so a block can
+ * be verified without the catalog. See docs/formats/stored-form.md.
+ *
+ *   128 bytes  header
+ *     n bytes  payload
+ *     4 bytes  for each 64 KiB chunk of the payload: its checksum, little endian (together called the table)
+ *    32 bytes  SHA-256 of the header, the payload's digest and the table
+ *
+ * The payload's digest is already part of the block's name, so the payload is not hashed a second time. The header
+ * contains the volume id, so that a misdirected or swapped copy is detected.
+ *
+ * Versions 1 and 2 use CRC32C for chunks. Versions 3 and 4 (since 2026-11) use CRC-32. Blocks are named by SHA-256 in
+ * versions 1 and 3, and by BLAKE3 in versions 2 and 4.
+ */
+import { assert } from '../../base/assert.ts';
+import { type BlockAddress, blockAddressBytes, decodeAddress, encodeAddress } from '../../base/block-address.ts';
+import { type BlockName, digestOf, knownNameHash, nameBlock } from '../../base/block-name.ts';
+import { asBuffer, equalBytes, hex, shortLivedBuffer, totalBytes, writeHex } from '../../base/bytes.ts';
+import { CopysetError } from '../../base/errors.ts';
+import { crc32, crc32c, digestBytes, type NameHash, nameDigest, sha256 } from '../../base/hash.ts';
+import type { VolumeId } from '../../base/ids.ts';
+
+export const storedHeaderBytes = 128;
+export const chunkBytes = 64 * 1024;
+const magic = 0x43534231; // "CSB1"
+/** Functions for the checksums of chunks. */
+const chunkCrcs = { crc32c, crc32 } as const;
+export type ChunkChecksum = keyof typeof chunkCrcs;
+/**
+ * The checksum for the chunks of new blocks. Native CRC-32 is twice as fast as CRC32C, which older blocks use and which
+ * therefore stays readable forever. See docs/decisions/block-names.md.
+ */
+const newChecksum: ChunkChecksum = 'crc32';
+/**
+ * The format version for each chunk checksum and name hash. Every combination has its own version, so that a program
+ * that does not know a combination reports a newer format instead of damage.
+ */
+const formatVersions = {
+  crc32c: { sha256: 1, blake3: 2 },
+  crc32: { sha256: 3, blake3: 4 },
+} as const satisfies Record<ChunkChecksum, Record<NameHash, number>>;
+const addressAt = 8;
+const volumeIdAt = 44;
+const payloadBytesAt = 52;
+const headerCrcAt = storedHeaderBytes - 4;
+
+/**
+ * These codes are stored on disk, so they must not change. Codes from 1 up are reserved for compression and encryption.
+ */
+const encodings = { plain: 0 } as const;
+
+/**
+ * A block that is ready to be written to any number of volumes. It has everything except the volume id, so it is
+ * computed once and used for all copies.
+ */
+export type SealedBlock = {
+  readonly address: BlockAddress;
+  readonly encodedAddress: Uint8Array;
+  readonly payload: readonly Uint8Array[];
+  readonly payloadBytes: number;
+  /** Size of the stored form. */
+  readonly storedBytes: number;
+  /** The header without volume id and checksum. */
+  readonly header: Uint8Array;
+  readonly table: Uint8Array;
+};
+
+export type StoredHeader = {
+  readonly address: BlockAddress;
+  readonly volumeId: VolumeId;
+  readonly payloadBytes: number;
+  /** The algorithm of the chunk checksums. */
+  readonly checksum: ChunkChecksum;
+};
+
+/** Size of the stored form of a payload. */
+export function storedBytesOf(payloadBytes: number): number {
+  return storedHeaderBytes + payloadBytes + tableBytesOf(payloadBytes) + digestBytes;
+}
+
+function tableBytesOf(payloadBytes: number): number {
+  return Math.ceil(payloadBytes / chunkBytes) * 4;
+}
+
+/** Computes the name and the checksums of a block. */
+export function sealBlock(payload: readonly Uint8Array[], classId: number, hash: NameHash): SealedBlock {
+  return sealNamed(nameBlock(payload, hash), payload, classId);
+}
+
+/** Like `sealBlock`, for bytes that were already verified against their name. */
+export function sealNamed(name: BlockName, payload: readonly Uint8Array[], classId: number): SealedBlock {
+  return sealAt({ name, classId, fragment: 0 }, payload);
+}
+
+export function sealAt(address: BlockAddress, payload: readonly Uint8Array[]): SealedBlock {
+  const payloadBytes = totalBytes(payload);
+  const header = startHeader({ address, payloadBytes, checksum: newChecksum });
+  return {
+    address,
+    encodedAddress: header.subarray(addressAt, addressAt + blockAddressBytes),
+    payload,
+    payloadBytes,
+    storedBytes: storedBytesOf(payloadBytes),
+    header,
+    table: checksumTable(payload, payloadBytes, newChecksum),
+  };
+}
+
+/** Turns a stored form whose chunks have been verified into a block that can be written. Copies only the header. */
+export function sealStored(stored: Uint8Array, { address, payloadBytes }: StoredHeader): SealedBlock {
+  const header = Buffer.from(stored.subarray(0, storedHeaderBytes));
+  return {
+    address,
+    encodedAddress: header.subarray(addressAt, addressAt + blockAddressBytes),
+    payload: [payloadOf(stored)],
+    payloadBytes,
+    storedBytes: stored.byteLength,
+    header,
+    table: tableOf(stored, payloadBytes),
+  };
+}
+
+/** Computes the checksum of every chunk in a single pass over the pieces, which may have any size. */
+function checksumTable(payload: readonly Uint8Array[], payloadBytes: number, checksum: ChunkChecksum): Uint8Array {
+  const crcOf = chunkCrcs[checksum];
+  const table = shortLivedBuffer(tableBytesOf(payloadBytes));
+  let [at, crc] = [0, 0];
+  for (const piece of payload) {
+    for (let from = 0; from < piece.byteLength; ) {
+      const part = piece.subarray(from, from + chunkBytes - (at % chunkBytes));
+      crc = crcOf(part, at % chunkBytes === 0 ? 0 : crc);
+      table.writeUInt32LE(crc, Math.floor(at / chunkBytes) * 4);
+      from += part.byteLength;
+      at += part.byteLength;
+    }
+  }
+  return table;
+}
+
+/** The stored form for one volume. Does not copy the payload. */
+export function toStoredForm(block: SealedBlock, volumeId: VolumeId): Uint8Array[] {
+  const header = finishHeader(Buffer.from(block.header), volumeId);
+  // An encoded address begins with the payload's digest.
+  const payloadDigest = block.encodedAddress.subarray(0, digestBytes);
+  return [header, ...block.payload, block.table, sha256(header, payloadDigest, block.table)];
+}
+
+/**
+ * Encodes the header of a stored block. Integers are little endian, and reserved bytes are zero.
+ *
+ *   offset  bytes  field
+ *        0      4  magic "CSB1"
+ *        4      2  format version
+ *        6      1  encoding
+ *        7      1  length of the key id (0)
+ *        8     36  block address
+ *       44      8  volume id
+ *       52      8  size of the payload
+ *       60      8  size of the plain data
+ *       68      4  size of a chunk
+ *       72     52  reserved
+ *      124      4  CRC32C of bytes 0..123 (the same in every version, because it is checked before the version)
+ */
+export function encodeHeader({ volumeId, ...header }: StoredHeader): Uint8Array {
+  return finishHeader(startHeader(header), volumeId);
+}
+
+/** Encodes the header fields that are the same on all volumes. */
+function startHeader({ address, payloadBytes, checksum }: Omit<StoredHeader, 'volumeId'>): Buffer {
+  const bytes = shortLivedBuffer(storedHeaderBytes);
+  bytes.writeUInt32BE(magic, 0);
+  bytes.writeUInt16LE(formatVersions[checksum][knownNameHash(address.name)], 4);
+  bytes.writeUInt8(encodings.plain, 6);
+  bytes.set(encodeAddress(address), addressAt);
+  bytes.writeUIntLE(payloadBytes, payloadBytesAt, 6);
+  bytes.writeUIntLE(payloadBytes, 60, 6);
+  bytes.writeUInt32LE(chunkBytes, 68);
+  return bytes;
+}
+
+function finishHeader(bytes: Buffer, volumeId: VolumeId): Buffer {
+  writeHex(volumeId, bytes, volumeIdAt);
+  bytes.writeUInt32LE(crc32c(bytes.subarray(0, headerCrcAt)), headerCrcAt);
+  return bytes;
+}
+
+/**
+ * Returns the chunk checksum that this format version uses, or undefined if the version is unknown or does not go with
+ * the hash function of the block's name.
+ */
+function checksumBy(format: number, name: BlockName): ChunkChecksum | undefined {
+  const hash = knownNameHash(name);
+  if (format === formatVersions.crc32[hash]) return 'crc32';
+  return format === formatVersions.crc32c[hash] ? 'crc32c' : undefined;
+}
+
+/** Decodes a header, or returns undefined if it is invalid. Throws `format.unknown_version` for a newer format. */
+export function decodeHeader(bytes: Uint8Array): StoredHeader | undefined {
+  if (bytes.byteLength < storedHeaderBytes) return undefined;
+  const view = asBuffer(bytes);
+  if (view.readUInt32BE(0) !== magic || view.readUInt32LE(headerCrcAt) !== crc32c(bytes.subarray(0, headerCrcAt)))
+    return undefined;
+  const [format, encoding, keyIdBytes, chunk] = [view.readUInt16LE(4), view[6], view[7], view.readUInt32LE(68)];
+  const address = decodeAddress(bytes.subarray(addressAt, volumeIdAt));
+  const checksum = checksumBy(format, address.name);
+  if (checksum === undefined || encoding !== encodings.plain || keyIdBytes !== 0 || chunk !== chunkBytes) {
+    throw new CopysetError('format.unknown_version', `stored block of format ${format}, encoding ${encoding}`);
+  }
+  return {
+    address,
+    volumeId: hex(bytes.subarray(volumeIdAt, payloadBytesAt)) as VolumeId,
+    payloadBytes: Number(view.readBigUInt64LE(payloadBytesAt)),
+    checksum,
+  };
+}
+
+type Expected = { readonly address: BlockAddress; readonly volumeId: VolumeId };
+
+/** Checks a stored form completely, including digest and name. Returns the problem, or undefined if it is intact. */
+export function findDamage(stored: Uint8Array, expected: Expected): string | undefined {
+  const damage = findChunkDamage(stored, expected);
+  if (damage !== undefined) return damage;
+  const { name } = expected.address;
+  const payload = payloadOf(stored);
+  const payloadDigest = nameDigest(knownNameHash(name), [payload]);
+  if (digestOf(name) !== hex(payloadDigest)) return 'its bytes do not hash to its name';
+  const digest = sha256(stored.subarray(0, storedHeaderBytes), payloadDigest, tableOf(stored, payload.byteLength));
+  return equalBytes(digest, stored.subarray(stored.byteLength - digestBytes))
+    ? undefined
+    : 'its own digest does not match';
+}
+
+/** Checks header, address, length and chunk checksums. Returns the problem, or undefined. */
+export function findChunkDamage(stored: Uint8Array, expected: Expected): string | undefined {
+  const header = decodeHeader(stored);
+  if (header === undefined) return 'its header is damaged';
+  const misplaced = findMisplacement(header, expected);
+  if (misplaced !== undefined) return misplaced;
+  if (stored.byteLength !== storedBytesOf(header.payloadBytes)) return 'it is shorter or longer than its header says';
+  const payload = stored.subarray(storedHeaderBytes, storedHeaderBytes + header.payloadBytes);
+  const table = tableOf(stored, header.payloadBytes);
+  return chunksMatch(payload, table, header.checksum) ? undefined : 'its chunks and their checksums do not match';
+}
+
+/** The data that is needed to verify parts of a payload. */
+export type BlockChecksums = {
+  readonly header: Uint8Array;
+  /** The checksums of all chunks. */
+  readonly table: Uint8Array;
+};
+
+/** Whether the header and checksums belong to the payload with this name. `digest` is the stored block's last field. */
+export function isProven({ header, table }: BlockChecksums, digest: Uint8Array, name: BlockName): boolean {
+  return equalBytes(sha256(header, Buffer.from(digestOf(name), 'hex'), table), digest);
+}
+
+/** Returns the payload of a stored block whose length has already been checked. */
+export function payloadOf(stored: Uint8Array): Uint8Array {
+  const payloadBytes = Number(asBuffer(stored).readBigUInt64LE(payloadBytesAt));
+  return stored.subarray(storedHeaderBytes, storedHeaderBytes + payloadBytes);
+}
+
+/** Returns the chunk checksums of a stored block whose length has already been checked. */
+function tableOf(stored: Uint8Array, payloadBytes: number): Uint8Array {
+  return stored.subarray(storedHeaderBytes + payloadBytes, stored.byteLength - digestBytes);
+}
+
+/** Checks that the header belongs to the expected block and volume. */
+export function findMisplacement(
+  header: StoredHeader,
+  expected: { address: BlockAddress; volumeId: VolumeId },
+): string | undefined {
+  const { address } = expected;
+  const sameAddress =
+    header.address.name === address.name &&
+    header.address.classId === address.classId &&
+    header.address.fragment === address.fragment;
+  if (!sameAddress) return 'another block lies in its place';
+  return header.volumeId === expected.volumeId ? undefined : 'it was written for another volume';
+}
+
+/** Locates the chunks that contain payload bytes [from, to), and their checksums, within the stored block. */
+export function chunkSpan(
+  payloadBytes: number,
+  from: number,
+  to: number,
+): { data: Span; table: Span; firstChunk: number } {
+  assert(0 <= from && from <= to && to <= payloadBytes, `[${from}, ${to}) lies inside ${payloadBytes} bytes`);
+  const { first: firstChunk, end: endChunk } = chunkRange({ from, to, of: payloadBytes });
+  const tableAt = storedHeaderBytes + payloadBytes;
+  return {
+    firstChunk,
+    data: {
+      from: storedHeaderBytes + firstChunk * chunkBytes,
+      to: storedHeaderBytes + Math.min(endChunk * chunkBytes, payloadBytes),
+    },
+    table: { from: tableAt + firstChunk * 4, to: tableAt + endChunk * 4 },
+  };
+}
+
+/** The chunks that contain payload bytes [from, to) of a block of `of` bytes. */
+export function chunkRange(range: { readonly from: number; readonly to: number; readonly of: number }) {
+  const { from, to, of } = range;
+  return { first: Math.floor(from / chunkBytes), end: Math.ceil(to / chunkBytes), of: Math.ceil(of / chunkBytes) };
+}
+
+/** The position of payload bytes [from, to) in the stored form. */
+export function payloadSpan({ from, to }: Span): Span {
+  return { from: storedHeaderBytes + from, to: storedHeaderBytes + to };
+}
+
+type Span = { readonly from: number; readonly to: number };
+
+/** Whether each chunk of `data`, which must start at a chunk, matches its checksum in `table`. */
+export function chunksMatch(data: Uint8Array, table: Uint8Array, checksum: ChunkChecksum): boolean {
+  return equalBytes(checksumTable([data], data.byteLength, checksum), table);
+}
+
+/** Bytes [from, to) of the stored form. */
+export type StoredRange = { readonly from: number; readonly to: number };

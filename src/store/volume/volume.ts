@@ -1,0 +1,117 @@
+/**
+ * The contract of volumes, which store blocks. It is small enough to be implemented on a directory, HDFS or S3. Blocks
+ * are immutable and have the format of stored-form.ts. They are put once, read by range and listed in address order. A
+ * volume does not verify what it returns; its readers do (read-block.ts).
+ *
+ * Guarantees
+ * - Durability: `put` resolves with `stored` once the block would survive a power failure and be found afterwards.
+ *   `present` means that the volume already had the block and that it is durable. If a put of the same address is
+ *   already running, the call waits for that put.
+ * - Atomicity: after a crash a block is complete or missing. Later damage is found by verifying the block.
+ * - `put` with `replace` writes the block even if the address exists, to repair a damaged copy.
+ * - `delete` is idempotent. After a crash a deleted block may exist again, as garbage.
+ * - Fencing: a delete does nothing if any `put` of the block began after its token was issued. So a garbage collector
+ *   that was paused, or a delete that was stuck, cannot remove a block that is in use again. A delete may also be
+ *   refused because of a running put or a put of another block. The next garbage collection then deletes the block.
+ * - Keeping: `stat` with `keep` is a put without data. It fences deletes in the same way and waits for earlier deletes
+ *   of the block. It reports a copy only if a put would have answered `present`: the copy is durable, and no delete
+ *   with an older token can remove it. It rejects when a put would, except with `disk.full`.
+ * - Order: `list` returns blocks in ascending address order, including all that were durable when it was called. Blocks
+ *   that are put or deleted meanwhile may or may not be included.
+ * - Ownership: the pieces of a block must not change until `put` settles, and never after an abort, because the write
+ *   may continue. Returned bytes belong to the caller.
+ * - Errors: `disk.full` (reads and deletes still work), `disk.io`, `block.missing`, `block.damaged` (the device cannot
+ *   read the copy, or the volume would not find it after a restart), `volume.gone` (the path is missing or belongs to
+ *   another volume), `volume.retired` (a sync failed, so puts are rejected until the volume is emptied, and listed
+ *   blocks may not be durable), `closed`. A volume of another node can also reject with the errors of rpc/rpc.ts.
+ * - Bounds: the numbers of running and of waiting calls are limited; more calls reject with `busy`. A hung volume
+ *   blocks only its own callers, and every call rejects immediately when it is aborted.
+ */
+
+import type { CallOptions } from '../../base/async/abort.ts';
+import type { BlockAddress } from '../../base/block-address.ts';
+import type { VolumeId } from '../../base/ids.ts';
+import type { DeleteToken } from './delete-fence.ts';
+import type { EngineLocation } from './direct-reader.ts';
+import type { MarkFile } from './mark-file.ts';
+import type { PageCache } from './page-cache.ts';
+import type { SealedBlock, StoredRange } from './stored-form.ts';
+
+export type BlockStat = {
+  readonly address: BlockAddress;
+  /** Size of the stored form. */
+  readonly storedBytes: number;
+  /** Time of the put by the volume's clock. */
+  readonly writtenAtMs: number;
+};
+
+export type VolumeUsage = {
+  readonly blocks: number;
+  /** Total size of the stored blocks. */
+  readonly liveBytes: number;
+  /** Space that the volume occupies, including garbage. */
+  readonly usedBytes: number;
+  /** Free space, without the reserve for deletes. */
+  readonly freeBytes: number;
+  /** Identifies the file system on this machine, if there is one. Volumes on one file system share its free space. */
+  readonly device?: string | undefined;
+  /** The size of that file system. */
+  readonly totalBytes?: number | undefined;
+};
+
+/** Selects up to `limit` addresses that sort after `after`, optionally from a single partition. */
+export type ListQuery = {
+  readonly after?: BlockAddress | undefined;
+  readonly partition?: number;
+  readonly limit: number;
+};
+
+export type PutOptions = CallOptions & { readonly replace?: boolean };
+
+export type StatOptions = CallOptions & { readonly keep?: boolean };
+
+export type DeleteOptions = CallOptions & { readonly token: DeleteToken };
+
+export type Volume = {
+  readonly id: VolumeId;
+  /** Whether the blocks are in a storage engine, such as S3 or HDFS. */
+  readonly isInEngine?: boolean | undefined;
+  /** The number of blocks, as far as this process knows. It is available even if the device hangs or is gone. */
+  readonly blocks: number;
+  /**
+   * The volume's position, which increases with every durable put and delete and survives restarts. A lower value than
+   * before means that the volume was restored from an old copy. Undefined if the driver does not support positions.
+   */
+  readonly position?: number | undefined;
+  /** Gives access to blocks in the page cache. Only the file driver provides this. */
+  readonly pageCache?: PageCache | undefined;
+  /** The file with the last mark of the catalog. Only a volume that a server has opened itself has this. */
+  readonly markFile?: MarkFile | undefined;
+  put(block: SealedBlock, options?: PutOptions): Promise<'stored' | 'present'>;
+  /**
+   * Returns the stored block or a range of it, unverified. A range is clipped to the end of the block. Rejects with
+   * `block.missing` if the volume does not have the block.
+   */
+  read(address: BlockAddress, range?: StoredRange, options?: CallOptions): Promise<Uint8Array>;
+  /**
+   * Says where another node can read these bytes in the storage engine; see direct-reader.ts. The file may turn out to
+   * be missing. Returns undefined if only `read` can answer. Only volumes in a storage engine have this method.
+   */
+  readonly locate?:
+    | ((address: BlockAddress, range?: StoredRange, options?: CallOptions) => Promise<EngineLocation | undefined>)
+    | undefined;
+  /** Tells the volume that a copy has failed verification. Only a volume whose errors are counted has this method. */
+  readonly reportDamage?: ((address: BlockAddress) => void) | undefined;
+  /** Returns undefined if the block is missing. */
+  stat(address: BlockAddress, options?: StatOptions): Promise<BlockStat | undefined>;
+  /** Issues a fencing token for `delete`. Get the token before you check that the block may be deleted. */
+  deleteToken(options?: CallOptions): Promise<DeleteToken>;
+  /** Returns whether the block was deleted. */
+  delete(address: BlockAddress, options: DeleteOptions): Promise<boolean>;
+  list(query: ListQuery, options?: CallOptions): Promise<readonly BlockStat[]>;
+  usage(options?: CallOptions): Promise<VolumeUsage>;
+  /** Quickly checks that the volume is still usable. Rejects with `volume.gone` or `volume.retired` if it is not. */
+  check(options?: CallOptions): Promise<void>;
+  /** Finishes running calls, then closes files and releases the lock. */
+  close(options?: CallOptions): Promise<void>;
+};

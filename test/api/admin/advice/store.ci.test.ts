@@ -1,0 +1,206 @@
+/** Follows the advice of `status` about the volumes, the catalog and the services of one server. */
+
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { expect, onTestFinished, test } from 'vitest';
+import { utf8 } from '../../../../src/base/bytes.ts';
+import { dayMs, MiB } from '../../../../src/base/units.ts';
+import { openEtcdKv } from '../../../../src/store/kv/etcd/etcd-kv.ts';
+import { startEtcd, whyNoEtcd } from '../../../../tools/engines/etcd.ts';
+import { backup, backupFolder } from '../../../features/backup/support.ts';
+import { notifying, Receiver } from '../../../features/events/receiver.ts';
+import { testFolder } from '../../../store/encryption/support.ts';
+import { followAdvice, remedyByHand, untilReported } from '../../../support/advice.ts';
+import { TestSite } from '../../../support/joined-sites.ts';
+import { runCommand } from '../../../support/run-command.ts';
+import { copiesOn, flipByte } from '../../../support/segment-frames.ts';
+import { skipTime } from '../../../support/skip-time.ts';
+import { download } from '../../../support/test-edge.ts';
+
+const run = promisify(execFile);
+const Bucket = 'models';
+const Body = randomBytes(100_000);
+
+async function startWithObject(settings: Parameters<typeof TestSite.start>[1] = {}): Promise<TestSite> {
+  const site = await TestSite.start('a', settings);
+  await site.client().createBucket({ Bucket });
+  await site.client().putObject({ Bucket, Key: 'v1/weights', Body });
+  return site;
+}
+
+async function volumePaths({ admin }: TestSite): Promise<string[]> {
+  return (await admin.status()).volumes.map(({ path }) => path).toSorted();
+}
+
+/** Corrupts every copy, and lets the store find that. */
+async function loseAllData(site: TestSite): Promise<void> {
+  for (const path of await volumePaths(site))
+    for (const copy of (await copiesOn(path)).values()) await flipByte(copy, 0);
+  await Array.fromAsync(site.admin.scrub());
+}
+
+test('a bucket gets the volumes that it needs', async () => {
+  const path = await testFolder();
+  await using site = await startWithObject({ volumes: 2 });
+  await site.admin.addVolume({ path: path('fast'), kind: 'flash' });
+  await Array.fromAsync(site.admin.placeBucket({ bucket: Bucket, placement: 'flash=1,disk=1', copies: 2 }));
+  await site.admin.createBucket({ bucket: 'wide', copies: 3 });
+  await site.client().putObject({ Bucket: 'wide', Key: 'weights', Body });
+  await rename(path('fast'), path('away'));
+  await runCommand(['volume', 'retire', path('fast'), '--dir', site.directory]);
+  await followAdvice('volume.too_few', site.directory, { fill: { PATH: path('third') } });
+  await followAdvice('volume.kind_missing', site.directory, { fill: { PATH: path('faster') } });
+});
+
+test('a failing disk is replaced, and a lost one is forgotten', async () => {
+  const path = await testFolder();
+  await using site = await startWithObject({ volumes: 4, warnAfterMs: 1_000, lostAfterMs: 1_000, autoDrain: 'off' });
+  const [failing = '', lost = ''] = await volumePaths(site);
+  const corrupted = new Set<string>();
+  const harm = async () => {
+    const Key = `${corrupted.size}`;
+    for (const at of [1, 2, 3]) await site.client().putObject({ Bucket, Key: Key + at, Body: randomBytes(20_000) });
+    for (const [block, copy] of await copiesOn(failing)) {
+      if (!corrupted.has(block)) await flipByte(copy, 0);
+      corrupted.add(block);
+    }
+    await Array.fromAsync(site.admin.scrub());
+    return (await site.admin.status()).diskErrors?.[0]?.state;
+  };
+  await expect.poll(harm, { timeout: 60_000 }).toBe('growing');
+  await followAdvice('volume.failing', site.directory, { fill: { NEW_PATH: path('new') } });
+
+  await rename(lost, `${lost}-away`);
+  await followAdvice('volume.lost', site.directory, { choose: 'forget' });
+  expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
+});
+
+test('journals come back, or are given up', async () => {
+  await using site = await startWithObject({ volumes: 3, lostAfterMs: dayMs });
+  const [first = '', second = ''] = (await site.admin.status()).catalog.journals.map(({ path }) => join(path, '..'));
+  const write = () => site.client().putObject({ Bucket, Key: 'empty', Body: new Uint8Array() });
+  await rename(first, `${first}-away`);
+  await untilReported('volume.offline', site.directory);
+  await remedyByHand('catalog.journal_failed', site.directory, () =>
+    remedyByHand('volume.offline', site.directory, () => rename(`${first}-away`, first)),
+  );
+
+  for (const path of [first, second]) await rm(path, { recursive: true });
+  await expect.poll(() => write().catch(() => 'refused')).toBe('refused');
+  await followAdvice('catalog.read_only', site.directory, { after: () => site.stop().then(() => site.start()) });
+  await write();
+  expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
+});
+
+test.skipIf(whyNoEtcd() !== undefined)('an etcd whose file consists of free pages is defragmented', async () => {
+  const etcd = await startEtcd(`--quota-backend-bytes=${32 * MiB}`);
+  onTestFinished(() => etcd.stop());
+  const kv = await openEtcdKv({ endpoints: [etcd.endpoint], prefix: utf8('other/') });
+  onTestFinished(() => kv.close());
+  const put = (bytes: number) => kv.commit({ put: [{ key: utf8('key'), value: new Uint8Array(bytes) }] });
+  const share = async (field: 'fileBytes' | 'usedBytes') => ((await kv.space())?.[field] ?? 0) / (32 * MiB);
+  while ((await share('fileBytes')) < 0.82) await put(400_000);
+  await put(1);
+  await run('etcdctl', ['--endpoints', etcd.endpoint, 'compact', '--physical', `${(await kv.status()).revision}`]);
+  await expect.poll(() => put(1).then(() => share('usedBytes'))).toBeLessThan(0.5);
+  const rootKey = { rootAccessKeyId: 'ADMIN', rootSecretKey: 'secret-of-the-site' };
+  await using site = await TestSite.start('a', { catalog: `etcd://${etcd.endpoint}/site`, ...rootKey });
+  await followAdvice('catalog.quota', site.directory, { choose: ['defrag', 'disarm'] });
+});
+
+test('lost objects return from a backup or from their source, and backups work again', async () => {
+  const { path, url } = await backupFolder();
+  const schedule = { backupSchedule: 'off', drillSchedule: 'off' };
+  await using site = await startWithObject({ backupUrl: url, backupKeyFile: path('key'), ...schedule });
+  const { directory } = site;
+  const fail = (verb: string) => runCommand(['backup', verb, '--dir', directory]);
+  await backup('create', '--dir', directory);
+
+  await rename(url, path('away'));
+  for (const verb of ['create', 'prune']) await fail(verb);
+  await followAdvice('backup.failed', directory, { before: () => rename(path('away'), url) });
+  await followAdvice('backup.prune_failed', directory);
+
+  const pack = join(url, 'packs', (await readdir(join(url, 'packs')))[0] ?? '');
+  await writeFile(pack, (await readFile(pack)).fill(0, 50_000, 50_100));
+  await fail('verify');
+  await followAdvice('backup.drill_failed', directory, { choose: ['create', 'verify'] });
+
+  await loseAllData(site);
+  await followAdvice('data.lost', directory, { choose: 'backup restore' });
+  expect((await download(site.client(), Bucket, 'v1/weights')).equals(Body)).toBe(true);
+
+  await mkdir(path('source'));
+  await writeFile(path('source', 'weights'), Body);
+  await writeFile(path('source', 'new'), Body.subarray(1));
+  await site.client().putObject({ Bucket, Key: 'v1/new', Body: Body.subarray(1) });
+  await loseAllData(site);
+  await fail('create');
+  const fill = { DIRECTORY: path('source'), PREFIX: 'v1' };
+  await followAdvice('backup.incomplete', directory, {
+    before: () => followAdvice('data.lost', directory, { choose: 'sync', fill }),
+  });
+});
+
+test('an interrupted restore is finished, also if its prefix needs quotes', async () => {
+  const { path, url } = await backupFolder();
+  await using site = await startWithObject({ backupUrl: url, backupKeyFile: path('key'), backupSchedule: 'off' });
+  await site.client().putObject({ Bucket, Key: "it's new/weights", Body });
+  await backup('create', '--dir', site.directory);
+  await site.admin.createBucket({ bucket: 'copy' });
+  await site.admin.setQuota({ bucket: 'copy', bytes: 1 });
+  const restore = ['backup', 'restore', url, "s3://models/it's new/", '--into', 'copy', '--dir', site.directory];
+  expect((await runCommand(restore)).code).not.toBe(0);
+  const before = () => site.admin.setQuota({ bucket: 'copy', bytes: 1_000_000 });
+  await followAdvice('backup.restore_unfinished', site.directory, { before });
+  expect((await download(site.client(), 'copy', "it's new/weights")).equals(Body)).toBe(true);
+});
+
+test('the master key file is repaired, and a missing key is put back', async () => {
+  await using site = await startWithObject();
+  await site.client().putObject({ Bucket, Key: 'secret', Body, ServerSideEncryption: 'AES256' });
+  const [file, other] = [join(site.directory, 'master-key'), (await testFolder())('other')];
+  const original = await readFile(file);
+  await writeFile(file, 'damaged');
+  await remedyByHand('encryption.keys_failed', site.directory, () => writeFile(file, original));
+
+  await runCommand(['encryption', 'create-master-key', other]);
+  await site.stop();
+  await writeFile(file, await readFile(other));
+  await site.start();
+  await remedyByHand('encryption.key_missing', site.directory, () => writeFile(file, original));
+});
+
+test('a target gets its directory back, loses an object that it cannot take, and catches up', async () => {
+  const path = await testFolder();
+  await using site = await startWithObject();
+  const put = (Key: string, more = {}) => site.client().putObject({ Bucket, Key, Body, ...more });
+  await site.admin.addTarget({ name: 'nas', bucket: Bucket, url: path('nas') });
+  await put('secret', { SSECustomerAlgorithm: 'AES256', SSECustomerKey: 'k'.repeat(32) });
+  await remedyByHand('target.uncopied', site.directory, () => site.client().deleteObject({ Bucket, Key: 'secret' }));
+
+  await rename(path('nas'), path('away'));
+  await put('later');
+  await remedyByHand('target.stopped', site.directory, () => rename(path('away'), path('nas')));
+
+  await site.admin.limitTarget({ name: 'nas', bytesPerSecond: 1_024 });
+  await put('slow', { Body: randomBytes(2_000_000) });
+  skipTime(16 * 60_000);
+  await remedyByHand('replication.behind', site.directory, () => site.admin.limitTarget({ name: 'nas' }));
+});
+
+test('a receiver comes back, and the events that it has missed are reported for a day', async () => {
+  await using receiver = await Receiver.start();
+  await using site = await startWithObject({ ...receiver.settings, maxWaitingEvents: 100 });
+  const s3 = site.client();
+  await s3.putBucketNotificationConfiguration(notifying(Bucket));
+  await receiver.kill();
+  await Promise.all(Array.from({ length: 110 }, (_, at) => s3.putObject({ Bucket, Key: `${at}`, Body: 'x' })));
+  await untilReported('webhook.missed_events', site.directory);
+  skipTime(60_000);
+  await remedyByHand('webhook.behind', site.directory, () => receiver.listen());
+  await remedyByHand('webhook.missed_events', site.directory, () => skipTime(dayMs));
+});

@@ -1,0 +1,71 @@
+/** The first 50 sequences of the long test. */
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { ServerValue, ServerValues } from './answer.ts';
+import { checkSequences, report } from './check-sequences.ts';
+import { sequences } from './operations.ts';
+import { runSequence } from './run-sequence.ts';
+
+const file = 'test/api/s3/model/s3-model.test.ts';
+
+test('25 random sequences of S3 operations have the same results as the model', async () => {
+  await checkSequences(25, file);
+}, 300_000);
+
+const settings = {
+  copies: 3,
+  blockBytes: 16 * 1024,
+  md5Etags: true,
+  hasQuota: false,
+  hasLifecycle: false,
+  hasEvents: false,
+};
+const dress = { colour: undefined, type: undefined, tags: undefined };
+
+test('copying parts into an upload with checksums works as in the model', async () => {
+  const parts = ([1, 2] as const).map(
+    (number) => ({ kind: 'putPart', upload: 0, number, content: 'part', checksum: 'right' }) as const,
+  );
+  const completed = { kind: 'complete', upload: 0, choice: 'all', condition: {} } as const;
+  const copied = { kind: 'copyPart', upload: 0, number: 1, range: undefined, source: {} } as const;
+  await runSequence(
+    [
+      { kind: 'createBucket', bucket: 'alpha', settings },
+      { kind: 'createUpload', bucket: 'alpha', key: 'a', dress, hasChecksum: true },
+      ...parts,
+      completed,
+      { kind: 'createUpload', bucket: 'alpha', key: 'a/', dress, hasChecksum: true },
+      { ...copied, from: { bucket: 'alpha', key: 'a', version: undefined } },
+      { kind: 'listParts', upload: 0, limit: 2 },
+      completed,
+    ],
+    new Map(),
+  );
+});
+
+test('a failing sequence is shortened and printed with its steps and how to repeat it', async () => {
+  const property = fc.asyncProperty(sequences, async (sequence) => sequence.every(({ kind }) => kind !== 'abort'));
+  const text = report(await fc.check(property, { numRuns: 200, seed: 3 }), file);
+  expect(text).toMatch(/^ {2}\d\. abort \{"upload":0\}$/m);
+  expect(text).toMatch(/^replay it with: COPYSET_SEED=3 COPYSET_PATH=[\d:]+ npx vitest run test\/s3-model/m);
+});
+
+test('a different response ends the sequence, with the step and the difference', async () => {
+  const unknown = { kind: 'putVersioning', bucket: 'alpha', status: 'Off' } as unknown as Parameters<
+    typeof runSequence
+  >[0][0];
+  const sequence = [{ kind: 'createBucket', bucket: 'alpha', settings } as const, unknown];
+  await expect(runSequence(sequence, new Map())).rejects.toThrow(
+    /step 2: putVersioning alpha.*\n.*\/status: expected 200, got 400/,
+  );
+});
+
+test('values that the server creates must be unique, and must not change', () => {
+  const made = new ServerValues();
+  const [one, other] = [new ServerValue('one', /^\d$/), new ServerValue('other', /^\d$/)];
+  expect(made.difference({ id: one }, { id: 'x' })).toContain('/id: expected one');
+  expect(made.difference({ id: one }, { id: '1' })).toBeUndefined();
+  expect(made.difference({ id: one }, { id: '2' })).toBe('/id: expected one (1), got "2"');
+  expect(made.difference({ id: other }, { id: '1' })).toContain('/id: expected other');
+  expect(made.difference({ ids: [1] }, { ids: [1, 2] })).toBe('/ids/1: expected nothing, got 2');
+});

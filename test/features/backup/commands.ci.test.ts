@@ -1,0 +1,126 @@
+/** What an operator does with the backups of one machine. The servers are real processes. */
+import { randomBytes } from 'node:crypto';
+import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { followAdvice } from '../../support/advice.ts';
+import { S3Client } from '../../support/client.ts';
+import { copyset, startDev } from '../../support/dev-process.ts';
+import { runCommand, runWithText } from '../../support/run-command.ts';
+import { backup, backupFolder, digestOf, failure, filesIn, objectsIn } from './support.ts';
+
+async function fill(client: S3Client, keys: readonly string[]): Promise<void> {
+  await Promise.all(keys.map((key) => client.put('models', key, randomBytes(50_000))));
+}
+
+test('a deleted prefix and an overwritten one return as they were at an earlier backup', async () => {
+  const { path, manual, url } = await backupFolder();
+  const dir = ['--dir', path('store')];
+  await using dev = await startDev(path('store'), ...manual, '--backup-keep-all', '0s');
+  using client = new S3Client(dev.ready);
+  await client.createBucket('models');
+  await fill(client, ['a/1', 'a/2', 'b/1', 'b/2', 'c/1']);
+  const before = await objectsIn(client, 'models');
+  const { snapshot } = await backup('create', ...dir);
+  for (const key of ['a/1', 'a/2']) await client.delete('models', key);
+  await fill(client, ['b/1', 'b/2', 'c/1']);
+  const after = await objectsIn(client, 'models');
+  await backup('create', ...dir);
+
+  await backup('restore', url, 's3://models/a/', '--at', new Date(snapshot?.atMs ?? 0).toISOString(), ...dir);
+  const restoreB = ['restore', url, 's3://models/b/', '--at', snapshot?.id.slice(0, 8) ?? '', ...dir];
+  expect(await runCommand(['backup', ...restoreB])).toMatchObject(failure('--overwrite'));
+  expect(await objectsIn(client, 'models')).toEqual({ ...before, ...after });
+  await backup(...restoreB, '--into', 'earlier');
+  expect(await objectsIn(client, 'earlier')).toEqual({ 'b/1': before['b/1'], 'b/2': before['b/2'] });
+  await backup(...restoreB, '--overwrite');
+  expect(await objectsIn(client, 'models')).toEqual({ ...before, 'c/1': after['c/1'] });
+  const tooEarly = ['backup', 'restore', url, 's3://models', '--at', '1d', ...dir];
+  expect(await runCommand(tooEarly)).toMatchObject(failure('the oldest backup'));
+
+  await Promise.all([backup('create', ...dir), backup('create', ...dir)]);
+  const count = async () => (await runCommand(['backup', 'ls', ...dir])).lines.length;
+  const { removed = [] } = await backup('prune', '--dry-run', ...dir);
+  expect([removed.length > 0, await count()]).toEqual([true, 4]);
+  await backup('prune', ...dir);
+  expect(await count()).toBe(4 - removed.length);
+});
+
+test('a trial restore beside the running original changes neither it nor its backups', async () => {
+  const { path, flags, manual, url, from } = await backupFolder();
+  await using original = await startDev(path('store'), ...manual, '--name-hash', 'sha256');
+  using client = new S3Client(original.ready);
+  await client.createBucket('models');
+  await fill(client, ['1', '2']);
+  await backup('create', '--dir', path('store'));
+  const [objects, files] = [await objectsIn(client, 'models'), await filesIn(url)];
+
+  const restore = (...args: readonly string[]) => runCommand(['backup', 'restore', ...from, ...args]);
+  expect(await restore('--dir', path('store'), '--force')).toMatchObject(failure('that the backup was taken of'));
+  const taken = await restore('--dir', path('trial'), '--volumes', path('store', 'volumes', 'v1'));
+  expect(taken).toMatchObject({ code: 2, err: expect.stringContaining('that the backup was taken of') });
+  expect(await copyset('backup', 'restore', ...from, '--dir', path('trial'), '--volumes', '1')).toMatchObject({
+    code: 0,
+  });
+
+  await using trial = await startDev(path('trial'), ...flags);
+  using restored = new S3Client({ ...original.ready, endpoint: trial.ready.endpoint });
+  expect(await objectsIn(restored, 'models')).toEqual(objects);
+  await restored.delete('models', '1');
+  await expect.poll(async () => (await trial.status()).problems).toEqual([expect.stringContaining('--adopt')]);
+  expect(await runCommand(['backup', 'prune', '--dir', path('trial')])).toMatchObject(failure('another store'));
+  expect((await trial.status()).problems).toContainEqual(expect.stringContaining('could not be removed'));
+  expect(await restore('--dir', path('trial'))).toMatchObject(failure('has buckets'));
+  expect([await objectsIn(client, 'models'), await filesIn(url)]).toEqual([objects, files]);
+  const [own, other] = [await original.status(), await trial.status()];
+  expect([other.accountId, other.storeId === own.storeId, own.problems]).toEqual([own.accountId, false, []]);
+
+  const adopt = ['create', '--adopt', '--dir', path('trial')];
+  expect(await runCommand(['backup', ...adopt])).toMatchObject(failure('will prune its 1 snapshot'));
+  expect(await filesIn(url)).toEqual(files);
+  await followAdvice('backup.failed', path('trial'), { choose: '--adopt --force' });
+  expect(await runCommand(['backup', 'verify', '--dir', path('store')])).toMatchObject(failure('has taken over'));
+  expect(await runCommand(['backup', 'create', '--dir', path('store')])).toMatchObject(failure('another store'));
+});
+
+test('the schedule backs up and drills, and reports an unreachable target, damage and a wrong key', async () => {
+  const { path, flags, url, from } = await backupFolder();
+  const dir = ['--dir', path('store')];
+  await using dev = await startDev(path('store'), ...flags, '--backup-schedule', '0 0 1 1 *');
+  const metrics = async () => (await fetch(`${dev.ready.metrics}/metrics`)).text();
+  await expect.poll(metrics).toContain('copyset_backup_success_timestamp_seconds{kind="drill"}');
+  expect((await runWithText(['status', ...dir])).out).toMatch(/last good backup \d+ s ago.*last good drill \d+ s ago/);
+
+  await rename(url, path('away'));
+  expect(await runCommand(['backup', 'create', ...dir])).toMatchObject(failure(url));
+  expect(await metrics()).toContain('copyset_backup_failed{kind="backup"} 1');
+  await rename(path('away'), url);
+
+  using client = new S3Client(dev.ready);
+  await client.createBucket('models');
+  const small = randomBytes(1_000);
+  await Promise.all([client.put('models', 'large', randomBytes(500_000)), client.put('models', 'small', small)]);
+  await backup('create', ...dir);
+  const pack = join(url, 'packs', (await readdir(join(url, 'packs')))[0] ?? '');
+  const bytes = await readFile(pack);
+  await writeFile(pack, bytes.fill(0, 250_000, 250_100));
+  expect(await runCommand(['backup', 'verify', ...from])).toMatchObject(failure('restored: s3://models/large'));
+  const partly = await runCommand(['backup', 'restore', url, 's3://models', '--into', 'rest', ...dir]);
+  expect(partly).toMatchObject(failure('s3://models/large'));
+  expect(await objectsIn(client, 'rest')).toEqual({ small: digestOf(small) });
+  expect(await runCommand(['backup', 'verify', ...dir])).toMatchObject(failure('s3://models/large'));
+  expect((await dev.status()).problems).toEqual([expect.stringMatching(/drill failed.*s3:\/\/models\/large/)]);
+  expect(await metrics()).toContain('copyset_backup_unreadable_objects{kind="drill"} 1');
+  await backup('create', ...dir);
+  await expect.poll(async () => (await dev.status()).problems).toEqual([]);
+  await backup('verify', ...from);
+
+  const createKey = () => runCommand(['backup', 'create-key', path('other')]);
+  expect([(await createKey()).code, (await createKey()).code, (await stat(path('other'))).mode & 0o77]).toEqual([
+    0, 2, 0,
+  ]);
+  const wrong = await runCommand(['backup', 'ls', url, '--backup-key-file', path('other')]);
+  expect(wrong).toMatchObject({ code: 2, err: expect.stringContaining('another key') });
+  const keyless = await runCommand(['config', 'show', '--backup-url', url]);
+  expect(keyless).toMatchObject({ code: 2, err: expect.stringContaining('create-key') });
+});

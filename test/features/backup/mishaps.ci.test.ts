@@ -1,0 +1,267 @@
+/** Backups that meet lost packs, full targets and unusual objects. */
+import { expect, test } from 'vitest';
+import { present } from '../../../src/base/assert.ts';
+import { partitionCount } from '../../../src/base/block-name.ts';
+import { CopysetError } from '../../../src/base/errors.ts';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { type RestoreOptions, restoreObjects } from '../../../src/features/backup/restore-objects.ts';
+import type { Target } from '../../../src/features/backup/target.ts';
+import { noteDamage, verifySnapshot } from '../../../src/features/backup/verify.ts';
+import { findBucket } from '../../../src/store/catalog/buckets.ts';
+import { findCurrent } from '../../../src/store/catalog/find-version.ts';
+import { changeVersion } from '../../../src/store/catalog/versions.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
+import type { MemoryStorage } from '../../support/memory-storage.ts';
+import { Backups, stateOf } from './in-memory.ts';
+
+const packsOf = async (backups: Backups) => [...(await backups.files()).keys()].filter((n) => n.startsWith('packs/'));
+const read = async (backups: Backups, name: string) => (await backups.target.get(name, undefined, {})) as Uint8Array;
+const version = (backups: Backups, versioning: 'enabled' | 'suspended') =>
+  backups.storage.store.changeBucket('runs', { versioning });
+
+test('a repeated restore brings back old versions that were damaged, or names them', async () => {
+  const backups = await Backups.start();
+  await version(backups, 'enabled');
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.put('a');
+  const snapshot = await backups.backUp();
+  const bytes = await read(backups, pack);
+  await backups.target.delete(pack, {});
+  const { storage, report } = await backups.restore(snapshot);
+  expect(report.damagedVersions).toBe(1);
+  await backups.target.put(pack, [bytes], {});
+  await restoreObjects(backups.open(), snapshot, storage.context, {});
+  expect(await stateOf(storage.store)).toEqual(await stateOf(backups.storage.store));
+});
+
+test('a backup after a lost pack is restorable on another coordinator', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  for (const pack of await packsOf(backups)) await backups.target.delete(pack, {});
+  const snapshot = await backups.backUp(backups.open());
+  expect(snapshot.unreadable).toBe(0);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('pruning while one pack is away deletes no other data of a kept backup', async () => {
+  const backups = await Backups.start();
+  await backups.put('big', 60_000);
+  const snapshot = await backups.backUp();
+  const saved = new Map<string, Uint8Array>();
+  for (const pack of await packsOf(backups)) saved.set(pack, await read(backups, pack));
+  let worst = 0;
+  for (const [pack, bytes] of saved) {
+    await backups.target.delete(pack, {});
+    await backups.prune().catch(() => undefined);
+    await backups.target.put(pack, [bytes], {});
+    worst = (await backups.restore(snapshot)).report.damagedVersions;
+    if (worst > 0) break;
+  }
+  expect(worst).toBe(0);
+});
+
+/** Returns a repository without a cache, whose target answers the reads of some files with an error. */
+function withReadErrors(backups: Backups, fails: (name: string) => boolean) {
+  const get: Target['get'] = (name, ...rest) =>
+    fails(name) ? Promise.reject(new CopysetError('disk.io', 'bad sector')) : backups.target.get(name, ...rest);
+  return backups.open({ target: { ...backups.target, get } });
+}
+
+test('a read error costs only the objects of its pack, and never makes a prune delete them', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.put('b');
+  const snapshot = await backups.backUp();
+  const repository = withReadErrors(backups, (name) => name === pack || name.endsWith('.1'));
+  const into = { bucket: 'runs', into: 'again' };
+  const report = await restoreObjects(repository, snapshot, backups.storage.context, into);
+  expect(report).toMatchObject({ restored: 1, damage: [{ key: 'a' }] });
+  const { damagedFiles } = await verifySnapshot(repository, snapshot, { share: 1 });
+  expect(damagedFiles).toContain(pack);
+  await noteDamage(repository, backups.source, damagedFiles);
+  await backups.prune(repository);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('a target that fails as a whole ends a restore, and is not reported as damage', async () => {
+  const backups = await Backups.start();
+  for (const key of ['a', 'b', 'c']) {
+    await backups.put(key);
+    await backups.backUp();
+  }
+  const snapshot = await backups.backUp();
+  let readsLeft = (await packsOf(backups)).length;
+  const repository = withReadErrors(backups, (name) => name.startsWith('packs/') && readsLeft-- <= 0);
+  const restore = restoreObjects(repository, snapshot, backups.storage.context, { bucket: 'runs', into: 'again' });
+  await expect(restore).rejects.toThrow('bad sector');
+});
+
+test('drills recover from a pack that was cut to nothing', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  let snapshot = await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  await backups.target.put(pack, [new Uint8Array(10)], {});
+  let files: readonly string[] = [];
+  for (let i = 0; i < 3; i++) {
+    files = (await verifySnapshot(backups.repository, snapshot, { share: 1 })).damagedFiles;
+    if (files.length > 0) await noteDamage(backups.repository, backups.source, files);
+    snapshot = await backups.backUp();
+    await backups.prune();
+  }
+  expect(files).toEqual([]);
+});
+
+test('a check of a small share does not pass a snapshot in which a drill has found damage', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  const snapshot = await backups.backUp();
+  const [pack = ''] = await packsOf(backups);
+  backups.disk.corrupt(pack, 150, new Uint8Array(8));
+  await noteDamage(backups.repository, backups.source, [pack]);
+  expect((await verifySnapshot(backups.repository, snapshot, { share: 0 })).damagedVersions).toBe(1);
+});
+
+test('a damaged snapshot does not stop the pruning of the copies of a catalog', async () => {
+  const backups = await Backups.start();
+  const repository = backups.open({ isInVolume: true });
+  const copy = () => createSnapshot(repository, backups.source, { scope: 'catalog' });
+  const { snapshot } = await copy();
+  for (const at of [1, 2]) backups.disk.corrupt(`snapshots/${snapshot.id}.${at}`, 20, new Uint8Array(8));
+  await copy();
+  await backups.prune(repository);
+  expect(await repository.snapshots()).toMatchObject({ snapshots: [{}], damaged: [] });
+});
+
+test('a restore without --overwrite destroys no version', async () => {
+  const backups = await Backups.start();
+  await backups.put('a', 'old');
+  const snapshot = await backups.backUp();
+  await backups.put('a', 'newer and only here');
+  await version(backups, 'enabled');
+  await backups.storage.store.delete('runs', 'a');
+  await version(backups, 'suspended');
+  const before = await stateOf(backups.storage.store);
+  await restoreObjects(backups.repository, snapshot, backups.storage.context, {});
+  expect(await stateOf(backups.storage.store)).toEqual(expect.arrayContaining(before));
+});
+
+test('--overwrite restores a changed Content-Encoding', async () => {
+  const backups = await Backups.start();
+  const put = (more: object) =>
+    backups.storage.store.put('runs', 'a', { headers: { metadata: {}, ...more }, body: bodyOf(Buffer.from('x')) });
+  await put({ contentEncoding: 'gzip', cacheControl: 'no-store' });
+  const snapshot = await backups.backUp();
+  await put({});
+  expect(
+    (await restoreObjects(backups.repository, snapshot, backups.storage.context, { overwrites: true })).restored,
+  ).toBe(1);
+});
+
+test('pruning keeps the only intact copy of a block', async () => {
+  const backups = await Backups.start();
+  await backups.put('a');
+  await backups.backUp();
+  const [first = ''] = await packsOf(backups);
+  const flip = async (name: string, at: number) => {
+    const bytes = Uint8Array.from(await read(backups, name));
+    bytes[at] = (bytes[at] ?? 0) ^ 1;
+    await backups.target.put(name, [bytes], {});
+  };
+  await flip(first, 10);
+  await noteDamage(backups.repository, backups.source, [first]);
+  const snapshot = await backups.backUp();
+  await flip((await packsOf(backups)).find((n) => n !== first) ?? '', 150);
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+  await backups.prune();
+  expect((await backups.restore(snapshot)).report.damagedVersions).toBe(0);
+});
+
+test('pruning frees the packs of a failed backup in a full target', async () => {
+  const backups = await Backups.start();
+  await backups.backUp();
+  await backups.put('big', 60_000);
+  backups.disk.setCapacity(100_000);
+  await expect(backups.backUp()).rejects.toMatchObject({ code: 'disk.full' });
+  expect(await packsOf(backups)).not.toEqual([]);
+  const { totalBytes, freeBytes } = await backups.disk.space();
+  backups.disk.setCapacity(totalBytes - freeBytes);
+  await backups.prune();
+  expect(await packsOf(backups)).toEqual([]);
+});
+
+test('a backup fails if all earlier ones have disappeared', async () => {
+  const backups = await Backups.start();
+  await backups.backUp();
+  for (const name of (await backups.files()).keys()) await backups.target.delete(name, {});
+  await expect(backups.backUp()).rejects.toThrow('have disappeared');
+});
+
+const textOf = async ({ store }: MemoryStorage, key: string) =>
+  Buffer.from(await readAll(await store.get('runs', key))).toString();
+
+test('a restore brings back the lost blocks of versions that the store still lists', async () => {
+  const backups = await Backups.start();
+  const { storage, volume } = backups;
+  await version(backups, 'enabled');
+  for (const text of ['old', 'new'.repeat(2_000)]) await backups.put('a', text);
+  await backups.put('b', 'same');
+  const snapshot = await backups.backUp();
+  await backups.put('b', 'same');
+  const before = await stateOf(storage.store);
+  for (const { address } of await volume.list({ limit: partitionCount }))
+    await volume.delete(address, { token: await volume.deleteToken() });
+  await expect(stateOf(storage.store)).rejects.toMatchObject({ code: 'block.unavailable' });
+  const report = await restoreObjects(backups.repository, snapshot, storage.context, { bucket: 'runs' });
+  expect(report).toMatchObject({ restored: 3, kept: [] });
+  expect(await stateOf(storage.store)).toEqual(before);
+});
+
+test('a bucket whose urgent prefix was restored first gets all versions later, and can be overwritten', async () => {
+  const backups = await Backups.start();
+  await version(backups, 'enabled');
+  for (const key of ['urgent/a', 'other/a']) for (const text of ['old', 'new']) await backups.put(key, text);
+  const snapshot = await backups.backUp();
+  const { storage } = await backups.restore(snapshot, { bucket: 'runs', prefix: 'urgent/' });
+  const restore = (options: RestoreOptions) =>
+    restoreObjects(backups.repository, snapshot, storage.context, { bucket: 'runs', ...options });
+  expect(await restore({ prefix: 'other/' })).toMatchObject({ restored: 2, unchanged: 0 });
+  expect(await stateOf(storage.store)).toEqual(await stateOf(backups.storage.store));
+
+  await storage.store.put('runs', 'urgent/a', { headers: { metadata: {} }, body: bodyOf(Buffer.from('mistake')) });
+  await storage.store.delete('runs', 'other/a');
+  expect(await restore({ overwrites: true })).toMatchObject({ restored: 2 });
+  expect([await textOf(storage, 'urgent/a'), await textOf(storage, 'other/a')]).toEqual(['new', 'new']);
+});
+
+test('an unfinished bucket is not finished by restoring a part of it, and its backup says so', async () => {
+  const backups = await Backups.start();
+  for (const key of ['a', 'b']) await backups.put(key);
+  const snapshot = await backups.backUp();
+  const { context } = backups.storage;
+  const stop = new AbortController();
+  const restore = (options: RestoreOptions) =>
+    restoreObjects(backups.repository, snapshot, context, { bucket: 'runs', into: 'copy', ...options });
+  await expect(restore({ signal: stop.signal, onProgress: () => stop.abort() })).rejects.toThrow('abort');
+  await expect(restore({ prefix: 'a' })).rejects.toThrow('in the middle of a restore');
+  expect((await backups.restore(await backups.backUp())).report.unfinished).toEqual(['copy']);
+  await restore({});
+  expect((await backups.restore(await backups.backUp())).report.unfinished).toEqual([]);
+});
+
+test('a restore under another name makes no object public', async () => {
+  const backups = await Backups.start();
+  const { store, context } = backups.storage;
+  await store.createBucket('private');
+  await backups.put('a');
+  const bucket = await findBucket(context.kv, 'runs');
+  const { current } = await findCurrent(context.kv, bucket.record, 'a');
+  await changeVersion(context.kv, present(current, 'a version'), { bucket, change: { acl: 'public-read' } });
+  await restoreObjects(backups.repository, await backups.backUp(), context, { bucket: 'runs', into: 'private' });
+  await expect(store.head('private', 'a', { acls: ['public-read'] })).rejects.toMatchObject({ code: 'access.denied' });
+});

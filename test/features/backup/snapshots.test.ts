@@ -1,0 +1,182 @@
+/** Creating, restoring and pruning backups. */
+
+import { describe, expect, test } from 'vitest';
+import { createSnapshot } from '../../../src/features/backup/create-snapshot.ts';
+import { restoreObjects } from '../../../src/features/backup/restore-objects.ts';
+import { chooseKept } from '../../../src/features/backup/retention.ts';
+import { setQuota } from '../../../src/store/catalog/quotas.ts';
+import { bodyOf, readAll } from '../../support/bodies.ts';
+import { lifecycleOf, passesOf } from '../../support/lifecycle.ts';
+import { Backups, startStore, stateOf, withHook } from './in-memory.ts';
+
+const sum = (files: Map<string, number>) => [...files.values()].reduce((left, right) => left + right, 0);
+
+describe('a backup', () => {
+  test('has all versions and settings, also after the store has deleted them', async () => {
+    const backups = await Backups.start();
+    const { store, kv, context } = backups.storage;
+    await backups.put('before versioning', 5000);
+    await store.changeBucket('runs', { versioning: 'enabled', policy: 'a policy' });
+    for (const bytes of [0, 10, 9000]) await backups.put('key', bytes);
+    await store.delete('runs', 'key');
+    await store.createBucket('limited');
+    await setQuota(kv, 'limited', 1000, context);
+    await backups.put('other', 900, 'limited');
+    const [first, firstState] = [await backups.backUp(), await stateOf(store)];
+    await store.delete('runs', 'before versioning', { versionId: 'null' });
+    await backups.put('later');
+    await backups.collect();
+    const second = await backups.backUp();
+    expect([first.versions, second.increments, second.addedBytes < 2000]).toEqual([6, 1, true]);
+    expect((await backups.restore(first)).state).toEqual(firstState);
+    const { state, storage } = await backups.restore(second);
+    expect(state).toEqual(await stateOf(store));
+    const tooMuch = { headers: { metadata: {} }, body: bodyOf(new Uint8Array(200)) };
+    await expect(storage.store.put('limited', 'more', tooMuch)).rejects.toThrow('quota');
+  });
+
+  test('is restored with its lifecycle rules disabled, so that they do not delete what was restored', async () => {
+    const backups = await Backups.start();
+    await backups.storage.store.changeBucket('runs', { lifecycle: lifecycleOf({ expireAtMs: 0 }) });
+    await backups.put('key');
+    const { store, context } = (await backups.restore(await backups.backUp())).storage;
+    await passesOf(context).round();
+    expect((await store.head('runs', 'key')).bytes).toBe(300);
+    expect((await store.headBucket('runs')).lifecycle).toEqual(lifecycleOf({ expireAtMs: 0, isEnabled: false }));
+  });
+
+  test('is one moment, although objects are replaced and collected while it runs', async () => {
+    const backups = await Backups.start();
+    const { store, kv, collector } = backups.storage;
+    for (let at = 0; at < 60; at++) await backups.put(`key ${at + 40}`, 3000);
+    const states = [await stateOf(store)];
+    let changes = Promise.resolve();
+    const change = async () => {
+      if (states.length > 3) return;
+      for (let at = 0; at < 10; at++) await backups.put(`key ${109 - at - 10 * states.length}`, 3000);
+      await backups.collect();
+      // The change log no longer reaches back to the first round.
+      await kv.trim((await kv.status()).revision);
+      states.push(await stateOf(store));
+    };
+    const target = withHook(backups.target, () => (changes = changes.then(change)));
+    const snapshot = await backups.backUp(backups.open({ target }));
+    await collector.collect();
+    expect([snapshot.unreadable, states.length]).toEqual([0, 4]);
+    expect((await backups.restore(snapshot)).state).toEqual(states.at(-1));
+  });
+
+  test('names the objects that the store cannot read, and has all others', async () => {
+    const backups = await Backups.start();
+    await backups.put('lost', 5000);
+    const { volume } = backups;
+    for (const { address } of await volume.list({ limit: 100 }))
+      await volume.delete(address, { token: await volume.deleteToken() });
+    await backups.put('intact');
+    const { snapshot, unreadable } = await createSnapshot(backups.repository, backups.source, { scope: 'store' });
+    expect(unreadable).toMatchObject([{ bucket: 'runs', key: 'lost' }]);
+    expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [{ key: 'lost' }] });
+  });
+
+  test('is refused with another key, by another store, and by a full target', async () => {
+    const backups = await Backups.start();
+    await backups.put('key');
+    const snapshot = await backups.backUp();
+    const files = await backups.files();
+    await expect(backups.backUp(backups.open({ key: 'x'.repeat(40) }))).rejects.toThrow('made with another key');
+    const other = { ...(await startStore()).context, storeId: 'trial' };
+    await expect(createSnapshot(backups.open(), other, { scope: 'store' })).rejects.toThrow('belong to another store');
+    await backups.put('large', 100_000);
+    backups.disk.setCapacity(sum(files));
+    await expect(backups.backUp()).rejects.toMatchObject({ code: 'disk.full' });
+    expect([await backups.files(), (await backups.restore(snapshot)).report.restored]).toEqual([files, 1]);
+  });
+});
+
+describe('a restore', () => {
+  test('into an existing bucket overwrites only when told to', async () => {
+    const backups = await Backups.start();
+    const { store, context } = backups.storage;
+    for (const key of ['a/deleted', 'a/changed', 'a/same', 'b/deleted']) await backups.put(key, key);
+    const snapshot = await backups.backUp();
+    for (const key of ['a/deleted', 'b/deleted']) await store.delete('runs', key);
+    await backups.put('a/changed', 'new');
+    await backups.collect();
+    const restore = (overwrites: boolean) =>
+      restoreObjects(backups.repository, snapshot, context, { bucket: 'runs', prefix: 'a/', overwrites });
+    const read = async (key: string) => Buffer.from(await readAll(await store.get('runs', key))).toString();
+    expect(await restore(false)).toMatchObject({ restored: 1, unchanged: 1, kept: [{ key: 'a/changed' }] });
+    expect([await read('a/deleted'), await read('a/changed')]).toEqual(['a/deleted', 'new']);
+    expect(await restore(true)).toMatchObject({ restored: 1, unchanged: 2, kept: [] });
+    expect(await read('a/changed')).toBe('a/changed');
+    await expect(read('b/deleted')).rejects.toMatchObject({ code: 'not_found' });
+  });
+
+  test('that was interrupted keeps clients out, and continues where it stopped', async () => {
+    const backups = await Backups.start();
+    for (let at = 0; at < 400; at++) await backups.put(`key ${at}`, 100);
+    const snapshot = await backups.backUp();
+    const { store, context } = await startStore();
+    const stop = new AbortController();
+    const onProgress = ({ done }: { done: number }) => void (done > 35_000 && stop.abort());
+    await expect(
+      restoreObjects(backups.repository, snapshot, context, { signal: stop.signal, onProgress }),
+    ).rejects.toThrow('abort');
+    const object = { headers: { metadata: {} }, body: bodyOf(new Uint8Array(1)) };
+    await expect(store.put('runs', 'key 399', object)).rejects.toThrow('is being restored');
+    expect((await restoreObjects(backups.repository, snapshot, context, {})).unchanged).toBeGreaterThan(0);
+    expect(await stateOf(store)).toEqual(await stateOf(backups.storage.store));
+  });
+});
+
+describe('pruning', () => {
+  test('frees what only removed backups needed', async () => {
+    const backups = await Backups.start();
+    for (let at = 0; at < 60; at++) await backups.put(`key ${at}`, 1000);
+    await backups.backUp();
+    for (let at = 0; at < 60; at++) if (at % 5 > 0) await backups.storage.store.delete('runs', `key ${at}`);
+    const snapshot = await backups.backUp();
+    const before = sum(await backups.files());
+    expect((await backups.prune()).removed).toHaveLength(1);
+    expect(sum(await backups.files())).toBeLessThan(before / 2);
+    expect((await backups.restore(snapshot)).state).toEqual(await stateOf(backups.storage.store));
+  });
+
+  test.each(['retired', 'packs'])('by a paused job harms no later backup (paused at %s)', async (folder) => {
+    const backups = await Backups.start();
+    await backups.put('key', 'content');
+    await backups.backUp();
+    await backups.storage.store.delete('runs', 'key');
+    await backups.backUp();
+    let later: ReturnType<Backups['backUp']> | undefined;
+    const target = withHook(backups.target, async (_, name) => {
+      if (name.startsWith(folder)) later ??= backups.put('again', 'content').then(() => backups.backUp());
+      await later;
+    });
+    await backups.prune(backups.open({ target })).catch(() => undefined);
+    const snapshot = await (later as NonNullable<typeof later>);
+    expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [] });
+    await backups.prune(backups.open());
+    expect((await backups.restore(snapshot)).report).toMatchObject({ restored: 1, damage: [] });
+  });
+
+  test('keeps recent, daily and weekly backups, and the newest that is complete', () => {
+    const at = (time: string, unreadable = 0) => ({ time, atMs: Date.parse(`2026-03-${time}:00Z`), unreadable });
+    const snapshots = [
+      at('01T23:00'),
+      at('07T10:00'),
+      at('08T23:00'),
+      at('09T01:00'),
+      at('10T01:00'),
+      at('10T02:00'),
+      at('11T01:00', 1),
+      at('11T02:00', 1),
+    ];
+    const kept = (allForMs: number, daily: number, weekly: number) =>
+      [...chooseKept(snapshots, { allForMs, daily, weekly }, Date.parse('2026-03-11T03:00:00Z'))]
+        .map(({ time }) => time)
+        .sort();
+    expect(kept(0, 0, 0)).toEqual(['10T02:00', '11T02:00']);
+    expect(kept(3 * 3_600_000, 3, 2)).toEqual(['08T23:00', '09T01:00', '10T02:00', '11T01:00', '11T02:00']);
+  });
+});

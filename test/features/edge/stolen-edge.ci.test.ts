@@ -1,0 +1,207 @@
+/** A thief has everything in an edge's directory, and speaks the protocol of sites with its own program. */
+import { randomBytes } from 'node:crypto';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { nameBlock } from '../../../src/base/block-name.ts';
+import { systemClock } from '../../../src/base/clock.ts';
+import type { BucketId } from '../../../src/base/ids.ts';
+import { createLog } from '../../../src/base/observe/log.ts';
+import { systemRandom } from '../../../src/base/random.ts';
+import { connectAdmin } from '../../../src/clients/admin/client.ts';
+import { amzDate } from '../../../src/clients/s3/sigv4/canonical.ts';
+import { type SyncRequest, syncEdge } from '../../../src/features/sites/edges/messages.ts';
+import { serveEdges, type Upstream } from '../../../src/features/sites/edges/serve-edges.ts';
+import { type EdgeToken, linkKeyOf, parseToken } from '../../../src/features/sites/edges/token.ts';
+import { forwardToHomes } from '../../../src/features/sites/forward.ts';
+import { Downloader } from '../../../src/features/sites/link/download.ts';
+import { ask, type Peers } from '../../../src/features/sites/peers.ts';
+import { connectToPeers } from '../../../src/features/sites/wire/connect.ts';
+import type { AccessKey } from '../../../src/store/access/credentials.ts';
+import { readerKeyOf, readerOf } from '../../../src/store/access/edge-keys.ts';
+import { issueTemporaryCredentials } from '../../../src/store/access/temporary-credentials.ts';
+import { versionCodec } from '../../../src/store/catalog/records/version.ts';
+import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
+import { sha256Hex, sign } from '../../support/s3-signer.ts';
+import { download, statusOf, TestEdge } from '../../support/test-edge.ts';
+import { createKey } from '../sites/raw-site.ts';
+
+const stack = new AsyncDisposableStack();
+const [clock, log] = [systemClock, createLog({ level: 'error', clock: systemClock, write: () => undefined })];
+const secret = randomBytes(100);
+const report = { budgetBytes: 0, usedBytes: 0, pinnedBytes: 0, missingBytes: 0, atMs: 0 };
+let site: TestSite;
+let edge: TestEdge;
+let token: EdgeToken;
+let peers: Peers;
+let writer: AccessKey;
+
+function connect(each: EdgeToken): Peers {
+  const findRoute = () => ({ ...linkKeyOf(each), addresses: each.addresses });
+  return stack.adopt(connectToPeers({ clock, log, limitOf: () => undefined, findRoute }), (client) => client.close());
+}
+
+beforeAll(async () => {
+  site = stack.use(await startJoinedSites(['a', 'b'])).a;
+  const root = site.client();
+  writer = await createKey(site, 'writer', [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }]);
+  for (const Bucket of ['models', 'private', 'open']) {
+    await root.createBucket({ Bucket });
+    await root.putObject({ Bucket, Key: 'key', Body: Bucket === 'private' ? secret : Bucket });
+    const everything = { Effect: 'Allow', Principal: '*', Action: 's3:*', Resource: `arn:aws:s3:::${Bucket}/*` };
+    if (Bucket !== 'private')
+      await root.putBucketPolicy({ Bucket, Policy: JSON.stringify({ Statement: [everything] }) });
+  }
+  await root.putObject({
+    Bucket: 'models',
+    Key: 'sealed',
+    Body: 'x',
+    SSECustomerAlgorithm: 'AES256',
+    SSECustomerKey: 'k'.repeat(32),
+  });
+  edge = stack.use(await TestEdge.start(site.admin, 'stolen', ['models']));
+  await download(edge.client(), 'models', 'key');
+  await edge.client(writer).putObject({ Bucket: 'private', Key: 'forwarded', Body: 'x' });
+  await edge.stop();
+  token = parseToken(JSON.parse(await readFile(join(edge.directory, 'edge.json'), 'utf8')).token);
+  peers = connect(token);
+});
+afterAll(() => stack.disposeAsync());
+
+const sync = (request: Partial<SyncRequest>, through = peers) =>
+  ask({ peers: through, site: 'a' }, syncEdge, { report, ...request });
+
+async function firstPage(through: Peers, bucket?: BucketId) {
+  const { position, buckets } = await sync({}, through);
+  const id = bucket ?? buckets[0]?.record.id;
+  const { page } = await sync({ after: position, scanBucket: id }, through);
+  return { bucket: id as BucketId, versions: page?.map(({ value = new Uint8Array() }) => versionCodec.decode(value)) };
+}
+
+async function forward(
+  line: string,
+  key: (AccessKey & { sessionToken?: string }) | undefined,
+  claims: object = {},
+): Promise<number> {
+  const [method = '', target = ''] = line.split(' ');
+  const session = key?.sessionToken === undefined ? [] : ([['x-amz-security-token', key.sessionToken]] as const);
+  const unsigned = {
+    method,
+    target,
+    headers: [['host', 'private.example'], ['content-length', '0'], ...session] as const,
+  };
+  const { headers } = key ? sign(key, { ...unsigned, payload: sha256Hex(''), amzDate: amzDate(Date.now()) }) : unsigned;
+  const own: Peers = { call: (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest) };
+  const send = forwardToHomes({ peers: own, awaitForwarded: async () => undefined, flush: async () => undefined });
+  const request = { site: 'a', requestId: 'A', method, target, domains: [], clientAddress: '::1', isSecure: true };
+  const reply = await send({ ...request, headers: headers.flat(), ...claims }, (async function* () {})());
+  await Array.fromAsync(reply.body);
+  return reply.status;
+}
+
+test('the directory has no secret of the upstream, and nothing of other buckets', async () => {
+  const entries = await readdir(edge.directory, { recursive: true, withFileTypes: true });
+  const files = entries.filter((each) => each.isFile()).map((each) => readFile(join(each.parentPath, each.name)));
+  const all = Buffer.concat(await Promise.all(files));
+  const { accessKeyId, secretAccessKey } = site.server.credentials;
+  expect(all.includes('models')).toBe(true);
+  for (const text of [accessKeyId, secretAccessKey, writer.accessKeyId, writer.secretAccessKey, 'forwarded'])
+    expect([text, all.includes(text)]).toEqual([text, false]);
+});
+
+test("the edge's key is unknown at the upstream's S3 API and admin API", async () => {
+  const credentials = readerKeyOf(token);
+  await expect(site.client(credentials).listBuckets()).rejects.toMatchObject({ name: 'InvalidAccessKeyId' });
+  const url = [(await site.admin.status()).admin ?? ''];
+  await expect(connectAdmin({ url, credentials }).status()).rejects.toMatchObject({ code: 'access.denied' });
+});
+
+test('the methods of sites are refused', async () => {
+  for (const method of ['blocks', 'versions', 'log', 'forward', 'offer', 'copies', 'failover', 'raise-level'])
+    await expect(Array.fromAsync(peers.call('a', method, new Uint8Array()))).rejects.toThrow('not a member');
+});
+
+test('records and blocks of other buckets are refused, even by name', async () => {
+  const other = await firstPage(
+    connect(parseToken((await site.admin.addEdge({ name: 'other', buckets: ['private'] })).token)),
+  );
+  expect((await firstPage(peers, other.bucket)).versions).toBeUndefined();
+  const { position } = await sync({});
+  await site.client().putObject({ Bucket: 'private', Key: 'later', Body: 'x' });
+  expect(await sync({ after: position })).toMatchObject({ changes: [], needsScan: false });
+
+  const own = await firstPage(peers);
+  const [[ownVersion, sealed], foreign] = [own.versions ?? [], other.versions?.find(({ key }) => key === 'key')];
+  if (ownVersion === undefined || foreign === undefined) throw new Error('no versions');
+  expect(sealed?.checksum?.digest).toHaveLength(0);
+  expect(sealed).toMatchObject({ blocks: [], encryption: { wrappedKey: new Uint8Array() } });
+  const call: Peers['call'] = (to, name, ...rest) => peers.call(to, `edge-${name}`, ...rest);
+  const downloader = new Downloader({ peers: { call }, site: 'a', clock, onBytes: () => undefined });
+  const placeOf = (bucket: BucketId, { key, stamp, site } = ownVersion) => ({ bucket, key, stamp, site, at: 0 });
+  const [name, { classId }] = [foreign.blocks[0]?.name ?? nameBlock([], 'sha256'), foreign];
+  for (const at of [undefined, placeOf(own.bucket), placeOf(other.bucket, foreign), placeOf(own.bucket, foreign)]) {
+    for (const bytes of [secret.byteLength, undefined])
+      await expect(downloader.download({ name, bytes, classId, of: at })).rejects.toMatchObject({
+        code: 'block.unavailable',
+      });
+  }
+  const granted = { name, ...ownVersion.blocks[0], classId, of: placeOf(own.bucket) };
+  expect(Buffer.from(await downloader.download(granted)).toString()).toBe('models');
+});
+
+test('the change log does not show what was deleted before the theft', async () => {
+  const { position } = await sync({});
+  await site.client().putObject({ Bucket: 'models', Key: 'mistake', Body: 'x', Metadata: { password: 'x' } });
+  await site.client().deleteObject({ Bucket: 'models', Key: 'mistake' });
+  const after = position && { ...position, digest: new Uint8Array() };
+  expect(await sync({ after })).toMatchObject({ changes: [], needsScan: true });
+});
+
+test('an edge that does not read its answers gets only a few of them', async () => {
+  const upstream = { parts: { context: {} }, find: async () => ({ removedAtMs: 0 }) } as unknown as Upstream;
+  const method = serveEdges(upstream).find(({ name }) => name === syncEdge.name);
+  const begin = async (name: string) =>
+    method?.answer({ name, number: 0 }, syncEdge.request.encode({ report }), {})[Symbol.asyncIterator]().next();
+  await expect(Promise.all(Array.from({ length: 20 }, () => begin('thief')))).rejects.toMatchObject({ code: 'busy' });
+  expect(await begin('other')).toMatchObject({ done: false });
+});
+
+test('without the signature of a client, a forwarded request only reads the buckets of the edge', async () => {
+  for (const key of [readerKeyOf(token), undefined]) {
+    expect(await forward('GET /models/key', key)).toBe(200);
+    for (const line of ['PUT /models/key', 'DELETE /models/key', 'POST /models/new?uploads', 'PUT /new', 'GET /'])
+      expect([line, await forward(line, key)]).toEqual([line, 403]);
+    for (const line of ['GET /private/key', 'GET /open/key', 'PUT /open/key'])
+      expect([line, await forward(line, key)]).toEqual([line, 403]);
+    for (const target of ['/?Action=GetSessionToken', '/', 'http://host/?Action=AssumeRole'])
+      await expect(forward(`POST ${target}`, key)).rejects.toThrow('refuses the request');
+  }
+  expect(await forward('GET /models/key', await site.admin.addEdge({ name: 'third', buckets: ['open'] }))).toBe(403);
+  expect(await statusOf(site.client().headObject({ Bucket: 'models', Key: 'key' }))).toBe(200);
+});
+
+test("temporary credentials that are forged from the edge's key are worth no more than the key", async () => {
+  const credentials = { find: async () => readerOf(token, '') };
+  const grant = { source: readerKeyOf(token), durationMs: 60_000 };
+  const forged = await issueTemporaryCredentials({ credentials, clock, random: systemRandom }, grant);
+  expect([await forward('GET /models/key', forged), await forward('PUT /models/key', forged)]).toEqual([200, 403]);
+});
+
+test('the address and the domains that an edge reports are not believed', async () => {
+  const from = (range: string) =>
+    createKey(site, 'office', [
+      { Effect: 'Allow', Action: 's3:*', Resource: '*', Condition: { IpAddress: { 'aws:SourceIp': range } } },
+    ]);
+  expect(await forward('GET /private/key', await from('10.0.0.0/8'), { clientAddress: '10.1.1.1' })).toBe(403);
+  expect(await forward('GET /private/key', await from('127.0.0.1/32'), { clientAddress: '10.1.1.1' })).toBe(200);
+  await expect(forward('PUT /open/key', writer, { domains: ['example'] })).rejects.toThrow('host-domains');
+});
+
+test('a removed edge gets nothing', async () => {
+  await site.admin.removeEdge({ name: 'stolen' });
+  expect(await sync({})).toMatchObject({ isRemoved: true, buckets: [], addresses: [] });
+  await expect(forward('GET /models/key', readerKeyOf(token))).rejects.toThrow('was removed');
+  await expect(Array.fromAsync(peers.call('a', 'edge-blocks', Uint8Array.of(1)))).rejects.toMatchObject({
+    code: 'site.refused',
+  });
+});

@@ -1,0 +1,72 @@
+/** Installs the Python clients of the Hugging Face Hub, and gives them the settings that a new user has. */
+import { dirname, join } from 'node:path';
+import { isFullRun } from '../../../tools/long-share.ts';
+import { type PythonTool, pythonTool, pythonToolOn } from '../../api/s3/stock-clients/python-tool.ts';
+import { describeClient, type Missing } from '../../api/s3/stock-clients/support/presence.ts';
+import { installTorch } from '../sites/checkpoints/job.ts';
+
+/** The newest huggingface_hub, which brings hf_xet and the command `hf`. CI installs only this client. */
+export function hubClient(): Promise<PythonTool | Missing> {
+  return pythonTool('huggingface_hub');
+}
+
+/** The version that transformers 4 requires. It is for full runs. */
+export function oldHubClient(): Promise<PythonTool | Missing> {
+  return pythonTool('huggingface_hub-0.36', ['huggingface_hub==0.36.*']);
+}
+
+/** The newest version of the library `datasets`. It is for full runs. */
+export function datasetsClient(): Promise<PythonTool | Missing> {
+  return pythonTool('datasets');
+}
+
+/** The newest transformers, with a PyTorch that has no GPU libraries. It is for full runs. */
+export async function transformersClient(): Promise<PythonTool | Missing> {
+  const torch = await installTorch();
+  return 'missing' in torch ? torch : await pythonToolOn(torch, 'transformers', ['transformers']);
+}
+
+/** The newest libraries `kernels` and `gguf`, with PyTorch. It is for full runs. */
+export async function kernelsClient(): Promise<PythonTool | Missing> {
+  const torch = await installTorch();
+  return 'missing' in torch ? torch : await pythonToolOn(torch, 'kernels', ['kernels', 'gguf']);
+}
+
+/** Defines the tests of a client. Outside a full run, only those of `hubClient` run. */
+export async function describePython(
+  name: string,
+  find: () => Promise<PythonTool | Missing>,
+  suite: (tool: PythonTool) => void,
+) {
+  const isWanted = isFullRun || find === hubClient;
+  const tool = isWanted ? await find() : ({ missing: 'only in a full run', cannotHave: true } as const);
+  describeClient({ name, debianPackage: 'python3-venv' }, tool, suite);
+}
+
+/** Returns the path of the command `hf`. */
+export function hfCommand({ python }: PythonTool): string {
+  return join(dirname(python), 'hf');
+}
+
+type ClientSettings = {
+  /** The value of `HF_ENDPOINT`. */
+  readonly endpoint: string;
+  /** The client is anonymous without it. */
+  readonly token?: string | undefined;
+  /** A folder for the client's caches. A client with a new folder has to download everything again. */
+  readonly home: string;
+};
+
+/** Inherits nothing but `PATH`, because variables such as `HF_HUB_DISABLE_XET` would hide failures. */
+export function hubEnvironment({ endpoint, token, home }: ClientSettings): NodeJS.ProcessEnv {
+  return {
+    PATH: process.env.PATH,
+    HOME: home,
+    HF_HOME: home,
+    HF_ENDPOINT: endpoint,
+    ...(token !== undefined && { HF_TOKEN: token }),
+    HF_HUB_DISABLE_TELEMETRY: '1',
+    HF_HUB_DISABLE_UPDATE_CHECK: '1',
+    PYTHONUTF8: '1',
+  };
+}

@@ -1,0 +1,98 @@
+/**
+ * Runs the examples of docs/ml-teams.md in one shell, against two sites. A third store stands in for huggingface.co.
+ * The Python examples need PyTorch and other large libraries, so only a full run includes them.
+ */
+
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { shellWord } from '../../../src/base/shell-word.ts';
+import { isFullRun } from '../../../tools/long-share.ts';
+import { awsEnvironment, type PythonTool } from '../../api/s3/stock-clients/python-tool.ts';
+import { describeClient, type Missing, output } from '../../api/s3/stock-clients/support/presence.ts';
+import { startJoinedSites, type TestSite } from '../../support/joined-sites.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { startTestS3Api } from '../../support/s3-api.ts';
+import { datasetsClient, hubClient, hubEnvironment, transformersClient } from './clients.ts';
+import { storeRepository } from './stored-repository.ts';
+import { Uploader } from './uploader.ts';
+
+const root = join(import.meta.dirname, '../../..');
+const guide = await readFile(join(root, 'docs/ml-teams.md'), 'utf8');
+const examples = [...guide.matchAll(/^```(\w+)\n(.*?)^```$/gms)].map(([, language, code = '']) => ({ language, code }));
+
+type Tools = { readonly hf: PythonTool; readonly transformers?: PythonTool; readonly datasets?: PythonTool };
+
+async function installTools(): Promise<Tools | Missing> {
+  const large = isFullRun && { transformers: await transformersClient(), datasets: await datasetsClient() };
+  const tools = { hf: await hubClient(), ...large };
+  return Object.values(tools).find((tool) => 'missing' in tool) ?? (tools as Tools);
+}
+
+function scriptOf({ transformers, datasets }: Tools): string {
+  const steps = examples.map(({ language, code }) => {
+    if (language === 'sh') return code;
+    const tool = code.includes('from datasets') ? datasets : transformers;
+    return tool === undefined ? '' : `${tool.python} -c ${shellWord(code)}`;
+  });
+  return [`copyset() { node ${shellWord(join(root, 'src/cli/main.ts'))} "$@"; }`, ...steps].join('\n');
+}
+
+const saveSmallModel = `
+import sys, transformers
+config = transformers.GPT2Config(n_layer=2, n_embd=256, n_head=2, vocab_size=1000, bos_token_id=0, eos_token_id=0)
+transformers.GPT2LMHeadModel(config).save_pretrained(sys.argv[1])`;
+
+/** Writes the files that the guide expects, and returns those of the model. */
+async function prepareFiles(folder: string, { transformers }: Tools): Promise<Record<string, Buffer>> {
+  const model = ['config.json', 'model.safetensors'];
+  for (const name of [...model.map((each) => `classifier/${each}`), 'reviews/train.jsonl', 'checkpoint.pt']) {
+    await mkdir(dirname(join(folder, name)), { recursive: true });
+    await writeFile(join(folder, name), '{"text": "a good film"}\n');
+  }
+  if (transformers) await output(transformers.python, ['-c', saveSmallModel, join(folder, 'classifier')], {});
+  const read = async (name: string) => [name, await readFile(join(folder, 'classifier', name))] as const;
+  return Object.fromEntries(await Promise.all(model.map(read)));
+}
+
+function environmentOf({ server, directory }: TestSite, home: string, { hf }: Tools): NodeJS.ProcessEnv {
+  return {
+    ...awsEnvironment({ endpoint: server.endpoint, ...server.credentials }),
+    // The guide must set the endpoint itself, and nothing may reach the public Hub before it has.
+    ...hubEnvironment({ endpoint: 'http://127.0.0.1:1', home }),
+    PATH: [dirname(process.execPath), dirname(hf.python), process.env.PATH].join(':'),
+    COPYSET_DIR: directory,
+    HF_UPDATE_DOWNLOAD_COUNTS: '0',
+  };
+}
+
+test('the example of the README is part of the guide', async () => {
+  const [, code = 'no example'] =
+    /^```python\n(.*?)^```$/ms.exec(await readFile(join(root, 'README.md'), 'utf8')) ?? [];
+  expect(examples).toContainEqual({ language: 'python', code });
+});
+
+describeClient({ name: 'huggingface_hub', debianPackage: 'python3-venv' }, await installTools(), (tools) => {
+  test('the examples of the guide work', { timeout: 600_000 }, async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'copyset-guide-'));
+    onTestFinished(() => rm(folder, { recursive: true }));
+    await using upstream = await startTestS3Api();
+    const place = { type: 'models', id: 'distilbert/distilgpt2', isPrivate: false } as const;
+    await storeRepository(upstream.storage.store, place, await prepareFiles(folder, tools));
+    const { endpoint: hubUpstream, token } = Uploader.of(upstream);
+    const hubTokenFile = join(folder, 'token');
+    await writeFile(hubTokenFile, token);
+    await using sites = await startJoinedSites(['a', 'b'], { hubUpstream, hubTokenFile });
+    await sites.a.admin.createBucket({ bucket: 'models' }); // `npm start -- --sites 2` creates it
+
+    const script = `cd ${shellWord(folder)}\n${scriptOf(tools)}`;
+    const printed = await output('bash', ['-euxc', script], environmentOf(sites.a, folder, tools));
+    expect(printed).toContain('small/step-1000.pt","etag"');
+    if (isFullRun) expect(printed).toContain("{'text': 'a good film'}");
+
+    const list = (site: TestSite, name: string) => runCommand(['hub', 'ls', name, '--dir', site.directory]);
+    for (const name of [place.id, 'datasets/team/reviews', 'team/classifier@v1'])
+      expect((await list(sites.b, name)).last, name).toMatchObject({ missingFiles: 0, durableIn: ['a', 'b'] });
+  });
+});

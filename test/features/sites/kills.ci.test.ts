@@ -1,0 +1,18 @@
+/** A short version of kills.long.test.ts, without the model. `COPYSET_TRACE=1` prints each step. */
+import { expect, test } from 'vitest';
+import { whyNoSites } from '../../support/machine-sites.ts';
+import { seedsToRun } from '../../support/seeds.ts';
+import { surviveKills } from './kills/survive-kills.ts';
+
+const missing = whyNoSites();
+const [seed = 0] = seedsToRun(3, 1);
+
+test.skipIf(missing !== undefined)(
+  `three sites claim no more than they have while processes are killed${missing ? `, skipped: ${missing}` : ''}`,
+  async () => {
+    const counts = await surviveKills({ seed, kills: 3 });
+    expect(counts.auditsWhileBehind).toBeGreaterThan(0);
+    expect(counts.coveredChanges).toBeGreaterThan(60);
+  },
+  600_000,
+);

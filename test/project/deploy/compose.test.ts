@@ -1,0 +1,27 @@
+/** Compose and HAProxy accept the files of deploy/compose. */
+import { fileURLToPath } from 'node:url';
+import { expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { describeClient, findProgram, output } from '../../api/s3/stock-clients/support/presence.ts';
+
+const folder = fileURLToPath(new URL('../../../deploy/compose/', import.meta.url));
+const secrets = { POSTGRES_PASSWORD: 'password', COPYSET_ROOT_SECRET_KEY: 'root-secret' };
+
+describeClient(
+  { name: 'docker-compose', debianPackage: 'docker-compose' },
+  findProgram('docker-compose'),
+  ({ path }) => {
+    test.each([
+      ['one-machine.yaml', ['copyset']],
+      ['three-nodes.yaml', ['copyset1', 'copyset2', 'copyset3', 'haproxy', 'postgres']],
+    ])('accepts %s', async (file, services) => {
+      const environment = { ...process.env, ...secrets };
+      const text = await output(path, ['-f', `${folder}${file}`, 'config'], environment);
+      expect(Object.keys((parse(text) as { services: object }).services).toSorted()).toEqual(services);
+    });
+  },
+);
+
+describeClient({ name: 'HAProxy', debianPackage: 'haproxy' }, findProgram('haproxy'), ({ path }) => {
+  test('accepts the configuration', () => output(path, ['-c', '-f', `${folder}haproxy.cfg`], process.env));
+});

@@ -1,0 +1,92 @@
+/** LVS directors in virtual machines, because the kernel of a test machine may lack IPVS. */
+import { type ChildProcess, spawn } from 'node:child_process';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'vitest';
+import { kill } from '../../../tools/engines/child.ts';
+import { installIfPossible } from '../../../tools/engines/debian.ts';
+import { run } from '../../store/cluster/machines/machine.ts';
+import type { Network } from '../../store/cluster/machines/network.ts';
+import { patiently } from '../../store/cluster/machines/site.ts';
+
+const packages = {
+  'qemu-system-x86_64': 'qemu-system-x86',
+  keepalived: 'keepalived',
+  ipvsadm: 'ipvsadm',
+  busybox: 'busybox-static',
+  cpio: 'cpio',
+  depmod: 'kmod',
+  curl: 'curl',
+  openssl: 'openssl',
+};
+
+/** Installs what is needed if possible. Returns undefined if directors can run here, otherwise the reason. */
+export function whyNoDirectors(): string | undefined {
+  if (process.arch !== 'x64') return 'needs an x64 machine';
+  return Object.entries(packages).flatMap(([program, name]) => installIfPossible(program, name) ?? [])[0];
+}
+
+/** Downloads a kernel, so call this before the test leaves the real network. */
+export async function buildDirectorImage(folder: string): Promise<void> {
+  await run([fileURLToPath(new URL('../../../tools/engines/lvs/build.sh', import.meta.url)), folder]);
+}
+
+export class Director implements AsyncDisposable {
+  readonly #url: string;
+  readonly #qemu: ChildProcess;
+  /** What the kernel and keepalived have printed. */
+  log = '';
+
+  private constructor(address: string, qemu: ChildProcess) {
+    this.#url = `http://${address}:8000/cgi-bin`;
+    this.#qemu = qemu;
+    for (const output of [qemu.stdout, qemu.stderr]) {
+      output?.on('data', (text) => {
+        this.log += text;
+      });
+    }
+  }
+
+  /** Returns before the machine has booted. keepalived starts when it gets its first configuration. */
+  static async launch(network: Network, image: string): Promise<Director> {
+    const { device, address, mac } = await network.addTap();
+    const args = [
+      // Emulation is slow, but also works on machines that are virtual themselves.
+      ...['-accel', 'tcg', '-cpu', 'max', '-m', '256', '-nographic', '-no-reboot'],
+      ...['-kernel', join(image, 'kernel'), '-initrd', join(image, 'initrd')],
+      ...['-append', `console=ttyS0 quiet no_timer_check panic=-1 mitigations=off address=${address}/24`],
+      ...['-netdev', `tap,id=cable,ifname=${device},script=no,downscript=no`],
+      ...['-device', `virtio-net-pci,netdev=cable,mac=${mac},romfile=`],
+    ];
+    return new Director(address, spawn('qemu-system-x86_64', args, { stdio: ['ignore', 'pipe', 'pipe'] }));
+  }
+
+  async booted(): Promise<void> {
+    await expect
+      .poll(() => this.#state().catch((error: Error) => `${String(error.cause)}\n${this.log}`), patiently)
+      .toContain('IP Virtual Server');
+  }
+
+  /** A shell command that gives this file to keepalived. */
+  reloadCommand(file: string): string {
+    return `curl --silent --show-error --fail --data-binary @${file} ${this.#url}/reload`;
+  }
+
+  /** The weights in the kernel's table, by the address of the node. */
+  async weights(): Promise<Record<string, number>> {
+    const rows = (await this.#state()).matchAll(/-> ([\d.]+):\d+ +Route +(\d+)/g);
+    return Object.fromEntries(rows.map(([, address, weight]) => [address, Number(weight)]));
+  }
+
+  async hasAddress(address: string): Promise<boolean> {
+    return (await this.#state()).includes(`inet ${address}/`);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await kill(this.#qemu);
+  }
+
+  async #state(): Promise<string> {
+    return (await fetch(`${this.#url}/state`, { signal: AbortSignal.timeout(5_000) })).text();
+  }
+}

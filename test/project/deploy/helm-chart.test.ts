@@ -1,0 +1,96 @@
+/** The Helm chart renders valid manifests, and rejects values that cannot work. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { parse } from 'yaml';
+import { pythonTool, run } from '../../api/s3/stock-clients/python-tool.ts';
+import { describeClient, output } from '../../api/s3/stock-clients/support/presence.ts';
+import { clients, programsOf } from './conda.ts';
+
+const root = fileURLToPath(new URL('../../..', import.meta.url));
+const chart = join(root, 'deploy/helm/copyset');
+const withoutDisks = ['--values', join(root, 'test/project/deploy/all-values.yaml')];
+const withDisks = ['--set', 'replicaCount=3,catalog.existingSecret=catalog,rootKey.existingSecret=root'];
+const withAdmin = 'adminService.enabled=true,adminService.tlsSecret=tls';
+const programs = await programsOf('helm', clients);
+let folder: string;
+
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'copyset-helm-'));
+});
+
+afterAll(() => rm(folder, { recursive: true }));
+
+describeClient({ name: 'Helm', debianPackage: 'python3-venv' }, programs, ({ bin }) => {
+  const helm = join(bin, 'helm');
+  const render = (...values: readonly string[]) => output(helm, ['template', 'copyset', chart, ...values], process.env);
+
+  test('accepts the chart', async () => {
+    for (const values of [[], withDisks, withoutDisks])
+      await output(helm, ['lint', '--strict', chart, ...values], process.env);
+  });
+
+  test('uses an existing service account', async () => {
+    const text = await render('--set', 'serviceAccount.create=false', '--set', 'serviceAccount.name=storage');
+    expect(text).toContain('serviceAccountName: storage');
+  });
+
+  test('pods with disks must run on different machines, unless the values have another rule', async () => {
+    const affinity = async (...values: readonly string[]) =>
+      parse(await render('--show-only', 'templates/statefulset.yaml', ...values)).spec.template.spec.affinity;
+    const term = { topologyKey: 'kubernetes.io/hostname' };
+    const required = { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [term] } };
+    const preferred = { preferredDuringSchedulingIgnoredDuringExecution: [{ podAffinityTerm: term }] };
+    expect(await affinity(...withDisks)).toMatchObject(required);
+    expect(await affinity(...withDisks, '--set-json', 'affinity={"nodeAffinity":{}}')).toMatchObject(required);
+    expect(await affinity(...withoutDisks)).toMatchObject({ podAntiAffinity: preferred });
+    const own = await affinity(...withDisks, '--set-json', 'affinity={"podAntiAffinity":{}}');
+    expect(own).toEqual({ podAntiAffinity: {} });
+  });
+
+  test('the plain manifests are those of the chart', async () => {
+    const path = 'deploy/kubernetes/copyset.yaml';
+    const manifests = (await readFile(join(root, path), 'utf8')).replace(/^(#.*\n)+/, '');
+    expect(manifests, `to update ${path}, run the command at its top`).toBe(await render());
+  });
+
+  test.each([
+    ['several pods without a shared catalog', ['replicaCount=2'], 'set catalog.existingSecret'],
+    ['a shared catalog without a root key', ['catalog.existingSecret=x'], 'set rootKey.existingSecret'],
+    ['an ingress without a name', ['ingress.enabled=true'], 'set ingress.hosts'],
+    ['a Service for sites without its address', ['siteService.enabled=true'], 'set config.site-address'],
+    ['the admin API without TLS', ['adminService.enabled=true'], 'set adminService.tlsSecret'],
+    ['a scheduler for one server', ['scheduler.enabled=true'], 'the scheduler needs a site of nodes'],
+    ['a scheduler without a key', [withDisks[1] ?? '', withAdmin, 'scheduler.enabled=true'], 'set scheduler.image and'],
+    ['an unknown value', ['replicas=3'], "additional properties 'replicas' not allowed"],
+    ['an option that the chart sets', ['config.listen=x'], "invalid propertyName 'listen'"],
+  ])('rejects %s', async (_, values, message) => {
+    const args = values.flatMap((value) => ['--set', value]);
+    const { code, err } = await run(helm, ['template', 'copyset', chart, ...args]);
+    expect([code, err]).toEqual([1, expect.stringContaining(message)]);
+  });
+});
+
+const tools = { ...programs, ...(await pythonTool('kubernetes-validate', ['kubernetes-validate==1.37.0'])) };
+
+describeClient({ name: 'The schemas of Kubernetes', debianPackage: 'python3-venv' }, tools, (found) => {
+  const { bin, python } = found as { bin: string; python: string };
+
+  test.each(['1.25', '1.37'])('version %s accepts the manifests', async (version) => {
+    // Version 1.25 does not have this field.
+    const newer = version === '1.25' ? [] : ['--set', 'service.trafficDistribution=PreferSameNode'];
+    for (const [name, values] of Object.entries({ single: [], withDisks, withoutDisks })) {
+      const text = await output(join(bin, 'helm'), ['template', 'copyset', chart, ...values, ...newer], process.env);
+      expect(text.includes('trafficDistribution: PreferSameNode')).toBe(newer.length > 0);
+      const builtIn = text
+        .split(/^---$/m)
+        .filter((part) => part.trim() !== '' && !part.includes('kind: ServiceMonitor'));
+      expect(builtIn.length).toBeGreaterThan(5);
+      const path = join(folder, `${name}-${version}.yaml`);
+      await writeFile(path, builtIn.join('---'));
+      await output(`${dirname(python)}/kubernetes-validate`, ['-k', version, '--strict', path], process.env);
+    }
+  });
+});

@@ -1,0 +1,110 @@
+/**
+ * The content of the stores in stores/, which earlier versions wrote and which are kept forever: packed and large
+ * objects, objects with several parts and a manifest, a copy, an overwritten and a deleted object, an unfinished
+ * upload, missing copies, and corrupt copies. Do not change the description of a released store.
+ */
+
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
+import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
+import { MiB } from '../../../src/base/units.ts';
+import type { S3Client } from '../../support/client.ts';
+
+export const bucket = 'kept';
+const partBytes = 5 * MiB;
+
+type Pattern = { readonly seed: number; readonly bytes: number };
+
+/** The data compresses well, but no two blocks are equal, because the length of the pattern is prime. */
+export function patternOf({ seed, bytes }: Pattern): Buffer {
+  return Buffer.alloc(bytes, `copyset keeps what it was given, seed ${seed}`.padEnd(61, '.'));
+}
+
+export const wholeObjects: ReadonlyMap<string, Pattern> = new Map([
+  ...Array.from({ length: 12 }, (_, at) => [`packed/${at}`, { seed: 100 + at, bytes: 250 * (at + 1) }] as const),
+  ['empty', { seed: 200, bytes: 0 }],
+  ['medium', { seed: 201, bytes: 100_000 }],
+  ['large', { seed: 202, bytes: 2.5 * MiB }],
+  ['overwritten', { seed: 203, bytes: 4_000 }],
+]);
+
+/** Written while a volume was offline. */
+export const underReplicatedObjects: ReadonlyMap<string, Pattern> = new Map(
+  Array.from({ length: 4 }, (_, at) => [`owed/${at}`, { seed: 300 + at, bytes: 70_000 }] as const),
+);
+
+/** 18 blocks: enough for a manifest. */
+export const multipart = {
+  key: 'multipart',
+  parts: [partBytes, partBytes, partBytes, 2.2 * MiB].map((bytes, at) => ({
+    seed: 400 + at,
+    bytes: Math.floor(bytes),
+  })),
+};
+export const unfinished = {
+  key: 'unfinished',
+  parts: [
+    { seed: 500, bytes: partBytes },
+    { seed: 501, bytes: 1_000 },
+  ],
+};
+export const copied = { from: 'packed/3', to: 'copied' };
+export const deleted = 'deleted';
+
+/** Every object and its content. */
+export function keptObjects(): Map<string, Buffer> {
+  const simple = [...wholeObjects, ...underReplicatedObjects].map(
+    ([key, pattern]) => [key, patternOf(pattern)] as const,
+  );
+  const kept = new Map<string, Buffer>(simple);
+  kept.set(multipart.key, Buffer.concat(multipart.parts.map(patternOf)));
+  kept.set(copied.to, kept.get(copied.from) as Buffer);
+  return kept;
+}
+
+/** Reads everything. Returns one sentence for each difference. */
+export async function differences(client: S3Client): Promise<string[]> {
+  const expected = keptObjects();
+  const wrong: string[] = [];
+  for (const [key, bytes] of expected) {
+    const answer = await client.get(bucket, key);
+    if (answer?.body.equals(bytes) !== true) wrong.push(`${key} is ${answer?.body.byteLength} bytes and differs`);
+  }
+  const listed = (await client.list(bucket)).map(({ key }) => key);
+  const strangers = listed.filter((key) => !expected.has(key));
+  return [...wrong, ...strangers.map((key) => `${key} is there and should not be`)];
+}
+
+/** The archive with the store of this version. */
+export function archiveOf(version: string): string {
+  return fileURLToPath(new URL(`stores/${version}.tar.zst`, import.meta.url));
+}
+
+/** Larger than the distance between two copies of a block. */
+const windowLog = 27;
+/** Files that reserve disk space; a store creates them again if they are missing. */
+const reserves = ['catalog.sqlite-reserve', 'journal/reserve'];
+
+export function pack(directory: string, archive: string): void {
+  const order = ['--sort=name', '--mtime=@0', '--owner=0', '--group=0', '--numeric-owner'];
+  const tar = runTar(['-cf', '-', ...order, ...reserves.map((name) => `--exclude=${name}`), '-C', directory, '.']);
+  const params = {
+    [constants.ZSTD_c_compressionLevel]: 19,
+    [constants.ZSTD_c_windowLog]: windowLog,
+    [constants.ZSTD_c_enableLongDistanceMatching]: 1,
+  };
+  writeFileSync(archive, zstdCompressSync(tar, { params }));
+}
+
+export function unpack(archive: string, directory: string): void {
+  const params = { [constants.ZSTD_d_windowLogMax]: windowLog };
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  runTar(['-xpf', '-', '-C', directory], zstdDecompressSync(readFileSync(archive), { params }));
+}
+
+function runTar(args: readonly string[], input?: Buffer): Buffer {
+  const { status, stdout, stderr } = spawnSync('tar', args, { input, maxBuffer: 2 ** 30 });
+  if (status !== 0) throw new Error(`tar: ${stderr.toString()}`);
+  return stdout;
+}

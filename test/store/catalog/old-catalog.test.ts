@@ -1,0 +1,77 @@
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { startLocalPostgres } from '../../../src/store/storage/catalog/local-postgres.ts';
+import { whyNoPostgres } from '../../../tools/engines/postgres.ts';
+import { locksAt, putFenced } from '../../clients/locks/support.ts';
+import { backupFlags } from '../../features/backup/support.ts';
+import { followAdvice } from '../../support/advice.ts';
+import { copyset } from '../../support/dev-process.ts';
+import { runCommand } from '../../support/run-command.ts';
+import { ServedSite } from '../cluster/served-site.ts';
+import { countCopies, dumpPostgres, eagerCollection, expectObjects, put, run } from './old-catalog.ts';
+
+const missing = whyNoPostgres();
+const skipped = missing === undefined ? '' : `, skipped: ${missing}`;
+
+test.skipIf(missing !== undefined)(
+  `a store on an old dump deletes nothing until it is accepted${skipped}`,
+  async () => {
+    await using stack = new AsyncDisposableStack();
+    const site = stack.use(await ServedSite.create(''));
+    const postgres = await startLocalPostgres({ directory: join(site.folder, 'postgres'), settings: ['fsync=off'] });
+    stack.defer(() => postgres.stop());
+    const [current, old] = [postgres.url, Object.assign(new URL(postgres.url), { pathname: '/old' }).href];
+    const start = (catalog: string) => site.start('node', { catalog, args: eagerCollection });
+    await run('psql', ['--command', 'CREATE DATABASE old', current]);
+
+    let node = await start(current);
+    await node.client.createBucket('models');
+    for (const key of ['deleted', 'kept']) await put(node, key);
+    const at = () => ({ endpoint: node.endpoint, ...site.key });
+    const acquire = () => locksAt(at()).acquire('models', 'job', { ttlMs: 2_000, waitMs: 20_000 });
+    const dumped = await acquire();
+    await node.stop();
+    await (await dumpPostgres(current, site.folder))(old);
+    node = await start(current);
+    await put(node, 'later');
+    const forgotten = await acquire();
+    await node.client.delete('models', 'deleted');
+    await expect.poll(() => countCopies(node)).toBe(6);
+    await node.stop();
+
+    node = await start(old);
+    await put(node, 'between');
+    expect(await putFenced(at(), dumped)).toBe(503);
+    const inNode = ['--dir', node.directory];
+    expect((await node.status()).problems[0]).toContain('copyset catalog accept-old');
+    expect(await (await fetch(`${node.metrics}/metrics`)).text()).toContain('copyset_catalog_old 1');
+    const [lost, asked] = await Promise.all([
+      copyset('object', 'lost', ...inNode),
+      copyset('catalog', 'accept-old', ...inNode),
+    ]);
+    expect(lost.out).toContain('deleted');
+    expect(lost.out).not.toContain('kept');
+    expect(JSON.parse(asked.out)).toMatchObject({ accepted: false, lostObjects: 1 });
+    expect(asked.code).not.toBe(0);
+    const [, url = '', ...key] = await backupFlags(site.folder);
+    for (const verb of ['create', 'prune'])
+      expect((await runCommand(['backup', verb, url, ...key, ...inNode])).last.error).toContain('accept-old');
+    expect(await countCopies(node)).toBe(9);
+    await node.stop();
+
+    node = await start(current);
+    await expectObjects(node, ['kept', 'later']);
+    await expect.poll(() => node.status()).toMatchObject({ problems: [], safety: 'safe' });
+    await expect.poll(() => countCopies(node)).toBe(6);
+    await node.stop();
+
+    node = await start(old);
+    await followAdvice('catalog.old', node.directory);
+    expect((await node.status()).oldCatalog).toBeUndefined();
+    expect(await putFenced(at(), dumped)).toBe(412);
+    // The time alone would make the token higher, but not by this much.
+    expect((await acquire()).token).toBeGreaterThan(forgotten.token + 2 ** 35);
+    await expect.poll(() => countCopies(node)).toBe(3);
+    await expect.poll(async () => (await node.status()).lost?.objects).toBe(2);
+  },
+);

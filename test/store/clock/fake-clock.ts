@@ -1,0 +1,62 @@
+/**
+ * Sets the wall clock of a single process by hours in both directions, while it runs. It uses libfaketime
+ * (github.com/wolfcw/libfaketime); monotonic time does not change.
+ */
+import { globSync, renameSync, writeFileSync } from 'node:fs';
+import type { Missing } from '../../api/s3/stock-clients/support/presence.ts';
+
+export type FakeTime = { readonly library: string };
+
+export const hourMs = 3_600_000;
+
+export function findFakeTime(): FakeTime | Missing {
+  const [library] = process.platform === 'linux' ? globSync('/usr/lib/*/faketime/libfaketimeMT.so.1') : [];
+  return library === undefined ? { missing: 'libfaketime is not installed (Debian package faketime)' } : { library };
+}
+
+export class FakeClock {
+  readonly #library: string;
+  readonly #file: string;
+  #aheadHours = 0;
+  /** When the clock was set, in monotonic time. */
+  readonly setAtMs: number[] = [];
+
+  /** The processes read the offset of their clock from `file`. */
+  constructor({ library }: FakeTime, file: string) {
+    this.#library = library;
+    this.#file = file;
+    this.#write(0);
+  }
+
+  /** The command that starts a program with this clock. */
+  get under(): readonly string[] {
+    return [
+      'env',
+      `LD_PRELOAD=${this.#library}`,
+      `FAKETIME_TIMESTAMP_FILE=${this.#file}`,
+      'FAKETIME_NO_CACHE=1',
+      'DONT_FAKE_MONOTONIC=1',
+    ];
+  }
+
+  /** The difference from the machine's clock; negative if it is behind. */
+  get aheadHours(): number {
+    return this.#aheadHours;
+  }
+
+  /** Clients with this clock change in the same step as the store. */
+  set(aheadHours: number): void {
+    this.#write(aheadHours);
+    this.#aheadHours = aheadHours;
+    this.setAtMs.push(performance.now());
+  }
+
+  wallMs(): number {
+    return Date.now() + this.#aheadHours * hourMs;
+  }
+
+  #write(aheadHours: number): void {
+    writeFileSync(`${this.#file}.new`, `${aheadHours < 0 ? '' : '+'}${aheadHours}h\n`);
+    renameSync(`${this.#file}.new`, this.#file); // atomic, so that it is never read in part
+  }
+}

@@ -1,0 +1,95 @@
+/** What `status`, `doctor` and the commands know about the servers of the catalog's database. */
+import { describe, expect, test } from 'vitest';
+import { addEtcdMember, startEtcd } from '../../../tools/engines/etcd.ts';
+import { startEtcdCluster, whyNoEtcdCluster } from '../../../tools/engines/etcd-cluster.ts';
+import { remedyByHand } from '../../support/advice.ts';
+import { commandOn, untilSettled, waiting } from './operated-site.ts';
+import { type ServedNode, ServedSite } from './served-site.ts';
+
+const missing = whyNoEtcdCluster();
+if (missing !== undefined) test.skip(`the members of the catalog: skipped: ${missing}`);
+
+describe.skipIf(missing !== undefined)('the members of the catalog', { timeout: 400_000 }, () => {
+  test('count for every promise if they share machines with nodes, and a restored one is not used', async () => {
+    await using etcd = await startEtcdCluster();
+    const [db1, db2, db3] = etcd.members;
+    const catalog = `etcd://${etcd.members.map(({ endpoint }) => endpoint).join()}/copyset`;
+    await using site = await ServedSite.create(catalog);
+    const start = (name: string, host: string, url = catalog) =>
+      site.start(name, { args: ['--volumes', '1', '--node-listen', `${host}:0`], catalog: url });
+    const onlyFirst = `etcd://${db1.endpoint}/copyset`;
+    const [a, b, c] = await Promise.all([start('a', db1.host), start('b', db2.host), start('c', db3.host, onlyFirst)]);
+    await untilSettled(a, { volumes: { length: 3 }, survives: { nodesForReads: 0, nodesForWrites: 0 } });
+    await remedyByHand('catalog.short_url', retrying(a), async () => {
+      const refused = await commandOn(a, 'node', 'maintenance', 'on', 'a');
+      expect(refused.text).toContain('The option catalog of node c would lead to no member that works');
+      await c.stop();
+      await start('c', db3.host);
+    });
+    const members = ['a', 'b', 'c'].map((node) => ({ state: 'up', nodes: [node] }));
+    await untilSettled(b, { issues: [], database: { members }, survives: { nodesForReads: 1, nodesForWrites: 1 } });
+    const { text } = await commandOn(b, 'status');
+    expect(text).toContain('All data stays readable if any one node fails.');
+    expect(text).toContain(`db1 up ${db1.endpoint} a`);
+
+    await db3.kill();
+    await remedyByHand('catalog.member_down', retrying(b), async () => {
+      await expect
+        .poll(() => b.status(), waiting)
+        .toMatchObject({
+          safety: 'degraded',
+          survives: { nodesForReads: 0, nodesForWrites: 0 },
+          problems: { length: 1 },
+        });
+      expect(await (await fetch(`${b.metrics}/metrics`)).text()).toContain('copyset_catalog_member_up{member="db3"} 0');
+      for (const directory of [b.directory, `${site.folder}/stopped`])
+        expect((await commandOn({ ...b, directory }, 'doctor', '--catalog', catalog)).text).toContain(
+          'Member db3 of etcd',
+        );
+      const needed = 'member db2 of etcd is on the machine of node b, and member db3 of etcd does not work';
+      for (const command of ['maintenance on b', 'drain b', 'replace b a']) {
+        const refused = await commandOn(a, 'node', ...command.split(' '));
+        expect(refused.text, command).toContain(needed);
+        expect(refused.code).not.toBe(0);
+      }
+      const forced = await commandOn(a, 'node', 'maintenance', 'on', 'b', '--force');
+      expect(forced.text).toContain('Without its machine: The catalog would stop');
+      await commandOn(a, 'node', 'maintenance', 'off', 'b');
+      expect((await commandOn(a, 'node', 'maintenance', 'on', 'c')).text).toContain('You can stop it now');
+      await commandOn(a, 'node', 'maintenance', 'off', 'c');
+      await db3.start();
+    });
+
+    await b.client.createBucket('models');
+    await a.stop();
+    await db1.restoreAlone('snapshot');
+    await expect.poll(() => b.client.put('models', 'later', Buffer.from('data')), waiting).toBeDefined();
+    const restarted = await start('a', db1.host);
+    expect((await restarted.client.get('models', 'later'))?.body.toString()).toBe('data');
+    const { message } = await remedyByHand('catalog.foreign_member', retrying(restarted), () => db1.start());
+    expect(message).toContain(db1.endpoint);
+  });
+
+  test('are a warning if there is only one, and a first node counts the copies that it can keep', async () => {
+    await using stack = new AsyncDisposableStack();
+    const etcd = stack.adopt(await startEtcd(), (running) => running.stop());
+    const site = stack.use(await ServedSite.create(`etcd://${etcd.endpoint}/copyset`));
+    const node = await site.start('a', { args: ['--volumes', '2'] });
+    const { summary, survives } = await node.status();
+    expect(summary).toBe('Your data is safe: every block has 2 copies, but the catalog has no redundancy.');
+    expect(survives?.summary).toContain('The site stops if a member of etcd fails.');
+    const found = await remedyByHand('catalog.no_redundancy', retrying(node), async () => {
+      for (const name of ['two', 'three']) stack.defer(await addEtcdMember(etcd, name));
+    });
+    expect(found.severity).toBe('warning');
+  });
+});
+
+/** `status` fails while etcd elects a leader. */
+function retrying(node: ServedNode) {
+  return async () => {
+    let status = await node.status().catch(() => undefined);
+    if (status === undefined) await expect.poll(async () => (status = await node.status()), waiting).toBeDefined();
+    return status ?? {};
+  };
+}

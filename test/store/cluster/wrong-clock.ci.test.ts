@@ -1,0 +1,80 @@
+/** A site in which one node has a wrong date. */
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { type RunningEtcd, startEtcd, whyNoEtcd } from '../../../tools/engines/etcd.ts';
+import { remedyByHand, untilReported } from '../../support/advice.ts';
+import { S3Client } from '../../support/client.ts';
+import { copyset } from '../../support/dev-process.ts';
+import { bucket, countDated, createDatedBucket, runPass, waiting, writeDated } from '../clock/dated-objects.ts';
+import { FakeClock, type FakeTime, findFakeTime } from '../clock/fake-clock.ts';
+import { type ServedNode, ServedSite } from './served-site.ts';
+
+const fakeTime = findFakeTime();
+const missing = whyNoEtcd() ?? ('missing' in fakeTime ? fakeTime.missing : undefined);
+const args = ['--volumes', '1'];
+const untouched = { objects: 1, versions: 2, uploads: 1 };
+
+const readiness = async ({ metrics }: ServedNode) => (await fetch(`${metrics}/readyz`)).status;
+const coordinatorAt = async (node: ServedNode) => (await node.status()).nodes?.find((each) => each.isCoordinator)?.name;
+
+describe.skipIf(missing !== undefined)(`a wrong clock${missing ? `, skipped: ${missing}` : ''}`, () => {
+  let etcd: RunningEtcd;
+  beforeAll(async () => {
+    etcd = await startEtcd();
+  });
+  afterAll(() => etcd.stop());
+
+  test('decides nothing, whether its node is one of three, alone, or one of two', async () => {
+    const catalog = `etcd://${etcd.endpoint}/clocks`;
+    await using site = await ServedSite.create(catalog);
+    const clock = new FakeClock(fakeTime as FakeTime, join(site.folder, 'clock'));
+    // The first node has the lowest number, so it coordinates whenever it may.
+    const startWrong = () => site.start('wrong', { args, under: clock.under });
+    const clientOf = ({ endpoint }: ServedNode) =>
+      new S3Client({ ...site.key, endpoint, wallMs: () => clock.wallMs() });
+    const first = await startWrong();
+    const [b, c] = await Promise.all([site.start('b', { args }), site.start('c', { args })]);
+    await createDatedBucket(b.client);
+    const retained = await writeDated(b.client, 'key');
+    expect(await coordinatorAt(b)).toBe('wrong');
+
+    await first.stop();
+    clock.set(365 * 24);
+    const wrong = await startWrong();
+    using sameError = clientOf(wrong);
+    const { about, message } = await untilReported('node.clock', b.directory);
+    expect([about, message]).toEqual([{ node: 'wrong' }, expect.stringContaining('365 days ahead of the other nodes')]);
+    expect(await Promise.all([wrong, b, c].map(readiness))).toEqual([503, 200, 200]);
+    await expect.poll(() => coordinatorAt(b), waiting).toMatch(/^[bc]$/);
+    await runPass(b.client, () => b.status());
+    expect((await sameError.ask({ method: 'DELETE', target: `/${bucket}/key` })).status).toBe(503);
+    expect(await countDated(b.client)).toEqual(untouched);
+    expect((await copyset('doctor', '--dir', b.directory, '--catalog', catalog)).out).toContain('clock of node wrong');
+    const metrics = await (await fetch(`${b.metrics}/metrics`)).text();
+    expect(metrics).toMatch(/^copyset_node_clock_skew_seconds\{node="wrong"\} 3153\d{4}\b/m);
+    await remedyByHand('node.clock', wrong.directory, () => clock.set(0));
+    await expect.poll(() => coordinatorAt(b), waiting).toBe('wrong');
+    expect(await readiness(wrong)).toBe(200);
+
+    // A single server would believe a jump of ten days.
+    await Promise.all([wrong, b, c].map((node) => node.stop()));
+    clock.set(10 * 24);
+    const alone = await startWrong();
+    const warning = await untilReported('clock.ahead', alone.directory);
+    expect(warning).toMatchObject({ message: expect.stringContaining('too few nodes'), commands: [] });
+    clock.set(365 * 24);
+    using aloneClient = clientOf(alone);
+    await runPass(aloneClient, () => alone.status());
+    expect((await aloneClient.ask({ method: 'DELETE', target: retained })).status).toBe(403);
+
+    const second = await site.start('b', { args });
+    for (const aheadHours of [365 * 24, -1]) {
+      clock.set(aheadHours);
+      const problem = `The clock of node wrong is ${aheadHours > 0 ? '365 days ahead of' : '60 minutes behind'} b.`;
+      const problems = async () => (await second.status()).problems;
+      await expect.poll(problems, waiting).toContainEqual(expect.stringContaining(problem));
+      await expect.poll(() => Promise.all([alone, second].map(readiness)), waiting).toEqual([503, 200]);
+    }
+    expect(await countDated(second.client)).toEqual(untouched);
+  });
+});

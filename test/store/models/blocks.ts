@@ -1,0 +1,34 @@
+/**
+ * Computes which blocks the volumes must contain. A block is named by the BLAKE3 hash of its content. A client uploads
+ * parts of 8 MiB, and each part is split into blocks. Safetensors files are later cut again, at their tensors.
+ */
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { blake3 } from 'hash-wasm';
+import { defaultObjectLimits } from '../../../src/store/object/context.ts';
+import { blockEnd, sectionsOf } from '../../../src/store/object/tensors/boundaries.ts';
+import { headerBytesOf, parseHeader, signatureBytes } from '../../../src/store/object/tensors/safetensors.ts';
+
+const blake3Code = '1e';
+
+/** The file of each block. The block size divides the part size, so uploaded blocks start at multiples of it. */
+export async function blocksOf(
+  folder: string,
+  files: readonly string[],
+  rule: { readonly blockBytes: number; readonly isCut: boolean },
+): Promise<Map<string, string>> {
+  const blocks = new Map<string, string>();
+  for (const file of files) {
+    await using handle = await open(join(folder, file));
+    const read = async (from: number, to: number) =>
+      (await handle.read(Buffer.alloc(to - from), 0, to - from, from)).buffer;
+    const header = rule.isCut ? await read(0, headerBytesOf(await read(0, signatureBytes)) ?? 0) : undefined;
+    const sections = (header && sectionsOf(parseHeader(header), defaultObjectLimits.largeTensorBytes)) ?? [];
+    for (let from = 0, { size } = await handle.stat(); from < size; ) {
+      const to = Math.min(size, blockEnd(sections, rule.blockBytes, from));
+      blocks.set((await blake3(await read(from, to))) + blake3Code, file);
+      from = to;
+    }
+  }
+  return blocks;
+}
