@@ -164,6 +164,8 @@ function parserOf(all: readonly Command[], terminal: Terminal, action: Action): 
     const group = isAlone ? program : withTerminal(groupOf(first, groups, program), terminal);
     const parser = isAlone || second !== undefined ? group.command(second ?? first) : group;
     addCommand(withTerminal(parser, terminal), command, action);
+    if (command.formerVerb !== undefined)
+      addCommand(withTerminal(group.command(command.formerVerb, { hidden: true }), terminal), command, action);
   }
   return program;
 }

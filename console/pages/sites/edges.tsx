@@ -58,7 +58,7 @@ function RemoveDialog({ name, onClose }: { readonly name: string; readonly onClo
     <ActionDialog
       title={`Remove edge ${name}`}
       label="Remove"
-      command={sh`copyset edge remove ${name}`}
+      command={sh`copyset edge rm ${name}`}
       confirmName={name}
       run={() => callAdmin('removeEdge', { name })}
       onClose={onClose}

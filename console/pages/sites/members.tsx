@@ -133,7 +133,7 @@ function RemoveDialog({ name, isMember, onClose }: { readonly name: string; read
     <ActionDialog
       title={isMember ? `Remove site ${name}` : `Withdraw the invitation for site ${name}`}
       label={isMember ? 'Remove' : 'Withdraw'}
-      command={sh`copyset site remove ${name}`}
+      command={sh`copyset site rm ${name}`}
       confirmName={isMember ? name : undefined}
       run={({ force }) => callAdmin('removeSite', { name, force })}
       onClose={onClose}
@@ -152,7 +152,7 @@ function LeaveDialog({ self, onClose }: { readonly self: string } & Closable) {
   const showResult = useShowResult();
   const run = async ({ force }: { readonly force: boolean }) => {
     const { home, isHomeInformed } = await callAdmin('leaveGroup', { force });
-    const advice = `Site ${home} did not answer. Run \`copyset site remove ${self}\` there.`;
+    const advice = `Site ${home} did not answer. Run \`copyset site rm ${self}\` there.`;
     if (!isHomeInformed)
       showResult({ title: 'This site has left its group', body: <Notice tone="warn">{advice}</Notice> });
   };

@@ -71,7 +71,8 @@ async function readValue(file: string): Promise<Uint8Array> {
 }
 
 const remove = defineCommand({
-  name: 'cache delete',
+  name: 'cache rm',
+  formerVerb: 'delete',
   text: 'delete a value',
   arguments: [key],
   options: connection,

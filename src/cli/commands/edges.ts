@@ -96,7 +96,8 @@ const set = defineCommand({
 });
 
 const remove = defineCommand({
-  name: 'edge remove',
+  name: 'edge rm',
+  formerVerb: 'remove',
   text: 'revoke the token and the access key of an edge, even if it is unreachable',
   arguments: [edgeArgument],
   options: ['dir', 'json'],

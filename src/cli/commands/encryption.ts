@@ -91,8 +91,9 @@ const list = defineCommand({
 });
 
 const addKey = defineCommand({
-  name: 'encryption add-key',
-  text: 'add a named key for SSE-KMS to the key ring',
+  name: 'encryption create-key',
+  formerVerb: 'add-key',
+  text: 'create a named key for SSE-KMS in the key ring',
   arguments: [{ name: 'name', text: 'the name that clients send as the key id' }],
   ...onFile,
   run: async ({ args: [name = ''], options }, context) => {

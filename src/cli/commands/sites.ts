@@ -68,7 +68,8 @@ const list = defineCommand({
 });
 
 const remove = defineCommand({
-  name: 'site remove',
+  name: 'site rm',
+  formerVerb: 'remove',
   text: 'remove a site from the group, even if it is unreachable, or withdraw its invitation',
   arguments: [siteArgument],
   options: ['force', 'dir', 'json'],
@@ -93,7 +94,7 @@ const leave = defineCommand({
   options: ['force', 'dir', 'json'],
   run: async ({ options: { force, dir } }, { connect, output }) => {
     const left = await connect(dir).leaveGroup(force ? { force } : {});
-    const advice = `Site ${left.home} did not answer. Run \`copyset site remove ${left.self}\` there.\n`;
+    const advice = `Site ${left.home} did not answer. Run \`copyset site rm ${left.self}\` there.\n`;
     output.value(
       left,
       () =>

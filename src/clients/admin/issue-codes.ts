@@ -205,7 +205,7 @@ export const issueCodes = {
   ),
   'mirror.upstream_failed': warning('The last request to the upstream hub failed.', 'Restore the access to that hub.'),
 
-  'edge.disconnected': warning('An edge does not call this site.', 'Bring it back, or run `copyset edge remove`.'),
+  'edge.disconnected': warning('An edge does not call this site.', 'Bring it back, or run `copyset edge rm`.'),
   'edge.removed': problem('At an edge: its upstream has removed it.', 'Start it with a new token.'),
   'edge.upstream_failed': problem('At an edge: it gets no current data from its upstream.', 'Restore the link.'),
   'edge.disk_failed': problem('At an edge: it cannot write to its disk.', 'Repair the disk, or lower the budget.'),

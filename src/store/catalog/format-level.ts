@@ -76,7 +76,7 @@ export function requireSiteSupport(sites: readonly SiteEntry[], formatLevel: num
   throw new CopysetError(
     'precondition_failed',
     `These sites do not support format level ${formatLevel}: ${older.join(', ')}. Upgrade all their nodes, or remove ` +
-      'them with `copyset site remove`.',
+      'them with `copyset site rm`.',
     { details: { what: 'format_level' } },
   );
 }

@@ -69,7 +69,7 @@ const argumentExamples: Readonly<Record<string, string>> = {
 
 /** The extender runs until it is stopped. */
 const clients = commands.filter(({ name, options }) => options.includes('adminUrl') && !name.startsWith('extender'));
-const local = /^(catalog (rebuild|migrate|accept-loss|restore)|encryption (ls|add-key|rotate))$/;
+const local = /^(catalog (rebuild|migrate|accept-loss|restore)|encryption (ls|create-key|rotate))$/;
 
 test.each(clients)('$name calls the admin API, or says that it needs the directory', async (command) => {
   const { name } = command;

@@ -80,7 +80,7 @@ test.skipIf(!isFullRun)(
     await run('edge set paris --buckets models,tokenizers');
     await run('warmup --evict s3://models/llama', far);
     expect(await run('edge ls')).toMatchObject({ name: 'paris', buckets: ['models', 'tokenizers'] });
-    await run('edge remove paris');
+    await run('edge rm paris');
     expect(await second.end()).toBe(0);
   },
   600_000,

@@ -155,8 +155,8 @@ test('a home is removed only by force, and serves no writes when it returns', as
   expect((await copyset(east, 'copyset site leave')).text).toContain('Site east is the home of s3://runs');
   expect((await copyset(west, 'copyset site invite east --replace')).text).toContain('Site east answers');
   await east.stop();
-  expect((await copyset(west, 'copyset site remove east')).text).toContain('Site east is the home of s3://runs');
-  expect(await copyset(west, 'copyset site remove east --force')).toMatchObject({ code: 0 });
+  expect((await copyset(west, 'copyset site rm east')).text).toContain('Site east is the home of s3://runs');
+  expect(await copyset(west, 'copyset site rm east --force')).toMatchObject({ code: 0 });
   await followAdvice('replication.home_unreachable', west.directory);
   await put(west, 'runs', 'commit');
 

@@ -72,16 +72,16 @@ export class Operator {
     );
   }
 
-  /** Runs `site remove` in the site `at`. If both are the same site, that is `site leave`. */
+  /** Runs `site rm` in the site `at`. If both are the same site, that is `site leave`. */
   remove(site: string, { at, force }: { readonly at: string; readonly force: boolean }): Promise<boolean> {
     const { membership, ledger, tally } = this.#group;
-    return this.#run(at, `site remove ${site}${force ? ' --force' : ''}`, async (node, call) => {
+    return this.#run(at, `site rm ${site}${force ? ' --force' : ''}`, async (node, call) => {
       const losses = force ? [] : await node.lossesWithout(site, call);
       if (losses.length > 0) throw needsForce(losses);
       if (!siteNames.every((each) => membership.has(each)) || !membership.isCurrent(at)) return;
       ledger.wasChangeForced ||= force;
       membership.remove(site, { at, force });
-      tally.operated('site remove');
+      tally.operated('site rm');
     });
   }
 

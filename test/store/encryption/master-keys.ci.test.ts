@@ -26,7 +26,7 @@ test('rotations in a site of three nodes fail no request, and rewrite no block',
   const [first, second] = clients as [ReturnType<typeof sdkFor>, ReturnType<typeof sdkFor>];
   await first.createBucket({ Bucket });
   await first.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
-  await site.command('encryption', 'add-key', 'models');
+  await site.command('encryption', 'create-key', 'models');
   await encryptByDefault(second, Bucket, 'models');
   const { Body } = marked(70_000);
   await first.putObject({ Bucket, Key: 'early', Body });

@@ -92,7 +92,7 @@ function warnAboutEdge({ name, state }: EdgeStatus): Issue[] {
       { edge: name },
       (offer) =>
         `Edge ${name} does not call, so it may serve outdated objects. Check its machine and its link. If it is gone ` +
-        `or was stolen, run ${offer(`copyset edge remove ${name}`)}.`,
+        `or was stolen, run ${offer(`copyset edge rm ${name}`)}.`,
     ),
   ];
 }

@@ -47,7 +47,7 @@ export function refuseToAbandon(group: GroupRecord): void {
   throw new CopysetError(
     'precondition_failed',
     "This site is the group's home. Move the home with `copyset site take-over` at another site. To end the group, " +
-      `first remove ${others.join(', ')} with \`copyset site remove\``,
+      `first remove ${others.join(', ')} with \`copyset site rm\``,
   );
 }
 

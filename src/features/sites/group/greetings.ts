@@ -297,7 +297,7 @@ export class Greetings {
 function splitError({ name }: SiteEntry): CopysetError {
   return new CopysetError(
     'site.refused',
-    `An earlier home has removed this site, so site ${name} refuses to work with it. Run \`copyset site remove ` +
+    `An earlier home has removed this site, so site ${name} refuses to work with it. Run \`copyset site rm ` +
       `${name}\` at the group's home and \`copyset site leave\` at site ${name}, and invite it again`,
   );
 }

@@ -54,7 +54,7 @@ export async function invite(
     nextNumber(group, random);
     const others = group.invitations.filter(({ name, expiresAtMs }) => name !== input.name && expiresAtMs > nowMs);
     if (others.length < maxInvitations) return { ...group, invitations: [...others, { ...entry, replaces }] };
-    const advice = 'Withdraw some with `copyset site remove NAME`';
+    const advice = 'Withdraw some with `copyset site rm NAME`';
     throw new CopysetError('precondition_failed', `${maxInvitations} invitations are open. ${advice}`);
   };
   const existing = (await records.read(options))?.record;
