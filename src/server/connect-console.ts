@@ -14,7 +14,7 @@ import type { RoleService } from '../clients/admin/role-service.ts';
 import { roleSessionCounter } from '../features/sites/metrics/role-metrics.ts';
 import type { ServerAccount } from '../features/sites/start.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
-import type { Site } from '../store/cluster/site.ts';
+import type { Cluster } from '../store/cluster/cluster.ts';
 import type { Storage } from '../store/storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import type { ServerOptions } from './running-server.ts';
@@ -28,7 +28,7 @@ export type ConsoleHost = {
   readonly sites: Sites;
   readonly account: ServerAccount;
   readonly dataKey: Uint8Array | undefined;
-  readonly site?: Pick<Site, 'name' | 'clockProblem'> | undefined;
+  readonly cluster?: Pick<Cluster, 'name' | 'clockProblem'> | undefined;
   /** The URL of the S3 API. */
   readonly endpoint: string;
   /** The URL of the admin listener. */
@@ -90,7 +90,7 @@ export function connectConsole(
 
 export function consoleService(host: ConsoleHost): ConsoleService {
   return {
-    traffic: async () => ({ ...host.monitoring.traffic.recent(), node: host.site?.name }),
+    traffic: async () => ({ ...host.monitoring.traffic.recent(), node: host.cluster?.name }),
     createConsoleLink: async ({ minutes = defaultLinkMinutes }) => {
       const url = consoleUrlOf(host);
       if (url === undefined)

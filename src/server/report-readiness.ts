@@ -1,14 +1,14 @@
 /** Tells /readyz which parts of a running server decide whether it can serve clients. */
 
 import type { Sites } from '../features/sites/start-sites.ts';
-import type { Site } from '../store/cluster/site.ts';
+import type { Cluster } from '../store/cluster/cluster.ts';
 import type { Storage } from '../store/storage/storage.ts';
 import type { Monitoring } from './monitoring/monitoring.ts';
 import { writeProblem } from './monitoring/serve-observability.ts';
 
 type Parts = {
   readonly monitoring: Monitoring;
-  readonly site?: Site | undefined;
+  readonly cluster?: Cluster | undefined;
   readonly sites: Sites;
   readonly catalog: { readOnlyReason(): string | undefined };
   readonly storage: Storage;
@@ -16,15 +16,15 @@ type Parts = {
   readonly s3: { problem(): string | undefined };
 };
 
-export function reportReadiness({ monitoring, site, sites, catalog, storage, writeQuorum, s3 }: Parts): void {
+export function reportReadiness({ monitoring, cluster, sites, catalog, storage, writeQuorum, s3 }: Parts): void {
   const ofWrites = () => writeProblem(storage, writeQuorum);
   const canWrite = () => ofWrites() === undefined;
   monitoring.readiness.serve(
     () => [
       s3.problem(),
-      site?.problem?.message,
-      site?.clockProblem?.message,
-      site?.isolation(canWrite),
+      cluster?.problem?.message,
+      cluster?.clockProblem?.message,
+      cluster?.isolation(canWrite),
       sites.group.removal,
     ],
     () => [catalog.readOnlyReason(), ofWrites()],

@@ -11,7 +11,7 @@ import type { StoreStatus } from '../clients/admin/contract.ts';
 import type { Mirror } from '../features/hub/mirror/mirror.ts';
 import type { Sites } from '../features/sites/start-sites.ts';
 import type { AccessKey, Account } from '../store/access/credentials.ts';
-import type { Site } from '../store/cluster/site.ts';
+import type { Cluster } from '../store/cluster/cluster.ts';
 import { type Kv, withCommit } from '../store/kv/kv.ts';
 import { createObjectStore } from '../store/object/object-store.ts';
 import type { ObjectStore } from '../store/object/store.ts';
@@ -44,7 +44,7 @@ type ServeS3Options = {
   readonly limits: Partial<S3Limits>;
   readonly console: S3Settings['console'];
   readonly mirror?: Mirror | undefined;
-  readonly site?: Pick<Site, 'clockProblem'> | undefined;
+  readonly cluster?: Pick<Cluster, 'clockProblem'> | undefined;
 };
 
 export async function serveS3(options: ServeS3Options): Promise<RunningS3Server> {
@@ -86,20 +86,20 @@ async function serve(parts: ServeS3Options, tls: Certificate | undefined): Promi
   return { ...server, setAccount };
 }
 
-type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror' | 'site'>;
+type StoreParts = Pick<ServeS3Options, 'storage' | 'sites' | 'mirror' | 'cluster'>;
 
 export function storeOf(parts: StoreParts): ObjectStore {
   return { ...ownStoreOf(parts), forward: parts.sites.forward };
 }
 
 /** Returns a store that cannot forward requests to other sites. */
-function ownStoreOf({ storage: { context }, sites, mirror, site }: StoreParts): ObjectStore {
+function ownStoreOf({ storage: { context }, sites, mirror, cluster }: StoreParts): ObjectStore {
   // A node with a wrong clock is not ready, but a client that calls it directly may still get through.
   const commit: Kv['commit'] = (change, options) => {
-    const problem = site?.clockProblem;
+    const problem = cluster?.clockProblem;
     return problem === undefined ? context.kv.commit(change, options) : Promise.reject(problem);
   };
-  const kv = site === undefined ? context.kv : withCommit(context.kv, commit);
+  const kv = cluster === undefined ? context.kv : withCommit(context.kv, commit);
   const store = sites.replication.guard(createObjectStore({ ...context, kv }));
   return { ...store, ...(mirror && { askMirror: mirror.answer.bind(mirror) }) };
 }

@@ -26,9 +26,9 @@ import type { CacheTier } from '../store/cache/cache-tier.ts';
 import { MemoryCache } from '../store/cache/memory-cache.ts';
 import type { StoreEntry } from '../store/catalog/records/store-entry.ts';
 import { continueStamps } from '../store/catalog/stamps.ts';
+import type { Cluster } from '../store/cluster/cluster.ts';
 import { isWildcard } from '../store/cluster/node-address.ts';
 import { openNode } from '../store/cluster/open-node.ts';
-import type { Site } from '../store/cluster/site.ts';
 import { openOsDisk } from '../store/disk/os/os-disk.ts';
 import { type BackgroundJobs, startBackgroundJobs } from '../store/maintenance/background-jobs.ts';
 import { CatalogHistory } from '../store/maintenance/catalog-history.ts';
@@ -102,7 +102,7 @@ type Opened = OpenStore & {
   readonly shares: MemoryShares;
   readonly memory: ReadBufferPool;
   /** Undefined for a store on one machine. */
-  readonly site?: Site;
+  readonly cluster?: Cluster;
 };
 
 type Started = {
@@ -123,7 +123,7 @@ async function startInto(
   refuseDevSite(options);
   const startedAtMs = systemClock.wallMs();
   const opened = await openStore(stack, options, call);
-  const { shares, store, monitoring, site, catalog } = opened;
+  const { shares, store, monitoring, cluster, catalog } = opened;
   const started = await startStorage(stack, opened, { ...options, ...call });
   const account = new ServerAccount(opened, options, monitoring.log);
   const arbiter = connectArbiter(stack, options, monitoring.log);
@@ -131,10 +131,10 @@ async function startInto(
   const sites = await connectSites(parts, call);
   stack.defer(() => sites.stop());
   stack.adopt(startLifecycle({ ...started, ...monitoring }), (job) => job.stop());
-  stack.adopt(startHubCleanup(storeOf({ ...started, sites, site }), parts), (job) => job.stop());
+  stack.adopt(startHubCleanup(storeOf({ ...started, sites, cluster }), parts), (job) => job.stop());
   const backups = await connectBackups(stack, parts, call);
   const notifier = await connectWebhooks(stack, parts);
-  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites, site }));
+  const mirror = await connectMirror(stack, parts, storeOf({ ...started, sites, cluster }));
   const console = consoleAddressOf(options);
   const s3 = await serveS3({ ...parts, ...account.current, sites, mirror, limits: shares.s3Api, console });
   account.onSwitch((next) => s3.setAccount(next));
@@ -161,7 +161,7 @@ async function startInto(
   reportReadiness({ ...parts, sites, s3, writeQuorum });
   return {
     endpoint,
-    node: site?.name,
+    node: cluster?.name,
     admin,
     console: consoleUrlOf(host),
     metrics: monitoring.url,
@@ -171,7 +171,7 @@ async function startInto(
     get secretAccessKey() {
       return account.current.key.secretAccessKey;
     },
-    volumes: reachableVolumes(started.storage, site),
+    volumes: reachableVolumes(started.storage, cluster),
     service,
     failed: catalog.failed,
     drain: async () => {
@@ -181,27 +181,27 @@ async function startInto(
   };
 }
 
-function reachableVolumes({ registry }: Storage, site: Site | undefined): RunningServer['volumes'] {
+function reachableVolumes({ registry }: Storage, cluster: Cluster | undefined): RunningServer['volumes'] {
   return registry
     .all()
-    .flatMap(({ entry: { id, path }, node }) => (node === site?.name || isUrl(path) ? { id, path } : []));
+    .flatMap(({ entry: { id, path }, node }) => (node === cluster?.name || isUrl(path) ? { id, path } : []));
 }
 
 /** Tells the other nodes, and through them the load balancers, where the S3 API listens. */
-async function announce({ site, monitoring }: Opened, address: ListenAddress, options: ServerOptions) {
+async function announce({ cluster, monitoring }: Opened, address: ListenAddress, options: ServerOptions) {
   const scheme = options.tls === undefined ? 'http' : 'https';
   const endpoint = urlOf(address, scheme);
-  const backend = backendOf(options, { endpoint, metrics: monitoring.url, nodeAddress: site?.address });
+  const backend = backendOf(options, { endpoint, metrics: monitoring.url, nodeAddress: cluster?.address });
   const named = isWildcard(address.host) ? urlOf({ ...address, host: hostname() }, scheme) : endpoint;
-  await site?.beginServing(named, backend);
+  await cluster?.beginServing(named, backend);
   return { endpoint, backend };
 }
 
 /** Returns the parts of the admin service that come from the store and its background jobs. */
-function storageParts({ dataKey, jobs, catalog, site }: Opened, { storage, tiers, background, warnings }: Started) {
+function storageParts({ dataKey, jobs, catalog, cluster }: Opened, { storage, tiers, background, warnings }: Started) {
   const { volumeMonitor, positions, adopt, remove, compareVolumes } = background;
   return {
-    ...{ storage, tiers, dataKey, jobs, catalog, site, volumeMonitor, positions, adopt, remove, compareVolumes },
+    ...{ storage, tiers, dataKey, jobs, catalog, cluster, volumeMonitor, positions, adopt, remove, compareVolumes },
     garbageObstacle: () => background.collection.obstacle,
     observations: () => warnings.observations(),
     wakeRepair: () => background.wakeRepair(),
@@ -309,7 +309,7 @@ async function startStorage(
   opened: Opened,
   options: ServerOptions & CallOptions,
 ): Promise<Started> {
-  const { catalog, directory, jobs, notices, shares, store, monitoring, site } = opened;
+  const { catalog, directory, jobs, notices, shares, store, monitoring, cluster } = opened;
   const { log, metrics } = monitoring;
   const tiers = await startTiers(stack, opened, options);
   const digestThreads = new DigestThreads();
@@ -318,13 +318,13 @@ async function startStorage(
   stack.defer(() => opened.history.stop());
   opened.claims.start(catalog);
   stack.defer(() => opened.claims.stop());
-  const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, site }, options);
+  const date = await startDate(stack, { kv: catalog.kv, clock: systemClock, log, cluster }, options);
   const storage = assembleStorage({
     kv: meteredKv(kv, metrics, systemClock),
     history: opened.history,
     clock: opened.clock,
-    stamps: await continueStamps(catalog.kv, date, { nodeNumber: site?.number }),
-    raiseBarrier: site?.raiseBarrier,
+    stamps: await continueStamps(catalog.kv, date, { nodeNumber: cluster?.number }),
+    raiseBarrier: cluster?.raiseBarrier,
     keepDeletedMs: options.keepDeletedMs,
     random: systemRandom,
     cache: new MemoryCache({ capacityBytes: shares.tierBytes, metrics }),
@@ -345,8 +345,8 @@ async function startStorage(
   });
   stack.defer(() => storage.context.readAhead?.stop());
   const { scrubPeriodMs, collectPeriodMs, lostAfterMs, repairRate, signal } = options;
-  const duties = site === undefined ? allDuties : await site.start(storage, { signal });
-  if (site === undefined) await loadRegistry(storage, directory);
+  const duties = cluster === undefined ? allDuties : await cluster.start(storage, { signal });
+  if (cluster === undefined) await loadRegistry(storage, directory);
   const schedule = {
     scrubPeriodMs,
     collectPeriodMs,
@@ -359,7 +359,7 @@ async function startStorage(
     { storage, jobs, catalog, directory, notices, log, metrics, ...schedule },
     { signal },
   );
-  site?.serveVolumes(background.checkVolumes);
+  cluster?.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
   const warnings = startEarlyWarnings({ ...options, storage, duties, log, diskErrors: opened.diskErrors });

@@ -63,7 +63,7 @@ export function createAdminService(parts: ServiceParts): AdminService {
     jobs.follow(jobs.start(request, work), options);
   const losses = new LossSearch(storage, jobs);
   const conflicts = new ConflictCounter(storage.context.kv, systemClock);
-  parts.site?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
+  parts.cluster?.answerReports(async () => ({ ...ownReport(parts), keys: await keyReport(parts) }));
   return {
     status: (_, options = {}) =>
       withOldCatalog(parts, () => storeStatus(parts, losses, options), options)
@@ -111,10 +111,10 @@ export function createAdminService(parts: ServiceParts): AdminService {
 
 async function storeStatus(parts: ServiceParts, losses: LossSearch, options: CallOptions): Promise<StoreStatus> {
   const { storage, volumeMonitor, catalog } = parts;
-  await parts.site?.refresh(options);
+  await parts.cluster?.refresh(options);
   const [byNode, members, volumes] = await Promise.all([
     gatherReports(parts, options),
-    parts.site?.surveyDatabase(),
+    parts.cluster?.surveyDatabase(),
     Promise.all(storage.registry.all().map((registered) => volumeStatus(storage, volumeMonitor, registered))),
   ]);
   const reports = [ownReport(parts), ...byNode.values()];
@@ -135,7 +135,7 @@ async function storeStatus(parts: ServiceParts, losses: LossSearch, options: Cal
     garbageObstacle: reports.find(({ garbageObstacle }) => garbageObstacle !== undefined)?.garbageObstacle,
     nodes: site?.nodes,
     backupUrl: backups?.url,
-    topology: parts.site && currentRelabeling(storage, parts.site.nodes).problem,
+    topology: parts.cluster && currentRelabeling(storage, parts.cluster.nodes).problem,
   });
   const sites = await groupHealth(parts, buckets, options);
   const observed = { volumes, own: parts, reports: byNode };
@@ -208,16 +208,20 @@ async function siteStatus(
   { volumes, members, reports }: SiteFacts,
   options: CallOptions,
 ): Promise<SiteStatus | undefined> {
-  const { site, storage } = parts;
-  if (site === undefined) return undefined;
-  const nodes = nodeStatuses(site, reports, volumes);
-  const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !site.clocks.isWrong(name)).length;
+  const { cluster, storage } = parts;
+  if (cluster === undefined) return undefined;
+  const nodes = nodeStatuses(cluster, reports, volumes);
+  const nodesUp = nodes.filter(({ name, state }) => state === 'up' && !cluster.clocks.isWrong(name)).length;
   const isRebalancing = (await storage.layouts.loadAll(options)).some(({ moving }) => moving.size > 0);
   const database =
     members &&
-    (await locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) }));
+    (await locateMembers(members, {
+      name: cluster.name,
+      nodes: cluster.nodes,
+      reports: withOwnReport(parts, reports),
+    }));
   const survives = withCatalog(await siteSurvival(storage, { nodesUp }, options), { database, nodes });
-  return { node: site.name, nodes, database, survives, isRebalancing };
+  return { node: cluster.name, nodes, database, survives, isRebalancing };
 }
 
 function siteIssues(
@@ -225,7 +229,7 @@ function siteIssues(
   { database, volumes }: Pick<StoreStatus, 'database' | 'volumes'>,
   reports: ReadonlyMap<string, NodeReport>,
 ): Issue[] {
-  if (parts.site === undefined) return [];
+  if (parts.cluster === undefined) return [];
   const all = withOwnReport(parts, reports);
   return [...(database === undefined ? [] : databaseIssues(database)), ...clonedNodes(all, volumes)];
 }

@@ -8,10 +8,10 @@ import { addIssues, type Issue, issue } from '../../clients/admin/issues.ts';
 import type { NodeStatus } from '../../clients/admin/site-status.ts';
 import type { ServiceParts } from './service-parts.ts';
 
-export function dateService({ date, site }: ServiceParts): DateService {
+export function dateService({ date, cluster }: ServiceParts): DateService {
   return {
     confirmDate: async (input, options = {}) => {
-      await site?.refresh(options);
+      await cluster?.refresh(options);
       const wasUnconfirmed = date.unconfirmed !== undefined;
       await date.confirm(input.date, options);
       return { wasUnconfirmed };
@@ -20,14 +20,14 @@ export function dateService({ date, site }: ServiceParts): DateService {
 }
 
 /** Adds the clocks of the nodes, and a date that the store doubts, to the status. */
-export function withClocks(status: StoreStatus, { date, site }: ServiceParts): StoreStatus {
+export function withClocks(status: StoreStatus, { date, cluster }: ServiceParts): StoreStatus {
   const nodes = status.nodes?.map((node): NodeStatus => {
-    const clockSkewMs = site?.clocks.skewMsOf(node.name);
-    return { ...node, clockSkewMs, hasWrongClock: site?.clocks.isWrong(node.name) };
+    const clockSkewMs = cluster?.clocks.skewMsOf(node.name);
+    return { ...node, clockSkewMs, hasWrongClock: cluster?.clocks.isWrong(node.name) };
   });
   const unconfirmedDate = date.unconfirmed;
   return addIssues({ ...status, ...(nodes && { nodes }), unconfirmedDate }, [
-    ...wrongClocks(nodes ?? [], site?.clocks.vote.isMajority === true),
+    ...wrongClocks(nodes ?? [], cluster?.clocks.vote.isMajority === true),
     ...(unconfirmedDate === undefined ? [] : [dateWarning(unconfirmedDate, nodes ?? [])]),
   ]);
 }

@@ -17,7 +17,7 @@ const nothing: Observations = { slow: [], diskErrors: [] };
 async function warningsOf({ storage, disks }: TimedSite, volume: object, others: Record<string, Observations> = {}) {
   const volumes = disks.map(({ id }, at) => ({ id, name: `v${at}`, state: 'active', freeBytes: 1e12, ...volume }));
   const reports = new Map(Object.entries(others).map(([node, observed]) => [node, { observed }]));
-  const own = { site: { name: 'node1' }, observations: () => nothing };
+  const own = { cluster: { name: 'node1' }, observations: () => nothing };
   const early = await earlyWarnings(storage, { volumes: volumes as WarningSources['volumes'], own, reports });
   return withIssues({ ...early, volumes }, early.issues);
 }

@@ -20,7 +20,7 @@ import { type FillingVolume, forecastSpace } from './forecast.ts';
 export type WarningSources = {
   readonly volumes: readonly FillingVolume[];
   /** This process. A store on one machine has no site. */
-  readonly own: { readonly site?: { readonly name: string } | undefined; readonly observations: () => Observations };
+  readonly own: { readonly cluster?: { readonly name: string } | undefined; readonly observations: () => Observations };
   /** The reports of the other nodes, by name. */
   readonly reports: ReadonlyMap<string, Pick<NodeReport, 'observed'>>;
 };
@@ -34,7 +34,7 @@ export async function earlyWarnings(
   call: CallOptions = {},
 ): Promise<EarlyWarnings & { readonly issues: readonly Issue[] }> {
   const observers = [
-    { seenBy: own.site === undefined ? [] : [own.site.name], observed: own.observations() },
+    { seenBy: own.cluster === undefined ? [] : [own.cluster.name], observed: own.observations() },
     ...[...reports].map(([node, { observed }]) => ({ seenBy: [node], observed })),
   ];
   const slow = mergeSlow(

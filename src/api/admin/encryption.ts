@@ -13,12 +13,12 @@ import type { ServiceParts } from './service-parts.ts';
 
 const maxFindings = 100;
 
-export function encryptionService({ storage: { context }, jobs, site }: ServiceParts): EncryptionService {
+export function encryptionService({ storage: { context }, jobs, cluster }: ServiceParts): EncryptionService {
   const rewrap = async (job: JobControl) => {
     let kept = 0;
     await rewrapAll(context, {
       signal: job.signal,
-      raiseBarrier: site?.raiseBarrier ?? ((options) => context.writes.raiseBarrier(context.kv, options)),
+      raiseBarrier: cluster?.raiseBarrier ?? ((options) => context.writes.raiseBarrier(context.kv, options)),
       onRewrapped: () => job.advance(1),
       onKept: (key, problem) => {
         if (++kept <= maxFindings) job.find({ where: key, problem });

@@ -18,7 +18,7 @@ export async function giveUpGoneDisks(
   volumes: readonly RegisteredVolume[],
   call: CallOptions,
 ): Promise<VolumeId[]> {
-  const { site, storage } = parts;
+  const { cluster, storage } = parts;
   using limit = deadline(storage.repair.clock, timeoutMs, 'giving up disks that are gone', call);
   const byNode = Map.groupBy(
     volumes.filter(({ entry }) => !isUrl(entry.path)),
@@ -26,9 +26,9 @@ export async function giveUpGoneDisks(
   );
   const ask = async ([node, disks]: [string | undefined, RegisteredVolume[]]) => {
     const ids = disks.map(({ entry }) => entry.id);
-    if (site === undefined || node === undefined) return giveUpOwnDisks(parts, ids, limit);
-    const isUp = site.nodes.some(({ name, isLive }) => name === node && isLive);
-    return isUp ? site.disksOf(node).giveUpGone(ids, limit) : [];
+    if (cluster === undefined || node === undefined) return giveUpOwnDisks(parts, ids, limit);
+    const isUp = cluster.nodes.some(({ name, isLive }) => name === node && isLive);
+    return isUp ? cluster.disksOf(node).giveUpGone(ids, limit) : [];
   };
   const kept = await Promise.all([...byNode].map((each) => ask(each).catch(throwIfBug)));
   return kept.flatMap((ids) => ids ?? []);

@@ -94,11 +94,11 @@ async function readPage(kv: Kv, bucket: BucketRecord, query: LocateQuery, option
   return { versions, next: undefined };
 }
 
-function servingNodes({ site, storage, endpoint }: ServiceParts): ServingNode[] {
-  if (site === undefined) return [{ name: onlyNode, endpoint: endpoint() }];
+function servingNodes({ cluster, storage, endpoint }: ServiceParts): ServingNode[] {
+  if (cluster === undefined) return [{ name: onlyNode, endpoint: endpoint() }];
   const disks = storage.registry.all().filter(({ entry }) => !isUrl(entry.path));
   const zones = new Map(disks.map(({ node, entry }) => [node, namedLevel(entry.domain, 'zone')]));
-  return site.nodes
+  return cluster.nodes
     .flatMap(({ name, isLive, heartbeat: { machine, zone, endpoint } }) =>
       isLive && endpoint !== undefined ? { name, machine, zone: zones.get(name) ?? zone, endpoint } : [],
     )

@@ -22,7 +22,7 @@ export async function useNewDisks(
   call: CallOptions,
 ): Promise<Finding[]> {
   const { storage, directory } = parts;
-  const node = parts.site?.name ?? '';
+  const node = parts.cluster?.name ?? '';
   const own = () => disksByNode(storage.registry).get(node) ?? [];
   const isInUse = (path: string) =>
     own().some(({ entry }) => entry.path === path && storage.registry.isAvailable(entry.id));

@@ -7,8 +7,8 @@ import type { VolumeId } from '../../base/ids.ts';
 import type { CatalogDatabase, CatalogMember } from '../../clients/admin/catalog-database.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
 import type { VolumeEntry } from '../../store/catalog/records/volume-entry.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
-import type { Site } from '../../store/cluster/site.ts';
 import type { ClassLayout } from '../../store/layout/layout.ts';
 import { findLostObjects } from '../../store/maintenance/loss-search.ts';
 import {
@@ -52,13 +52,13 @@ export type CheckedChange = FoundNode &
 
 const refusal = (message: string) => new CopysetError('precondition_failed', message);
 
-export function siteOf({ site }: ServiceParts): Site {
-  if (site !== undefined) return site;
+export function clusterOf({ cluster }: ServiceParts): Cluster {
+  if (cluster !== undefined) return cluster;
   throw refusal('This store runs on one machine and has no nodes. `copyset volume` manages its disks.');
 }
 
 export function findNode(parts: ServiceParts, name: string): FoundNode {
-  const { nodes } = siteOf(parts);
+  const { nodes } = clusterOf(parts);
   const [record, disks] = [nodes.find((node) => node.name === name), disksByNode(parts.storage.registry).get(name)];
   if (record !== undefined || disks !== undefined) return { name, record, disks: disks ?? [] };
   const known = nodes.map((node) => node.name).join(', ');
@@ -71,10 +71,11 @@ export function hasDisksUp(parts: ServiceParts, node: string): boolean {
 }
 
 export async function findDatabase(parts: ServiceParts, call: CallOptions): Promise<CatalogDatabase | undefined> {
-  const site = siteOf(parts);
-  const [members, reports] = await Promise.all([site.surveyDatabase(), gatherReports(parts, call)]);
+  const cluster = clusterOf(parts);
+  const [members, reports] = await Promise.all([cluster.surveyDatabase(), gatherReports(parts, call)]);
   return (
-    members && locateMembers(members, { name: site.name, nodes: site.nodes, reports: withOwnReport(parts, reports) })
+    members &&
+    locateMembers(members, { name: cluster.name, nodes: cluster.nodes, reports: withOwnReport(parts, reports) })
   );
 }
 
@@ -98,7 +99,7 @@ export function whyCatalogNeeds(
 /** A node is drained or replaced so that its machine can be switched off. */
 async function refuseIfCatalogNeeds(parts: ServiceParts, { node, by, undo, force }: NodeChange, call: CallOptions) {
   if (force === true || undo === true || by === node || findNode(parts, node).record?.isLive !== true) return;
-  const inMaintenance = siteOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
+  const inMaintenance = clusterOf(parts).nodes.flatMap(({ name, isInMaintenance }) => (isInMaintenance ? name : []));
   const reason = whyCatalogNeeds(node, await findDatabase(parts, call), [node, ...inMaintenance]);
   if (reason !== undefined) throw refusal(reason);
 }
@@ -109,7 +110,7 @@ export async function checkNodeChange(
   call: CallOptions,
 ): Promise<CheckedChange> {
   const { storage, volumeMonitor } = parts;
-  await siteOf(parts).refresh(call);
+  await clusterOf(parts).refresh(call);
   await volumeMonitor.round(call.signal ?? new AbortController().signal);
   const found = findNode(parts, change.node);
   const disks = affectedDisks(parts, change, found);

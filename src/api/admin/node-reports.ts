@@ -11,7 +11,7 @@ import type { ServiceParts } from './service-parts.ts';
 const maxReportedBlocks = 5_000;
 
 export function ownReport(parts: ServiceParts): NodeReport {
-  const { jobs, positions, garbageObstacle, observations, storage, site, directory } = parts;
+  const { jobs, positions, garbageObstacle, observations, storage, cluster, directory } = parts;
   const unlisted = directory.knownAtStart.filter(({ id }) => storage.registry.get(id) === undefined);
   return {
     jobs: jobs.running(),
@@ -19,11 +19,11 @@ export function ownReport(parts: ServiceParts): NodeReport {
     restored: positions.restored,
     observed: observations(),
     opening: directory.opening.filter((id) => isUrl(storage.registry.get(id)?.entry.path ?? '')),
-    unlisted: unlisted.map(({ id, path }) => ({ id, path, node: site?.name })),
-    garbageObstacle: site?.coordinator === site?.name ? garbageObstacle() : undefined,
-    absences: site?.coordinator === site?.name ? site?.absences : undefined,
-    ...(site && { addresses: machineAddresses(), copiedVolumes: site.copiedVolumes }),
-    catalogAddresses: site?.catalogAddresses,
+    unlisted: unlisted.map(({ id, path }) => ({ id, path, node: cluster?.name })),
+    garbageObstacle: cluster?.coordinator === cluster?.name ? garbageObstacle() : undefined,
+    absences: cluster?.coordinator === cluster?.name ? cluster?.absences : undefined,
+    ...(cluster && { addresses: machineAddresses(), copiedVolumes: cluster.copiedVolumes }),
+    catalogAddresses: cluster?.catalogAddresses,
     repairedBlocks: storage.repaired.blocks,
     unreadable: storage.unreadable.own.values().take(maxReportedBlocks).toArray(),
   };
@@ -31,10 +31,10 @@ export function ownReport(parts: ServiceParts): NodeReport {
 
 /** The reports of the other nodes that answer, by name. It also records which blocks they cannot read. */
 export async function gatherReports(
-  { site, storage }: ServiceParts,
+  { cluster, storage }: ServiceParts,
   options?: CallOptions,
 ): Promise<Map<string, NodeReport>> {
-  const reports = new Map(await site?.reports(options));
+  const reports = new Map(await cluster?.reports(options));
   storage.unreadable.elsewhere = new Set([...reports.values()].flatMap(({ unreadable = [] }) => unreadable));
   for (const [node, report] of reports)
     reports.set(node, { ...report, jobs: report.jobs.map((job) => ({ ...job, node })) });
@@ -43,13 +43,13 @@ export async function gatherReports(
 
 /** Adds the report of this node to those of the others. */
 export function withOwnReport(parts: ServiceParts, others: ReadonlyMap<string, NodeReport>): Map<string, NodeReport> {
-  return new Map(parts.site && [...others, [parts.site.name, ownReport(parts)]]);
+  return new Map(parts.cluster && [...others, [parts.cluster.name, ownReport(parts)]]);
 }
 
 /** The jobs of all nodes. In a site, their repairs appear as one job with the id `repair`. */
-export function siteJobs({ site }: Pick<ServiceParts, 'site'>, reports: readonly NodeReport[]): JobProgress[] {
+export function siteJobs({ cluster }: Pick<ServiceParts, 'cluster'>, reports: readonly NodeReport[]): JobProgress[] {
   const jobs = reports.flatMap((report) => report.jobs);
-  const repair = site && combineRepairs(jobs);
+  const repair = cluster && combineRepairs(jobs);
   return repair === undefined ? jobs : [repair, ...jobs.filter(({ kind }) => kind !== 'repair')];
 }
 

@@ -25,13 +25,13 @@ import { giveUpOwnDisks } from './gone-disks.ts';
 import { useNewDisks } from './new-disks.ts';
 import {
   checkNodeChange,
+  clusterOf,
   findDatabase,
   findNode,
   hasDisksUp,
   type NodeChange,
   refuseLastCopies,
   refuseTooFew,
-  siteOf,
   whyCatalogNeeds,
 } from './node-checks.ts';
 import { refuseOnlyCopies } from './only-copies.ts';
@@ -48,7 +48,7 @@ const assumedPerSecond = { bytes: 50e6, blocks: 500 };
 
 export function nodeService(parts: ServiceParts): NodeService {
   const { jobs } = parts;
-  parts.site?.answerDiskWork({
+  parts.cluster?.answerDiskWork({
     useNew: (request, call) => useNewDisks(parts, request, call),
     giveUpGone: (ids, call) => giveUpOwnDisks(parts, ids, call),
   });
@@ -114,7 +114,7 @@ async function changeNode(parts: ServiceParts, change: NodeChange, job: JobContr
   if (ids.length > 0) await refuseOnlyCopies(storage, { volumes: disks, subject: `node ${change.node}`, remedy }, job);
   for (const disk of disks) await parts.remove(disk, job);
   if (record?.isLive === false) await removeNode(storage.repair.kv, record, job);
-  await parts.site?.refresh(job);
+  await parts.cluster?.refresh(job);
 }
 
 /** Lets the node create volumes on its new disks. Rejects if it has no disks that are up afterwards. */
@@ -124,10 +124,10 @@ async function createVolumes(
   former: readonly VolumeId[],
   job: JobControl,
 ) {
-  const site = siteOf(parts);
-  const findings = await site.disksOf(node).useNew({ former, force }, job);
+  const cluster = clusterOf(parts);
+  const findings = await cluster.disksOf(node).useNew({ former, force }, job);
   for (const finding of findings) job.find(finding);
-  await site.refresh(job);
+  await cluster.refresh(job);
   await parts.volumeMonitor.round(job.signal);
   if (hasDisksUp(parts, node)) return;
   throw new CopysetError(
@@ -158,22 +158,22 @@ async function changeMaintenance(
   options: CallOptions,
 ) {
   const { storage } = parts;
-  const site = siteOf(parts);
-  await site.refresh(options);
-  const names = node === undefined ? site.nodes.map(({ name }) => name) : [findNode(parts, node).name];
+  const cluster = clusterOf(parts);
+  await cluster.refresh(options);
+  const names = node === undefined ? cluster.nodes.map(({ name }) => name) : [findNode(parts, node).name];
   const before = node === undefined ? undefined : findNode(parts, node).record;
   const mark = async (isMarked: boolean) => {
     for (const name of names) await setMaintenance(storage.repair.kv, name, isMarked, options);
-    await site.refresh(options);
+    await cluster.refresh(options);
   };
   await checkFreeSpace(storage, options);
   const database = await findDatabase(parts, options);
   // The mark comes before the check. Of two operators who ask at the same time, at least one sees the other's mark.
   await mark(isOn);
-  const without = site.nodes.flatMap(({ name, isInMaintenance }) =>
+  const without = cluster.nodes.flatMap(({ name, isInMaintenance }) =>
     isInMaintenance && node !== undefined ? name : [],
   );
-  const serving = site.nodes.filter(({ name, isLive }) => isLive && !site.clocks.isWrong(name));
+  const serving = cluster.nodes.filter(({ name, isLive }) => isLive && !cluster.clocks.isWrong(name));
   const nodesUp = serving.filter(({ name }) => !without.includes(name)).length;
   const survival = await siteSurvival(storage, { nodesUp, without }, options);
   const refusal =

@@ -10,14 +10,14 @@ const policy = { maxAttempts: 120, firstPauseMs: 200, maxPauseMs: 2_000 };
 
 /** Repeats `step` after such a failure, so it must be safe to repeat. A store on one machine has no such outages. */
 export function despiteOutages<T>(
-  { site, storage }: ServiceParts,
+  { cluster, storage }: ServiceParts,
   job: JobControl,
   step: () => Promise<T>,
 ): Promise<T> {
   const isTransient = (error: unknown): error is CopysetError =>
-    site !== undefined &&
+    cluster !== undefined &&
     (isCopysetError(error, 'kv.unreachable', 'kv.unknown_outcome', 'node.unreachable', 'timeout', 'closed', 'busy') ||
-      (isCopysetError(error, 'not_serving') && site.problem !== undefined));
+      (isCopysetError(error, 'not_serving') && cluster.problem !== undefined));
   const { signal } = job;
   const { clock } = storage.repair;
   return retry(step, { policy, clock, random: systemRandom, signal, isTransient, isOver: () => signal.aborted });

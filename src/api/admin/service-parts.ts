@@ -14,7 +14,7 @@ import type { Sites } from '../../features/sites/start-sites.ts';
 import type { Targets } from '../../features/targets/targets.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import type { CacheTier } from '../../store/cache/cache-tier.ts';
-import type { Site } from '../../store/cluster/site.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
 import type { CatalogHistory } from '../../store/maintenance/catalog-history.ts';
 import type { StoreDate } from '../../store/maintenance/store-date.ts';
@@ -61,7 +61,7 @@ export type ServiceParts = {
   readonly front: () => StoreStatus['front'];
   readonly serving: () => ServingState;
   /** Undefined for a store on one machine. */
-  readonly site?: Site | undefined;
+  readonly cluster?: Cluster | undefined;
   readonly console: ConsoleService;
   readonly backups: Backups;
   readonly notifier: Notifier;

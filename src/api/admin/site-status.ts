@@ -8,16 +8,21 @@ import { type Issue, issue } from '../../clients/admin/issues.ts';
 import type { BalancedNode } from '../../clients/admin/node-service.ts';
 import type { Absence, Backend, NodeStatus } from '../../clients/admin/site-status.ts';
 import type { NodeState } from '../../store/catalog/nodes.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import { disksByNode } from '../../store/cluster/lost-nodes.ts';
 import type { NodeReport } from '../../store/cluster/node-calls.ts';
-import type { Site } from '../../store/cluster/site.ts';
 import { namedLevel } from '../../store/storage/failure-domain.ts';
 import type { Storage } from '../../store/storage/storage.ts';
 import type { ServiceParts } from './service-parts.ts';
 
 /** `reports` has the other nodes that have just answered. */
 export function nodeStatuses(
-  { nodes, name: asked, coordinator, absences: ownAbsences }: Pick<Site, 'nodes' | 'name' | 'coordinator' | 'absences'>,
+  {
+    nodes,
+    name: asked,
+    coordinator,
+    absences: ownAbsences,
+  }: Pick<Cluster, 'nodes' | 'name' | 'coordinator' | 'absences'>,
   reports: ReadonlyMap<string, NodeReport>,
   volumes: readonly VolumeStatus[],
 ): NodeStatus[] {
@@ -49,12 +54,12 @@ export function nodeStatuses(
 }
 
 /** Implements the operation of the same name. */
-export function listBackends({ site, storage, identity }: ServiceParts): BalancedNode[] {
-  if (site === undefined) return [{ name: 'server', backend: identity.backend, isLeaving: false }];
-  if (site.problem !== undefined) throw site.problem;
+export function listBackends({ cluster, storage, identity }: ServiceParts): BalancedNode[] {
+  if (cluster === undefined) return [{ name: 'server', backend: identity.backend, isLeaving: false }];
+  if (cluster.problem !== undefined) throw cluster.problem;
   const inUse = storage.registry.all().filter(({ entry }) => entry.state !== 'retired' && !isUrl(entry.path));
   const disksOf = Map.groupBy(inUse, ({ node }) => node);
-  return site.nodes.map((node) => ({
+  return cluster.nodes.map((node) => ({
     name: node.name,
     backend: node.isLive ? backendIn(node) : undefined,
     isLeaving:

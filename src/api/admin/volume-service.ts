@@ -95,7 +95,7 @@ async function setVolume(
 
 async function reweightVolumes(parts: ServiceParts, volume: string | undefined, options: CallOptions) {
   const { storage, volumeMonitor } = parts;
-  await parts.site?.refresh(options);
+  await parts.cluster?.refresh(options);
   await reweight(storage, volume === undefined ? undefined : findRegistered(storage, volume).entry.id, options);
   await refreshLayouts(parts, options);
   const active = storage.registry.all().filter(({ entry }) => entry.state === 'active');
@@ -182,7 +182,7 @@ async function replaceVolume(parts: ServiceParts, { volume, path }: Replacement,
   const { storage, volumeMonitor } = parts;
   const old = findRegistered(storage, volume);
   const target = path ?? old.entry.path;
-  if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== parts.site?.name)
+  if (!isUrl(target) && !isUrl(old.entry.path) && old.node !== parts.cluster?.name)
     throw new CopysetError('precondition_failed', `Volume ${volume} is on node ${old.node}. Run this command there.`);
   const isHere = ({ id }: VolumeEntry) => isUrl(target) || storage.registry.get(id)?.isOnOtherNode === false;
   const isDone = activeEntries(storage).some((each) => each.path === target && each !== old.entry && isHere(each));

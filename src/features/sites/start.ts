@@ -7,8 +7,8 @@ import type { Log } from '../../base/observe/log.ts';
 import type { ServerOptions } from '../../server/running-server.ts';
 import type { AccessKey, Account } from '../../store/access/credentials.ts';
 import { accountIdOfStore } from '../../store/catalog/records/store-entry.ts';
+import type { Cluster } from '../../store/cluster/cluster.ts';
 import { isWildcard, ownHost } from '../../store/cluster/node-address.ts';
-import type { Site } from '../../store/cluster/site.ts';
 import { openOsDisk } from '../../store/disk/os/os-disk.ts';
 import type { BackgroundJobs } from '../../store/maintenance/background-jobs.ts';
 import type { Duties } from '../../store/maintenance/duties.ts';
@@ -56,7 +56,7 @@ type Parts = {
   readonly storage: Storage;
   readonly background: BackgroundJobs;
   readonly duties: Duties;
-  readonly site?: Site | undefined;
+  readonly cluster?: Cluster | undefined;
   readonly arbiter: Arbiter | undefined;
   readonly log: Log;
 };
@@ -68,7 +68,7 @@ export function connectArbiter(stack: AsyncDisposableStack, { arbiter: url }: Se
 }
 
 export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
-  const { options, account, dataKey, storage, background, duties, site, log } = parts;
+  const { options, account, dataKey, storage, background, duties, cluster, log } = parts;
   const { keepTombstonesMs, maxLogChanges = options.catalog?.startsWith('etcd') ? 1_000_000 : undefined } = options;
   const { undoWindowMs, massDeletePercent } = options;
   const limits = {
@@ -82,8 +82,8 @@ export function connectSites(parts: Parts, call: CallOptions): Promise<Sites> {
       ...{ context: storage.context, clock: systemClock, log, dataKey, account, limits, arbiter: parts.arbiter },
       verifyPeriodMs: options.siteVerifyPeriodMs,
       seemsIntact: (block, each) => seemsIntact(storage, block, each),
-      node: site?.name,
-      nodes: () => site?.nodes ?? [],
+      node: cluster?.name,
+      nodes: () => cluster?.nodes ?? [],
       isCoordinator: () => duties.isCoordinator(),
       isSpaceNeeded: () => background.collection.isSpaceNeeded,
       findAddresses: () => findAddresses(options),

@@ -32,7 +32,7 @@ export function coordinatorOf(nodes: readonly NodeState[]): NodeState | undefine
  * Whether another live node reaches more nodes than this one does. `missesMost` says whether this one misses more than
  * half of the others.
  */
-export function comparedReach(nodes: readonly NodeState[], name: string) {
+export function compareReach(nodes: readonly NodeState[], name: string) {
   const live = nodes.filter(({ isLive }) => isLive);
   const missed = ({ heartbeat }: NodeState) =>
     live.filter((other) => heartbeat.unreachable?.includes(other.name)).length;
@@ -44,7 +44,7 @@ export function comparedReach(nodes: readonly NodeState[], name: string) {
  * The nodes that may own volumes in storage engines: the coordinator and those that are connected to it. If the network
  * is split, one side therefore gets all these volumes and keeps working.
  */
-export function engineOwners(nodes: readonly NodeState[]): NodeState[] {
+export function eligibleEngineOwners(nodes: readonly NodeState[]): NodeState[] {
   const coordinator = coordinatorOf(nodes);
   if (coordinator === undefined) return [];
   return nodes.filter((node) => node.isLive && !areCutOff(node, coordinator)).toSorted(byNumber);
@@ -58,7 +58,7 @@ function byNumber(left: NodeState, right: NodeState): number {
  * Decides in which order the nodes may try to open volumes that have no owner. `loads` has the number of volumes that
  * each candidate owns. The result has, for each volume, the candidates with the least loaded one first.
  */
-export function openingOrder(
+export function planOpeningOrder(
   loads: ReadonlyMap<string, number>,
   unowned: readonly VolumeId[],
 ): ReadonlyMap<VolumeId, readonly string[]> {

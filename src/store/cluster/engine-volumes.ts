@@ -17,7 +17,7 @@ import type { VolumeEntry } from '../catalog/records/volume-entry.ts';
 import { isBack } from '../maintenance/adopt.ts';
 import type { RegisteredVolume } from '../replica/volume-registry.ts';
 import type { Volume } from '../volume/volume.ts';
-import { engineOwners, openingOrder } from './assign-work.ts';
+import { eligibleEngineOwners, planOpeningOrder } from './assign-work.ts';
 import { type HandOverRequest, handOverCall } from './node-calls.ts';
 import type { NodeParts } from './node-parts.ts';
 import { roamingVolume } from './roaming-volume.ts';
@@ -112,7 +112,7 @@ export class EngineVolumes {
     const ids = all.map(({ entry }) => entry.id);
     const unowned = ids.filter((id) => !held.has(id) && membership.ownerOf(id) === undefined);
     const hasNewOrphans = unowned.some((id) => !this.#order.has(id));
-    const candidates = engineOwners(membership.nodes);
+    const candidates = eligibleEngineOwners(membership.nodes);
     this.#unowned.observe(unowned, nowMs);
     this.#offline.observe(
       all.flatMap(({ entry, isOffline }) => (isOffline ? entry.id : [])),
@@ -123,14 +123,14 @@ export class EngineVolumes {
       nowMs,
     );
     this.#cutOff.observe(candidates.some(({ name }) => name === membership.name) ? [] : [membership.name], nowMs);
-    this.#order = openingOrder(new Map(candidates.map((node) => [node.name, this.#loadOf(node)])), unowned);
+    this.#order = planOpeningOrder(new Map(candidates.map((node) => [node.name, this.#loadOf(node)])), unowned);
     for (const id of held) this.#granted.delete(id);
     if (hasNewOrphans) this.#ownership.onChange();
   }
 
   /** Steps 2 and 3. Call this about once per second. */
   async round(call: CallOptions): Promise<void> {
-    const { membership, directory, peers, log } = this.#parts;
+    const { membership, directory, connections, log } = this.#parts;
     const cutOffFor = this.#leasesOf(this.#cutOff, membership.name);
     if (cutOffFor >= cutOffLeases && membership.lease.problem === undefined) {
       for (const id of this.#own()) {
@@ -143,7 +143,7 @@ export class EngineVolumes {
       const owner = membership.ownerOf(entry.id);
       if (owner === undefined || !(await isBack(directory, entry).catch(() => false))) continue;
       const request = { volume: entry.id, load: this.#own().length };
-      if ((await peers.ask(owner, handOverCall, request, call)) !== true) continue;
+      if ((await connections.ask(owner, handOverCall, request, call)) !== true) continue;
       this.#granted.add(entry.id);
       await membership.refresh(call);
       this.#ownership.onChange();
@@ -176,7 +176,7 @@ export class EngineVolumes {
     const others = this.#inUse().filter(({ entry }) => membership.ownerOf(entry.id) !== undefined);
     const offline = others.filter(({ entry }) => this.#leasesOf(this.#offline, entry.id) >= unreachableLeases);
     if (offline.length > 0) return offline;
-    const [busiest] = membership.peers.toSorted((left, right) => this.#loadOf(right) - this.#loadOf(left));
+    const [busiest] = membership.otherNodes.toSorted((left, right) => this.#loadOf(right) - this.#loadOf(left));
     if (busiest === undefined || this.#loadOf(busiest) < this.#own().length + 2) return [];
     const movable = others.filter(({ volume }) => (volume?.blocks ?? 0) <= maxBlocksToBalance);
     return movable.filter(({ entry }) => membership.ownerOf(entry.id) === busiest).slice(0, 1);

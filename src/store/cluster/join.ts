@@ -19,8 +19,8 @@ import { LeasedKv } from '../catalog/leased-kv.ts';
 import { checkRunning, maxNodes, type NodeState, readSiteState } from '../catalog/nodes.ts';
 import { nodeKeys } from '../catalog/records/lease.ts';
 import type { Kv } from '../kv/kv.ts';
+import { clusterKv } from './cluster-kv.ts';
 import { Membership } from './membership.ts';
-import { siteKv } from './site-kv.ts';
 
 export type JoinOptions = {
   /** The shared catalog, without a lease. */
@@ -53,7 +53,7 @@ export type JoinedNode = {
   leave(): Promise<void>;
 };
 
-export async function joinSite(options: JoinOptions, call: CallOptions = {}): Promise<JoinedNode> {
+export async function joinCluster(options: JoinOptions, call: CallOptions = {}): Promise<JoinedNode> {
   const { database, clock, random, log, leaseMs } = options;
   for (;;) {
     const name = await waitForName(options, call);
@@ -65,7 +65,7 @@ export async function joinSite(options: JoinOptions, call: CallOptions = {}): Pr
       await membership.close();
       await lease.release();
     };
-    return { number, membership, kv: siteKv(database, membership, random), leave };
+    return { number, membership, kv: clusterKv(database, membership, random), leave };
   }
 }
 

@@ -5,7 +5,7 @@
  *
  * 1. It expels nodes that have been silent for a whole duration. Their commits fail from then on.
  * 2. If the settings have changed, it forgets what it has cached, and reports the change as `seen` in its heartbeat.
- *    The call that changed the settings returns only when every node with a lease has done so (site-kv.ts).
+ *    The call that changed the settings returns only when every node with a lease has done so (cluster-kv.ts).
  * 3. If the garbage collector has raised a new barrier, it waits for the writes that it is running, and then records
  *    the barrier as `passed` in its lease. That also stops commits which are still on their way to the database.
  *
@@ -75,7 +75,7 @@ export class Membership {
   /** The writes that a barrier waits for. There are none before the node has opened its storage. */
   writes: RunningWrites | undefined;
   /** Asks the other nodes to read the catalog now. It only saves time, so it may fail silently. */
-  notifyPeers: () => void = () => undefined;
+  notifyOtherNodes: () => void = () => undefined;
 
   constructor(options: MembershipOptions) {
     this.name = options.name;
@@ -92,11 +92,11 @@ export class Membership {
   }
 
   /** The other nodes that hold a lease. */
-  get peers(): readonly NodeState[] {
+  get otherNodes(): readonly NodeState[] {
     return this.nodes.filter(({ name, isLive }) => isLive && name !== this.name);
   }
 
-  /** The node that runs the jobs which a site needs only once; see roles.ts. */
+  /** The node that runs the jobs which a site needs only once; see assign-work.ts. */
   get coordinator(): string | undefined {
     const name = coordinatorOf(this.nodes)?.name;
     // This node knows about its clock before its heartbeat tells the others.
@@ -165,7 +165,7 @@ export class Membership {
 
   async #waitForAll(isDone: (node: NodeState) => boolean, { signal }: CallOptions): Promise<void> {
     const { clock, leaseMs } = this.#options;
-    this.notifyPeers();
+    this.notifyOtherNodes();
     for (let pauseMs = firstPollMs; ; pauseMs = Math.min(2 * pauseMs, leaseMs / 10)) {
       const { nodes } = await this.refresh({ signal });
       // The read may have come from a former primary of the database, unless this node's own lease is valid.
@@ -192,7 +192,7 @@ export class Membership {
     this.#state = state;
     this.clocks.observe(state.nodes);
     this.#reportClock();
-    this.#owners = new Map(this.peers.flatMap((node) => (node.heartbeat.volumes ?? []).map((id) => [id, node])));
+    this.#owners = new Map(this.otherNodes.flatMap((node) => (node.heartbeat.volumes ?? []).map((id) => [id, node])));
     for (const listener of this.#roundListeners) listener();
     if (state.barrier > this.#passed && !this.#isPassing) void this.#work.track(this.#pass(state.barrier));
     for (const node of silent) if (node.name !== this.name) await this.#expel(node, call);
@@ -222,7 +222,7 @@ export class Membership {
     const { committed } = await this.lease.commit(expulsion(nodeKeys(name), entries), call);
     if (!committed) return;
     this.#options.log.warn('A node has stopped answering. The site continues without it.', { node: name });
-    this.notifyPeers();
+    this.notifyOtherNodes();
     this.refresh().catch(throwIfBug);
   }
 

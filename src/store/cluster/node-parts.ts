@@ -5,13 +5,13 @@ import type { Kv } from '../kv/kv.ts';
 import type { StoreDirectory } from '../storage/directory/store-directory.ts';
 import type { Storage } from '../storage/storage.ts';
 import type { Membership } from './membership.ts';
-import type { Peers } from './peers.ts';
+import type { NodeConnections } from './node-connections.ts';
 
 export type NodeParts = {
   /** The catalog without the lease's checks. */
   readonly database: Kv;
   readonly membership: Membership;
-  readonly peers: Peers;
+  readonly connections: NodeConnections;
   readonly storage: Pick<Storage, 'registry' | 'layouts'>;
   readonly directory: StoreDirectory;
   readonly clock: Clock;

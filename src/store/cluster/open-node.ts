@@ -28,11 +28,11 @@ import type { NodeLabels } from '../storage/failure-domain.ts';
 import { addFirstVolumes, openOrCreateStore, prepareDirectory, updateCatalog } from '../storage/prepare-node.ts';
 import type { OpenStore, StoreSettings } from '../storage/prepare-store.ts';
 import { openDirectReader } from '../storage/volumes/volume-drivers.ts';
-import { type JoinedNode, joinSite } from './join.ts';
+import { Cluster } from './cluster.ts';
+import { type ClusterKeys, openClusterKeys } from './cluster-secret.ts';
+import { type JoinedNode, joinCluster } from './join.ts';
 import { defaultNodeLostAfterMs } from './lost-nodes.ts';
 import { addressesInUrl, isWildcard, ownHost } from './node-address.ts';
-import { Site } from './site.ts';
-import { openSiteKeys, type SiteKeys } from './site-secret.ts';
 
 /** The options of a server that matter only if its catalog is shared. */
 export type NodeSettings = NodeLabels & {
@@ -90,7 +90,7 @@ export async function openNode(
   given: NodeOptions,
   call: CallOptions,
   environment = realEnvironment,
-): Promise<OpenStore & { readonly site: Site }> {
+): Promise<OpenStore & { readonly cluster: Cluster }> {
   const options = { ...given, ...environment };
   const own = { ...options.own, isShared: true };
   const { clock, random, log, memory } = own;
@@ -110,7 +110,7 @@ export async function openNode(
     const ends = { caller: process, callee: lease.process, name: `node ${name}` };
     return options.connectRpc({ ...transport, ...ends, address, secret });
   };
-  const site = new Site({
+  const cluster = new Cluster({
     joined,
     database,
     surveyDatabase: database.members?.bind(database, {}),
@@ -126,17 +126,24 @@ export async function openNode(
     addFirstVolumes: (storage) =>
       addFirstVolumes(storage, directory, { own, node: joined.membership.name, labels: options }),
   });
-  stack.defer(() => site.leave());
+  stack.defer(() => cluster.leave());
   stack.defer(() => directory.close());
-  stack.defer(() => site.stopServing());
+  stack.defer(() => cluster.stopServing());
   stack.defer(() => listener.close());
-  const handlers = options.calls === undefined ? site.handlers : counted(site.handlers, options.calls);
-  listener.serve({ secret, handlers, mayConnect: (caller, each) => site.isMember(caller, each) });
+  const handlers = options.calls === undefined ? cluster.handlers : counted(cluster.handlers, options.calls);
+  listener.serve({ secret, handlers, mayConnect: (caller, each) => cluster.isMember(caller, each) });
   const failed = joined.membership.lease.lost;
   // An expelled node closes its volumes at once, so that other nodes can take over those on shared storage.
   void failed.then(() => directory.close());
   await updateCatalog(joined.kv, directory, clock);
-  return { site, directory, store, key, dataKey, catalog: withoutJournals({ kv: joined.kv, failed, database, log }) };
+  return {
+    cluster,
+    directory,
+    store,
+    key,
+    dataKey,
+    catalog: withoutJournals({ kv: joined.kv, failed, database, log }),
+  };
 }
 
 function counted(handlers: RpcHandlers, calls: Counter): RpcHandlers {
@@ -197,7 +204,7 @@ type Joining = {
   readonly key: AccessKey;
 };
 
-type Prepared = SiteKeys & Pick<OpenStore, 'store' | 'directory'>;
+type Prepared = ClusterKeys & Pick<OpenStore, 'store' | 'directory'>;
 
 async function join(
   options: Starting,
@@ -212,10 +219,10 @@ async function join(
   const whileLocked = async (kv: Kv, node: string) => {
     const preparation = { ...options, node, catalog: withoutSecrets(url), expectsNodes: url !== 'postgres' };
     const store = await openOrCreateStore(kv, preparation, call);
-    const keys = await openSiteKeys({ kv, clock, random, process, durationMs: leaseMs, rootSecret }, call);
+    const keys = await openClusterKeys({ kv, clock, random, process, durationMs: leaseMs, rootSecret }, call);
     prepared = { ...keys, store, directory: await prepareDirectory(kv, store, preparation, call) };
   };
-  const joined = await joinSite(
+  const joined = await joinCluster(
     {
       database,
       process,

@@ -9,7 +9,7 @@ import { silentLog } from '../../base/observe/log.ts';
 import { seededRandom } from '../../base/random.ts';
 import type { Kv } from '../kv/kv.ts';
 import { MemoryKv } from '../kv/memory/memory-kv.ts';
-import { joinSite } from './join.ts';
+import { joinCluster } from './join.ts';
 
 const turnsPerCall = 20;
 
@@ -47,7 +47,7 @@ test('a small PUT needs two round trips to a shared catalog, GET and HEAD need o
   const process = newId<ProcessId>(random);
   const { far, during } = distant(kv);
   const identity = { process, name: 'node1', endpoint: 'here', report: {} };
-  const node = await joinSite({
+  const node = await joinCluster({
     ...identity,
     database: far,
     clock: systemClock,

@@ -12,7 +12,7 @@ import { readDataKey } from '../../../src/store/access/data-key.ts';
 import { groupFormatLevel } from '../../../src/store/catalog/format-level.ts';
 import { readSiteState } from '../../../src/store/catalog/nodes.ts';
 import { heartbeatCodec, nodeKeys } from '../../../src/store/catalog/records/lease.ts';
-import { nodeSecretOf } from '../../../src/store/cluster/site-secret.ts';
+import { nodeSecretOf } from '../../../src/store/cluster/cluster-secret.ts';
 import type { Kv } from '../../../src/store/kv/kv.ts';
 import { tlsClient } from '../../../src/store/rpc/handshake.ts';
 import { openCatalogAt } from '../../../src/store/storage/catalog/catalog-url.ts';

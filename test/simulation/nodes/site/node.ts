@@ -13,8 +13,8 @@ import { MetricRegistry } from '../../../../src/base/observe/metrics/registry.ts
 import { ReadBufferPool } from '../../../../src/base/read-buffer-pool.ts';
 import { MemoryCache } from '../../../../src/store/cache/memory-cache.ts';
 import { continueStamps } from '../../../../src/store/catalog/stamps.ts';
+import type { Cluster } from '../../../../src/store/cluster/cluster.ts';
 import { type NodeEnvironment, type NodeOptions, openNode } from '../../../../src/store/cluster/open-node.ts';
-import type { Site } from '../../../../src/store/cluster/site.ts';
 import { startBackgroundJobs } from '../../../../src/store/maintenance/background-jobs.ts';
 import { defaultObjectLimits } from '../../../../src/store/object/context.ts';
 import { createObjectStore } from '../../../../src/store/object/object-store.ts';
@@ -36,7 +36,7 @@ const drainTimeoutMs = 2_000;
 
 export type Node = {
   readonly name: string;
-  readonly site: Site;
+  readonly cluster: Cluster;
   readonly storage: Storage;
   readonly store: ObjectStore;
   readonly directory: StoreDirectory;
@@ -60,14 +60,14 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
   const [clock, log, notices] = [steadyClock(process), logOf(world, process), new Notices()];
   const memory = new ReadBufferPool({ maxFreeBytes: 0 });
   const own = { ...disks, path: disks.home.root, clock, random, log, memory };
-  const { site, catalog, directory } = await openNode(stack, nodeOptions(process.host, own), {}, environment);
+  const { cluster, catalog, directory } = await openNode(stack, nodeOptions(process.host, own), {}, environment);
   // Nodes compare their clocks here, but the record of the date is left out, because nothing expires.
-  site.clocks.countedMs = () => clock.wallMs();
+  cluster.clocks.countedMs = () => clock.wallMs();
   const storage = assembleStorage({
     kv: catalog.kv,
     clock,
-    stamps: await continueStamps(catalog.kv, process, { nodeNumber: site.number }),
-    raiseBarrier: site.raiseBarrier,
+    stamps: await continueStamps(catalog.kv, process, { nodeNumber: cluster.number }),
+    raiseBarrier: cluster.raiseBarrier,
     keepDeletedMs: 0,
     random,
     cache: new MemoryCache({ capacityBytes: 0 }),
@@ -80,17 +80,17 @@ export async function startNode(stack: AsyncDisposableStack, world: World, hardw
     onBadCopy: (volume, address, error) => notices.badCopy({ volume, address, error }),
     onFailure: (volume, error) => notices.failedCall({ volume, error }),
   });
-  const duties = await site.start(storage);
+  const duties = await cluster.start(storage);
   const jobs = new Jobs(process);
   const parts = { storage, jobs, catalog, directory, notices, log, duties, metrics: new MetricRegistry() };
   const background = await startBackgroundJobs({ ...parts, ...schedule, places: placesOf(own.initialVolumes) });
-  site.serveVolumes(background.checkVolumes);
+  cluster.serveVolumes(background.checkVolumes);
   stack.defer(() => jobs.stop());
   stack.defer(() => background.stop());
   const serve = acceptRequests(stack, process);
-  await site.beginServing(`http://${process.host}`);
+  await cluster.beginServing(`http://${process.host}`);
   const store = createObjectStore(storage.context);
-  return { name: site.name, site, storage, store, directory, jobs, process, failed: catalog.failed, serve };
+  return { name: cluster.name, cluster, storage, store, directory, jobs, process, failed: catalog.failed, serve };
 }
 
 function nodeOptions(name: string, own: DirectoryOptions): NodeOptions {

@@ -83,7 +83,7 @@ export class SimulatedSite {
 
   /** Describes a node that does not serve. */
   findAbsentNode(): string | undefined {
-    const absent = this.machines.find(({ node }) => node === undefined || node.site.problem !== undefined);
+    const absent = this.machines.find(({ node }) => node === undefined || node.cluster.problem !== undefined);
     return absent && `${absent.name} does not serve`;
   }
 

@@ -19,7 +19,7 @@ import type { Volume } from '../volume/volume.ts';
 import type { Membership } from './membership.ts';
 import { notifyCall, pingCall } from './node-calls.ts';
 
-export type PeersOptions = {
+export type NodeConnectionsOptions = {
   readonly membership: Membership;
   readonly connect: (node: NodeState) => RpcConnection;
   /** Returns a reader for the volume at this path, if it is in a storage engine. */
@@ -29,7 +29,7 @@ export type PeersOptions = {
   readonly leaseMs: number;
 };
 
-type Peer = {
+type ConnectedNode = {
   readonly node: NodeState;
   readonly connection: RpcConnection;
   readonly volumes: Map<VolumeId, Volume>;
@@ -40,38 +40,38 @@ const pingsPerLease = 4;
 /** One ping may fail because the other node is just starting or stopping. */
 const maxFailedPings = 1;
 
-export class Peers {
-  readonly #options: PeersOptions;
+export class NodeConnections {
+  readonly #options: NodeConnectionsOptions;
   /**
    * The connections by process id, because a node that has restarted needs a new connection. Invariant: after each
    * round of the membership, the map has exactly the other nodes that hold a lease.
    */
-  readonly #peers = new Map<string, Peer>();
+  readonly #byProcess = new Map<string, ConnectedNode>();
   readonly #pinging: BackgroundJob;
   #reported = '';
 
-  constructor(options: PeersOptions) {
+  constructor(options: NodeConnectionsOptions) {
     const { membership, clock, log, leaseMs } = options;
     this.#options = options;
     membership.onRound(() => this.#update());
-    membership.notifyPeers = () => void this.notify();
+    membership.notifyOtherNodes = () => void this.notify();
     const round = (signal: AbortSignal) => this.#pingAll({ signal });
     this.#pinging = new BackgroundJob({ name: 'pings', clock, log, pauseMs: leaseMs / pingsPerLease, round });
   }
 
   /** Whether there are other nodes and none of them answers. */
   get areAllUnreachable(): boolean {
-    return this.#peers.size > 0 && this.#unreachable().length === this.#peers.size;
+    return this.#byProcess.size > 0 && this.#unreachable().length === this.#byProcess.size;
   }
 
   /** Returns undefined if the node has left. */
   volumeOn(node: NodeState, { id, path }: Pick<VolumeEntry, 'id' | 'path'>): Volume | undefined {
-    const peer = this.#peers.get(node.lease.process);
-    if (peer === undefined) return undefined;
+    const other = this.#byProcess.get(node.lease.process);
+    if (other === undefined) return undefined;
     const { clock, log, readDirectly } = this.#options;
     const open = () =>
-      nodeVolume(id, peer.connection, { isInEngine: isUrl(path), direct: readDirectly?.(path), clock, log });
-    return getOrCreate(peer.volumes, id, open);
+      nodeVolume(id, other.connection, { isInEngine: isUrl(path), direct: readDirectly?.(path), clock, log });
+    return getOrCreate(other.volumes, id, open);
   }
 
   /** Returns undefined if the call fails or takes longer than half a lease. */
@@ -81,41 +81,41 @@ export class Peers {
     request: Request,
     call: CallOptions = {},
   ): Promise<Response | undefined> {
-    const peer = this.#peers.get(node.lease.process);
+    const other = this.#byProcess.get(node.lease.process);
     using limit = this.#limit(node, call);
-    return peer && (await operation.call(peer.connection, request, limit).catch(undefinedUnlessBug));
+    return other && (await operation.call(other.connection, request, limit).catch(undefinedUnlessBug));
   }
 
   /** The connection to a node, for calls that may take long. Throws `node.unreachable` if the node is down. */
   connectionTo(name: string): RpcConnection {
-    const peer = this.#peers.values().find(({ node }) => node.name === name);
-    if (peer === undefined) throw new CopysetError('node.unreachable', `node ${name} is down`);
-    return peer.connection;
+    const other = this.#byProcess.values().find(({ node }) => node.name === name);
+    if (other === undefined) throw new CopysetError('node.unreachable', `node ${name} is down`);
+    return other.connection;
   }
 
   /** Asks all nodes to read the catalog now. It never rejects. */
   async notify(call: CallOptions = {}): Promise<void> {
-    const reachable = [...this.#peers.values()].filter(({ failedPings }) => failedPings <= maxFailedPings);
+    const reachable = [...this.#byProcess.values()].filter(({ failedPings }) => failedPings <= maxFailedPings);
     await Promise.all(reachable.map(({ node }) => this.ask(node, notifyCall, undefined, call)));
   }
 
   /** Call this after the membership was closed. */
   async close(): Promise<void> {
     await this.#pinging.stop();
-    await Promise.all([...this.#peers.values()].map((peer) => disconnect(peer)));
-    this.#peers.clear();
+    await Promise.all([...this.#byProcess.values()].map((other) => disconnect(other)));
+    this.#byProcess.clear();
   }
 
   #update(): void {
     const { membership, connect } = this.#options;
-    const live = new Map<string, NodeState>(membership.peers.map((node) => [node.lease.process, node]));
-    for (const [process, peer] of this.#peers) {
+    const live = new Map<string, NodeState>(membership.otherNodes.map((node) => [node.lease.process, node]));
+    for (const [process, other] of this.#byProcess) {
       if (live.has(process)) continue;
-      this.#peers.delete(process);
-      void disconnect(peer, new CopysetError('node.unreachable', `node ${peer.node.name} has left the site`));
+      this.#byProcess.delete(process);
+      void disconnect(other, new CopysetError('node.unreachable', `node ${other.node.name} has left the site`));
     }
     for (const [process, node] of live)
-      getOrCreate(this.#peers, process, () => ({
+      getOrCreate(this.#byProcess, process, () => ({
         node,
         connection: connect(node),
         volumes: new Map(),
@@ -125,20 +125,20 @@ export class Peers {
   }
 
   async #pingAll(call: CallOptions): Promise<void> {
-    await Promise.all([...this.#peers.values()].map((peer) => this.#ping(peer, call)));
+    await Promise.all([...this.#byProcess.values()].map((other) => this.#ping(other, call)));
     this.#report();
   }
 
-  async #ping(peer: Peer, call: CallOptions): Promise<void> {
-    const { node, connection } = peer;
+  async #ping(other: ConnectedNode, call: CallOptions): Promise<void> {
+    const { node, connection } = other;
     using limit = this.#limit(node, call);
     try {
       await pingCall.call(connection, undefined, limit);
-      if (peer.failedPings > maxFailedPings) this.#options.log.info('A node answers again.', { node: node.name });
-      peer.failedPings = 0;
+      if (other.failedPings > maxFailedPings) this.#options.log.info('A node answers again.', { node: node.name });
+      other.failedPings = 0;
     } catch (error) {
       throwIfBug(error);
-      if (call.signal?.aborted === true || peer.failedPings++ !== maxFailedPings) return;
+      if (call.signal?.aborted === true || other.failedPings++ !== maxFailedPings) return;
       this.#options.log.warn('A node does not answer.', { node: node.name, error });
     }
   }
@@ -148,7 +148,7 @@ export class Peers {
   }
 
   #unreachable(): string[] {
-    return [...this.#peers.values()].flatMap(({ node, failedPings }) =>
+    return [...this.#byProcess.values()].flatMap(({ node, failedPings }) =>
       failedPings > maxFailedPings ? node.name : [],
     );
   }
@@ -161,7 +161,7 @@ export class Peers {
   }
 }
 
-async function disconnect({ connection, volumes }: Peer, reason?: CopysetError): Promise<void> {
+async function disconnect({ connection, volumes }: ConnectedNode, reason?: CopysetError): Promise<void> {
   connection.close(reason);
   await Promise.all([...volumes.values()].map((volume) => volume.close().catch(throwIfBug)));
 }

@@ -18,8 +18,9 @@ import type { RaiseBarrier } from '../object/running-writes.ts';
 import type { RpcHandlers } from '../rpc/rpc.ts';
 import type { Storage } from '../storage/storage.ts';
 import { volumeHandlers } from '../volume/node/volume-handlers.ts';
-import { comparedReach } from './assign-work.ts';
+import { compareReach } from './assign-work.ts';
 import type { NodeClocks } from './clocks.ts';
+import { ClusterVolumes } from './cluster-volumes.ts';
 import { CopiedVolumes } from './copied-volumes.ts';
 import type { JoinedNode } from './join.ts';
 import { defaultNodeLostAfterMs, LostNodes, lostNodesPauseMs } from './lost-nodes.ts';
@@ -35,13 +36,12 @@ import {
   reportCall,
   startingReport,
 } from './node-calls.ts';
+import { NodeConnections, type NodeConnectionsOptions } from './node-connections.ts';
 import type { NodeParts } from './node-parts.ts';
-import { Peers, type PeersOptions } from './peers.ts';
-import { SiteVolumes } from './site-volumes.ts';
 import { applyLabels } from './topology.ts';
 
-export type SiteOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
-  Pick<PeersOptions, 'connect' | 'readDirectly'> & {
+export type ClusterOptions = Pick<NodeParts, 'database' | 'directory' | 'clock' | 'log' | 'leaseMs'> &
+  Pick<NodeConnectionsOptions, 'connect' | 'readDirectly'> & {
     readonly joined: JoinedNode;
     /** Asks the servers of the catalog's database for their state. */
     readonly surveyDatabase?: (() => Promise<DatabaseMembers>) | undefined;
@@ -65,17 +65,17 @@ const balancingsPerLease = 4;
 /** A node that stops waits this long for the others to take note. They notice without that, only later. */
 const farewellMs = 200;
 
-export class Site {
+export class Cluster {
   /** The name of this node. */
   readonly name: string;
   /** A number from 0 to 255 that no other node has. */
   readonly number: number;
   readonly raiseBarrier: RaiseBarrier;
   readonly handlers: RpcHandlers;
-  readonly #options: SiteOptions;
+  readonly #options: ClusterOptions;
   readonly #membership: Membership;
-  readonly #peers: Peers;
-  #started: { readonly storage: Storage; readonly volumes: SiteVolumes } | undefined;
+  readonly #connections: NodeConnections;
+  #started: { readonly storage: Storage; readonly volumes: ClusterVolumes } | undefined;
   /** Runs while other nodes may use this node's volumes. */
   #balancing: BackgroundJob | undefined;
   #watching: BackgroundJob | undefined;
@@ -87,13 +87,13 @@ export class Site {
   /** Since when another node has reached more nodes than this one, on the monotonic clock. */
   #worseSinceMs: number | undefined;
 
-  constructor(options: SiteOptions) {
+  constructor(options: ClusterOptions) {
     const { membership, number } = options.joined;
     [this.#options, this.#membership, this.name, this.number] = [options, membership, membership.name, number];
-    this.#peers = new Peers({ ...options, membership });
+    this.#connections = new NodeConnections({ ...options, membership });
     this.raiseBarrier = (call) => membership.raiseBarrier(call);
     membership.onRound(() => {
-      const { isWorse } = comparedReach(this.nodes, this.name);
+      const { isWorse } = compareReach(this.nodes, this.name);
       this.#worseSinceMs = isWorse ? (this.#worseSinceMs ?? options.clock.monotonicMs()) : undefined;
     });
     const served = () => this.#balancing && this.#started?.volumes;
@@ -146,7 +146,7 @@ export class Site {
   isolation(canWrite: () => boolean): string | undefined {
     const { clock, leaseMs } = this.#options;
     if (this.#worseSinceMs === undefined || clock.monotonicMs() - this.#worseSinceMs < leaseMs) return undefined;
-    if (canWrite() && !comparedReach(this.nodes, this.name).missesMost) return undefined;
+    if (canWrite() && !compareReach(this.nodes, this.name).missesMost) return undefined;
     return 'this node reaches fewer nodes than the others do; `copyset status` shows which';
   }
 
@@ -172,7 +172,7 @@ export class Site {
    * on a restored copy of the catalog knows it too, and would collect all newer blocks as garbage.
    */
   async isMember(process: string, call: CallOptions): Promise<boolean> {
-    const isListed = () => this.#membership.peers.some(({ lease }) => lease.process === process);
+    const isListed = () => this.#membership.otherNodes.some(({ lease }) => lease.process === process);
     if (!isListed()) await this.refresh(call);
     return isListed();
   }
@@ -184,7 +184,7 @@ export class Site {
   /** Loads the registry and opens this node's volumes. Call this before anything is written through `storage`. */
   async start(storage: Storage, call: CallOptions = {}): Promise<Duties> {
     const membership = this.#membership;
-    const volumes = new SiteVolumes({ ...this.#options, membership, peers: this.#peers, storage });
+    const volumes = new ClusterVolumes({ ...this.#options, membership, connections: this.#connections, storage });
     this.#started = { storage, volumes };
     membership.writes = storage.context.writes;
     void membership.lease.report({ sharesRepair: true });
@@ -212,7 +212,7 @@ export class Site {
     const { endpoint: backendEndpoint, metrics: backendMetrics, weight: backendWeight } = backend ?? {};
     await this.#membership.lease.report({ endpoint, backendEndpoint, backendMetrics, backendWeight });
     await this.#options.addFirstVolumes(this.#whenStarted().storage);
-    this.#membership.notifyPeers();
+    this.#membership.notifyOtherNodes();
     this.#watchNodes();
   }
 
@@ -242,8 +242,8 @@ export class Site {
   disksOf(node: string): DiskWork {
     if (node !== this.name)
       return {
-        useNew: async (request, call) => newDisksCall.call(this.#peers.connectionTo(node), request, call),
-        giveUpGone: async (ids, call) => giveUpCall.call(this.#peers.connectionTo(node), ids, call),
+        useNew: async (request, call) => newDisksCall.call(this.#connections.connectionTo(node), request, call),
+        giveUpGone: async (ids, call) => giveUpCall.call(this.#connections.connectionTo(node), ids, call),
       };
     if (this.#diskWork === undefined) throw new CopysetError('busy', `node ${node} is starting`);
     return this.#diskWork;
@@ -257,10 +257,10 @@ export class Site {
   /** The reports of the other nodes that answer, by name. */
   async reports(call: CallOptions = {}): Promise<ReadonlyMap<string, NodeReport>> {
     const ask = async (node: NodeState) => {
-      const report = await this.#peers.ask(node, reportCall, undefined, call);
+      const report = await this.#connections.ask(node, reportCall, undefined, call);
       return report === undefined ? [] : [[node.name, report] as const];
     };
-    return new Map((await Promise.all(this.#membership.peers.map(ask))).flat());
+    return new Map((await Promise.all(this.#membership.otherNodes.map(ask))).flat());
   }
 
   /** Stops serving volumes. Call this before they are closed. */
@@ -275,8 +275,8 @@ export class Site {
   async leave(): Promise<void> {
     await this.#options.joined.leave();
     using limit = deadline(this.#options.clock, farewellMs, 'telling the other nodes');
-    await this.#peers.notify(limit);
-    await this.#peers.close();
+    await this.#connections.notify(limit);
+    await this.#connections.close();
   }
 
   #whenStarted() {

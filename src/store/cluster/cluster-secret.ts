@@ -14,7 +14,7 @@ import type { LeaseOptions } from '../catalog/lease.ts';
 import { checkRunning, findRunningNodes, readSiteState } from '../catalog/nodes.ts';
 import { nodeKeys } from '../catalog/records/lease.ts';
 
-export type SiteKeys = {
+export type ClusterKeys = {
   /** Undefined if the root key cannot decrypt it. */
   readonly dataKey: Uint8Array | undefined;
   readonly secret: Uint8Array;
@@ -23,7 +23,7 @@ export type SiteKeys = {
 type KeyOptions = Omit<LeaseOptions, 'keys'> & { readonly random: Random; readonly rootSecret: string };
 
 /** Call this while the catalog is locked. Rejects if running nodes have a root key that does not go with this one. */
-export async function openSiteKeys(options: KeyOptions, call: CallOptions): Promise<SiteKeys> {
+export async function openClusterKeys(options: KeyOptions, call: CallOptions): Promise<ClusterKeys> {
   const { kv, rootSecret } = options;
   if (await replacesDataKey(kv, rootSecret, call)) await refuseRunningNodes(options, call);
   const { nodes } = await readSiteState(kv, call);

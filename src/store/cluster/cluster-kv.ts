@@ -19,7 +19,7 @@ const { bucket, accessKey, volume, epoch } = keyPrefixes;
 const settingPrefixes = [bucket, accessKey, volume, epoch].map((prefix) => prefix.charCodeAt(0));
 
 /** `database` is the catalog without a lease. Closing the result closes it. */
-export function siteKv(database: Kv, membership: Membership, random: Random): Kv {
+export function clusterKv(database: Kv, membership: Membership, random: Random): Kv {
   const kv = new LeasedKv(database, membership.lease);
   const cache = new RecordCache();
   membership.onSettings(() => cache.clear());

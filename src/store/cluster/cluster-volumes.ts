@@ -24,7 +24,7 @@ import type { Volume } from '../volume/volume.ts';
 import { EngineVolumes } from './engine-volumes.ts';
 import type { NodeParts } from './node-parts.ts';
 
-export class SiteVolumes implements Duties {
+export class ClusterVolumes implements Duties {
   readonly node: string;
   readonly engines: EngineVolumes;
   readonly #parts: NodeParts;
@@ -170,7 +170,7 @@ export class SiteVolumes implements Duties {
 
   #update(): void {
     if (this.#isStopped) return;
-    const { storage, directory, membership, peers } = this.#parts;
+    const { storage, directory, membership, connections } = this.#parts;
     this.engines.update();
     for (const registered of storage.registry.all()) {
       const isOpenHere = !registered.isOnOtherNode && directory.volume(registered.entry.id) !== undefined;
@@ -182,7 +182,7 @@ export class SiteVolumes implements Duties {
       void membership.lease.report({ volumes: directory.held });
     }
     // The others have probably expelled this node, and need its locks to take over volumes on shared storage.
-    if (membership.lease.problem !== undefined && peers.areAllUnreachable)
+    if (membership.lease.problem !== undefined && connections.areAllUnreachable)
       for (const id of directory.held) if (directory.volume(id) !== undefined) void this.#release(id);
   }
 
@@ -210,9 +210,9 @@ export class SiteVolumes implements Duties {
   }
 
   #remote(id: VolumeId): Volume | undefined {
-    const { membership, peers, storage } = this.#parts;
+    const { membership, connections, storage } = this.#parts;
     const [owner, entry] = [membership.ownerOf(id), storage.registry.get(id)?.entry];
-    return owner && entry && peers.volumeOn(owner, entry);
+    return owner && entry && connections.volumeOn(owner, entry);
   }
 }
 
